@@ -121,7 +121,7 @@ type Resolved struct {
 
 	// Hints are readable notes on what unknown names may mean, and on what the target leaves out.
 	Hints []string
-	// LabelHints name the labels in Options.Where that no machine has.
+	// LabelHints name the labels and packages in Options.Where that no machine has.
 	LabelHints []string
 	// Maintenance has the machines that ResolveFor has left out of Names.
 	Maintenance []Maintenance

@@ -77,6 +77,7 @@ type Conn struct {
 	Alerts      apipbconnect.AlertServiceClient
 	Labels      apipbconnect.LabelServiceClient
 	Maintenance apipbconnect.MaintenanceServiceClient
+	Inventory   apipbconnect.InventoryServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
 	where   string
@@ -275,6 +276,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.watchers = apipbconnect.NewWatcherServiceClient(hc, base, opts...)
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
+	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
 	c.Recovery = apipbconnect.NewRecoveryServiceClient(hc, base, opts...)

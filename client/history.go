@@ -57,3 +57,8 @@ func (c *Conn) LateResults(ctx context.Context, info *JobInfo) (late []*Group, e
 	}
 	return late, stream.Err()
 }
+
+// CanAskInventory returns an error if the overlord is too old for Conn.Inventory.
+func (c *Conn) CanAskInventory(ctx context.Context) error {
+	return c.needsLevel(ctx, 3, "the inventory")
+}

@@ -8,6 +8,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/input"
+	"dominion/internal/phrase"
 	"dominion/target"
 )
 
@@ -122,10 +123,7 @@ func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) +
 
 // explainNoMatch returns the clauses that say why a condition may have matched nothing.
 func (c *Client) explainNoMatch(r Resolved) (text string) {
-	lacked := "facts"
-	if strings.Contains(c.opt.Where, "labels") {
-		lacked, text = "labels or facts", strings.Join(append([]string{""}, r.LabelHints...), "; ")
-	}
+	lacked, text := phrase.ConditionData(c.opt.Where), strings.Join(append([]string{""}, r.LabelHints...), "; ")
 	if len(r.Unjudged) > 0 {
 		text += fmt.Sprintf("; %d lack the %s that the condition needs: %s", len(r.Unjudged), lacked, target.Fold(r.Unjudged))
 	}

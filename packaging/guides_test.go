@@ -46,6 +46,18 @@ func guides() []page {
 			"--canary":     {varies: stages},
 		},
 	}, {
+		path: "docs/what-changed.md",
+		on:   "laptop",
+		before: `web1$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh libwebp-tools 1.2-1 1.2-2
+			web2$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh libwebp-tools 1.2-1 1.2-2
+			db1$ sudo sh "$WORK"/updates.sh libwebp-tools 1.2-2 1.2-2
+			laptop$ dominion call '*' agent.inventory`,
+		after: `dominion rule remove '*' by-hand; while dominion events --open | grep -q by-hand; do sleep 0.2; done`,
+		notes: map[string]note{
+			"useradd":          {before: "laptop$ dominion call web1 agent.inventory"}, // A reader is slower than the agent.
+			"dominion minions": {status: 4},
+		},
+	}, {
 		path: "docs/production.md",
 		before: `db1$ sudo systemd-run -q python3 -m smtpd -n -c DebuggingServer 0.0.0.0:25
 			until (: >/dev/tcp/db1/25) 2>/dev/null; do sleep 0.1; done`,

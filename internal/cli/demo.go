@@ -279,6 +279,7 @@ func (d *demo) invite(
 func (d *demo) minionConfig(name string, i int) (path string, err error) {
 	path = filepath.Join(d.dir, name+".yaml")
 	text := fmt.Sprintf("confd: {listen: 127.0.%d.%d}\n", 1+i/250, 1+i%250)
+	text += "inventory_skip: [updates]\n" // All would ask this computer's package manager.
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		return "", fmt.Errorf("write the configuration of %s: %w", name, err)
 	}

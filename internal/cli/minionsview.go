@@ -31,6 +31,8 @@ type minionsView struct {
 	narrow bool // flags narrow the target
 	away   bool
 	state  string // only machines in this state; empty: all
+
+	keepsUnjudged bool // request also names the machines that the condition cannot judge.
 }
 
 func (v *minionsView) register(a *App, cmd *cobra.Command) {
@@ -89,6 +91,9 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 	r, err := resolve(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if v.keepsUnjudged {
+		r.Names = append(r.Names, r.Unjudged...)
 	}
 	req.Target, req.Narrow, req.Among = expr, true, target.Fold(slices.Concat(r.Names, r.Unknown, r.Conflicts))
 	return req, nil

@@ -15,16 +15,25 @@ import (
 	"dominion/internal/await"
 )
 
-// startTime is the time allowed for an agent's start. Most pages touched by then are not needed again.
-const startTime = 3 * time.Second
+// Most pages that an agent has touched by these times are not needed again.
+const (
+	startTime     = 3 * time.Second
+	inventoryTime = 65 * time.Second // It has then taken its first inventory too.
+)
 
 // releaseStartupMemory frees the memory that only the agent's start needed: garbage, and the mapped pages of the
 // executable. The executable includes the overlord, and a start touches all of its parts. A page that is
-// needed later is mapped again. shrink returns early if ctx ends.
+// needed later is mapped again. It returns early if ctx ends.
 func releaseStartupMemory(ctx context.Context) {
-	if await.Sleep(ctx, startTime) != nil {
-		return
+	for _, pause := range []time.Duration{startTime, inventoryTime - startTime} {
+		if await.Sleep(ctx, pause) != nil {
+			return
+		}
+		releaseMemory()
 	}
+}
+
+func releaseMemory() {
 	debug.FreeOSMemory()
 	if !linkedStatically() {
 		return

@@ -100,13 +100,18 @@ func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, 
 	if err != nil {
 		return err
 	}
-	if old := resp.Msg.GetTooOld(); old != "" {
+	if old := resp.Msg.GetTooOld(); old != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
+		a.Note("dominion rule: %s cannot notice changes outside Dominion: the agent is too old, or has inventory: off", old)
+	} else if old != "" {
 		a.Note("dominion rule: the agents of %s are too old to take rules; upgrade them", old)
 	}
 	return a.listRules(ctx, conn, []string{doc.Group})
 }
 
+func isAboutChanges(r rules.Shared) bool { return r.Outside() != nil }
+
 func (a *App) ruleSetCmd() *cobra.Command {
+	var outside []string
 	var r rules.Shared
 	cmd := &cobra.Command{
 		Use:   "set GROUP NAME --when CONDITION",
@@ -117,11 +122,22 @@ of a group, then that of '*'.`,
 		Example: `  # Warn of disks that are over 90% full
   dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
   # Raise a critical event after five minutes
-  dominion rule set @db memory --critical 'memory.percent > 97' --for 5m`,
+  dominion rule set @db memory --critical 'memory.percent > 97' --for 5m
+  # Warn of packages and users that change without an order
+  dominion rule set '*' by-hand --outside packages,users`,
 		Args: Args(2, 2, "a group or '*', and the rule's name"),
 
 		ValidArgsFunction: a.completeGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			if len(outside) > 0 {
+				if r.When+r.Critical != "" {
+					return Usagef("--outside needs a rule of its own, without --when and --critical")
+				}
+				if err := conn.CanAskInventory(ctx); err != nil {
+					return err
+				}
+				r.SetOutside(outside)
+			}
 			if r.Name = words[1]; r.When+r.Critical == "" {
 				return Usagef("give a condition with --when or --critical")
 			}
@@ -134,6 +150,7 @@ of a group, then that of '*'.`,
 	fl := cmd.Flags()
 	fl.StringVar(&r.When, "when", "", "raise a warning if `CONDITION` is true")
 	fl.StringVar(&r.Critical, "critical", "", "raise a critical event if `CONDITION` is true")
+	fl.StringSliceVar(&outside, "outside", nil, "instead, warn if `SECTIONS` of the inventory change while no order runs")
 	fl.DurationVar(&r.For, "for", 0, "raise the event only after the condition has held for `DURATION` (default: at once)")
 	fl.DurationVar(&r.Every, "every", 30*time.Second, "check the rule every `DURATION`")
 	fl.StringVar(&r.Text, "text", "", "`TEXT` of the event")
@@ -202,7 +219,7 @@ func (a *App) listRules(ctx context.Context, conn *client.Conn, group []string) 
 					Group: d.Group, Name: r.Name, When: r.When,
 					Critical: r.Critical, For: r.For.String(), Every: r.Every.String(),
 					Text: r.Text, Serial: d.Serial, Signer: d.Signer.Identity.Name,
-					Revoked: d.revoked, Denied: d.denied,
+					Revoked: d.revoked, Denied: d.denied, Outside: r.Outside(),
 				})
 			}
 		}
@@ -212,6 +229,9 @@ func (a *App) listRules(ctx context.Context, conn *client.Conn, group []string) 
 			r.Signer += " (revoked: not in force)"
 		} else if r.Denied {
 			r.Signer += " (denied: not in force)"
+		}
+		if r.Outside != nil {
+			r.When = "changes outside Dominion: " + strings.Join(r.Outside, ", ")
 		}
 		return []string{r.Group, r.Name, r.Signer, r.For, r.When, r.Critical}
 	})

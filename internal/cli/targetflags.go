@@ -4,11 +4,13 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/where"
 	"dominion/target"
 )
 
@@ -26,14 +28,21 @@ type targetFlags struct {
 	rerun     string
 	sample    string
 	seed      uint64
+	asOf      string
+
+	asOfTime  time.Time // set fills it in.
+	showsPast bool      // The command itself uses asOfTime.
 }
 
 func (f *targetFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	ExcludeFlag(fl, &f.exclude, "machines")
 	fl.IntVar(&f.limit, "max-machines", 0, "fail if more than `N` machines match (default: no limit)")
-	OldFlagName(cmd, "limit", "max-machines")
+	if fl.Lookup("limit") == nil {
+		OldFlagName(cmd, "limit", "max-machines")
+	}
 	fl.StringVar(&f.where, "where", "", "only machines that meet `CONDITION`, such as 'facts.memory_gb >= 64'")
+	fl.StringVar(&f.asOf, "as-of", "", "use the inventory of `TIME`, as for pkg() in --where: monday, 7d, 2027-01-05 (default: now)")
 	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines listed in `FILE`; - is standard input")
 	fl.StringVar(&f.rerun, "rerun", "", "only machines that failed, were unreachable or were skipped in `JOB`")
 	fl.StringVar(&f.sample, "sample", "", "only `N` random machines, or a share such as 10%")
@@ -55,6 +64,11 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 	case given("seed") && f.sample == "":
 		return Usagef("--seed %d: it needs --sample", f.seed)
 	}
+	if given("as-of") {
+		if err := f.setAsOf(o); err != nil {
+			return err
+		}
+	}
 	if given("hosts-from") {
 		names, err := readHosts(cmd, f.hostsFrom)
 		if err != nil {
@@ -73,6 +87,21 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 			s.Seed = uint64(binary.LittleEndian.Uint32(b[:]))
 		}
 		o.Sample = s
+	}
+	return nil
+}
+
+func (f *targetFlags) setAsOf(o *client.Options) (err error) {
+	now := time.Now()
+	switch f.asOfTime, err = parsePast("--as-of", f.asOf, now); {
+	case err != nil:
+		return err
+	case f.asOfTime.After(now) || f.asOfTime.Unix() <= 0:
+		return Usagef("--as-of %s: give a time in the past, after 1970", f.asOf)
+	case strings.Contains(f.where, "pkg"):
+		o.Where = where.AsOf(f.where, f.asOfTime)
+	case !f.showsPast:
+		return Usagef(`--as-of needs a condition on a package, such as: --where 'pkg("openssl") < version("3.0.15")'`)
 	}
 	return nil
 }

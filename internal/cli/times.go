@@ -52,7 +52,7 @@ func parseMoment(text string, now time.Time, step int) (time.Time, error) {
 	text, zone := cutZone(text, now)
 	now, text = now.In(zone), strings.ToLower(halfDay().ReplaceAllString(text, "$1$2"))
 	first, _, _ := strings.Cut(text, " ")
-	if days, ok := namedDays[first]; ok {
+	if days, ok := countDays(first, now, step); ok {
 		text = now.AddDate(0, 0, days).Format(time.DateOnly) + text[len(first):]
 	}
 	for _, layout := range []string{
@@ -80,6 +80,17 @@ func parseMoment(text string, now time.Time, step int) (time.Time, error) {
 	return time.Time{}, errors.New("write a time such as 23:00, 'tomorrow 04:00' or '2027-01-05 04:00 UTC'")
 }
 
+// countDays returns how far a named day is from today. In the past, a weekday means the last one, which may be today.
+func countDays(word string, now time.Time, step int) (days int, ok bool) {
+	for ; step < 0 && days > -7; days-- {
+		if strings.EqualFold(word, now.AddDate(0, 0, days).Weekday().String()) {
+			return days, true
+		}
+	}
+	days, ok = namedDays[word]
+	return days, ok
+}
+
 // parseAt reads the value of --at.
 func parseAt(text string, now time.Time) (t time.Time, err error) {
 	if d, notSpan := input.Duration(text); notSpan == nil && strings.HasPrefix(text, "+") {
@@ -95,12 +106,17 @@ func parseAt(text string, now time.Time) (t time.Time, err error) {
 
 // parseSince reads the value of --since.
 func parseSince(text string, now time.Time) (time.Time, error) {
+	return parsePast("--since", text, now)
+}
+
+// parsePast reads a time, or a duration before now.
+func parsePast(flag, text string, now time.Time) (time.Time, error) {
 	if d, err := input.Duration(text); err == nil {
 		return now.Add(-d), nil
 	}
 	t, err := parseMoment(text, now, -1)
 	if err != nil {
-		return t, Usagef("--since %s: %v; or a duration such as 2d", text, err)
+		return t, Usagef("%s %s: %v; or a duration such as 2d", flag, text, err)
 	}
 	return t, nil
 }

@@ -158,6 +158,7 @@ func (c *Console) newRoutes() http.Handler {
 		"/metrics": c.showMetrics, "/order": c.showOrder, "/jobs": c.showJobs, "/jobs/{id}": c.showJob,
 		"/jobs/{id}/output": c.showOutput, "/events": c.showEvents, "/map": c.showMap, "/audit": c.showAudit,
 		"/audit/{index}": c.showRecord, "/joining": c.showJoining, "/frame": showFrame, "/": showNotFound,
+		"/inventory": c.showInventory, "/changes": c.showInventory,
 	} {
 		mux.Handle("GET "+pattern, c.servePage(show))
 	}
@@ -173,5 +174,6 @@ func (c *Console) listActions() map[string]action {
 		"/jobs/{id}/cancel": c.cancelJob, "/groups": c.addToGroup, "/map/build": c.buildMap,
 		"/joining/sign": c.signRequest, "/joining/reject": c.rejectRequest, "/joining/approve": c.approveNode,
 		"/joining/line": c.makeInstallLine, "/audit/verify": c.startVerification,
+		"/labels": c.setLabel, "/maintenance": c.beginMaintenance, "/maintenance/end": c.endMaintenance,
 	}
 }

@@ -54,6 +54,8 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		{"job", job, "all 3 stages are over", "9 machines", "Linux"},
 		{"output", job + "/output?machine=web02", "Linux"},
 		{"events", "/events", "the demo's rule"},
+		{"inventory", "/inventory?target=web*&section=users", "root", "web["},
+		{"changes", "/changes", "Outside Dominion"},
 		{"map", "/map", "berlin", "1 away"},
 		{"audit", "/audit", "command.run"},
 		{"record", "/audit/3", "followed these hashes"},

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,9 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/machinelist"
 	"dominion/internal/modules/facts"
@@ -23,13 +20,13 @@ const maxFactLines = 40
 
 type machinePage struct {
 	machinelist.Machine
-	Twins   []machinelist.Machine // These are all machines of its name, if there are several.
-	Details []fact
-	Metrics *metrics
-	Events  []document.Event
-	Jobs    []client.JobInfo
-	Lack    error
-	Tree    bool
+	Twins    []machinelist.Machine // These are all machines of its name, if there are several.
+	Details  []fact
+	Metrics  *metrics
+	Timeline []moment
+	Gaps     []string // They say which changes the timeline may lack.
+	Lack     error
+	Tree     bool
 }
 
 type fact struct {
@@ -60,13 +57,7 @@ func (c *Console) showMachine(ctx context.Context, r *request) (view, error) {
 	if d.Connected {
 		d.Metrics = c.sampleMetrics(r, l, name)
 	}
-	d.Events, d.Lack = listEvents(ctx, c.conn, &apipb.EventsRequest{Target: name, Limit: maxRecents})
-	search := &apipb.Search{Machine: name}
-	if err = c.conn.CanSearch(ctx, search); err == nil {
-		d.Jobs, err = c.conn.Jobs(ctx, client.JobFilter{Search: search})
-	}
-	d.Jobs = withoutGraphJobs(d.Jobs)
-	d.Jobs, d.Lack = d.Jobs[:min(len(d.Jobs), maxRecents)], cmp.Or(d.Lack, err)
+	d.Timeline, d.Gaps, d.Lack = c.readTimeline(ctx, name, d.Via != "")
 	v.data = d
 	return v, nil
 }

@@ -18,6 +18,7 @@ import (
 	"dominion/internal/document"
 	"dominion/internal/fleettest"
 	"dominion/internal/machinelist"
+	"dominion/internal/minion"
 )
 
 // hostile tries to become an element, an attribute, a script, an event of the stream, and a terminal's command.
@@ -160,4 +161,24 @@ func TestLongFailureShowsItsEnd(t *testing.T) {
 	if good := answers[1]; good.More != 100-maxAnswerLines || good.Lines[0].Text != "first" {
 		t.Errorf("the success is %+v", good)
 	}
+}
+
+func TestMachinePageMarksItAndShowsItsChanges(t *testing.T) {
+	t.Parallel()
+	f := fleettest.New(t, 0)
+	f.Enrol("m01", minion.Config{Inventory: new(true), InventorySkip: []string{"ports", "updates"}})
+	f.Await(1)
+	v := startConsole(t, Options{Conn: f.Conn})
+	job, _ := v.post("/order", "target=m01&seen=1&do=send&method=track.add&arg.paths=/etc/passwd")
+	v.await(job, "state done")
+	v.await("/machines/m01", "/etc/passwd added")
+	v.await("/changes?q=passwd", `href="`+job+`">track.add, root`)
+	v.await("/inventory?section=files", "/etc/passwd")
+	v.await("/inventory?section=files&day=2020-01-01", "the history begins later")
+	v.post("/labels", "target=m01&key=rack&value=a3")
+	v.post("/maintenance", "target=m01&for=1h&reason=disk")
+	v.await("/machines/m01", "rack=a3")
+	v.await("/machines/m01", "by root (disk)")
+	v.post("/maintenance/end", "target=m01")
+	v.await("/machines/m01", "Begin maintenance")
 }

@@ -78,4 +78,6 @@ type Rule struct {
 	Signer   string `json:"signer"`
 	Revoked  bool   `json:"revoked"` // the rule ended because its signer was revoked
 	Denied   bool   `json:"denied"`  // the rule rests because the policy no longer lets its signer set rules
+
+	Outside []string `json:"outside,omitempty"`
 }

@@ -46,6 +46,8 @@ type Simulation struct {
 	Outputs bool
 	// Facts gives each machine the facts of this one. Otherwise they have none.
 	Facts bool
+	// Inventory gives each machine 900 packages.
+	Inventory bool
 }
 
 // syncing limits the journals of a crowd that sync at once. More would only queue for the disk, each
@@ -107,6 +109,10 @@ func (s Simulation) Run(ctx context.Context) error {
 			}
 			defer func() { _ = j.Close() }() // all promised data is on disk already
 			opt.Journal = j
+		}
+		if s.Inventory {
+			opt.Inventory = newSimulatedInventory(i)
+			wg.Go(func() { opt.Inventory.Run(ctx) })
 		}
 		one, err := newSimulated(opt, ca)
 		if err != nil {

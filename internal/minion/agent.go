@@ -15,6 +15,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/minion/journal"
+	"dominion/internal/minion/observer"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/session"
@@ -66,6 +67,8 @@ type Options struct {
 	Forward forwardLog
 	// Events are sent to the overlords, from the first session on; nil: there are none.
 	Events Feed
+	// Inventory is reported to the overlords; nil: there is none. The caller runs it.
+	Inventory *observer.Observer
 	// Credit is the process's pool of stream windows; nil: one per session.
 	Credit *session.Pool
 	// Heartbeat sends the process's pings; nil: none are sent.
@@ -107,7 +110,8 @@ type Agent struct {
 	feed         Feed          // may be nil
 	upgrader     *upgrader     // may be nil
 
-	maintenance OwnMaintenance // It is zero in an agent without a state directory.
+	inventory   *observer.Observer // It may be nil.
+	maintenance OwnMaintenance     // It is zero in an agent without a state directory.
 
 	// The daemon sets these before the first session.
 	schedule  *schedule                                 // nil: the overlord holds timed orders
@@ -171,6 +175,9 @@ func New(opt Options) (*Agent, error) {
 	} else {
 		a.states.id = make([]byte, 16)
 		rand.Read(a.states.id) // never fails (crypto/rand since Go 1.24)
+	}
+	if a.inventory = opt.Inventory; a.inventory != nil {
+		a.features = []string{session.FeatureInventory}
 	}
 	a.version = cmp.Or(a.version, "devel")
 	if a.now == nil {

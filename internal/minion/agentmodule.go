@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"dominion/audit"
 	"dominion/call"
@@ -44,6 +45,7 @@ type parts struct {
 	gather facts.Gatherer // It adds the facts of the site to facts.all.
 
 	upgrader *upgrader
+	daemon   *daemon
 
 	serve      stream.Server
 	recordings *terminal.Recordings
@@ -70,6 +72,8 @@ func modules(p parts) []module.Module {
 		Methods: append([]module.Method{
 			module.Func("version", "Shows the agent's version.", module.Read, m.version, module.MethodOptions{}),
 			module.Func("log", "Shows the machine's own signed log of what it ran.", module.Read, m.log, module.MethodOptions{}),
+			module.Func("inventory", "Takes the inventory now, and reports it to the overlord.", module.Read,
+				p.daemon.lookNow, module.MethodOptions{Timeout: 10 * time.Minute}),
 		}, p.upgrader.methods()...),
 	})
 }

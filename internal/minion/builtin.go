@@ -3,6 +3,9 @@
 package minion
 
 import (
+	"slices"
+
+	"dominion/internal/inventory"
 	"dominion/internal/modules/clock"
 	"dominion/internal/modules/command"
 	"dominion/internal/modules/copy"
@@ -48,4 +51,10 @@ var Builtin = []module.Module{
 	sysctl.Module,
 	test.Module,
 	user.Module,
+}
+
+// listSources returns the sections of the inventory that need none of the agent's state.
+func listSources() ([]inventory.Source, func() inventory.Scheme) {
+	sources := slices.Concat(packages.Sources(), reboot.Sources(packages.StampDatabase), user.Sources())
+	return append(sources, service.Source(), network.Source()), packages.Scheme
 }

@@ -96,13 +96,19 @@ type Config struct {
 	// Absolute path of your own facts. Write access is limited as for `modules_dir`. See docs/own-facts.md.
 	// Default: `/etc/dominion/facts.d`. Example: `/opt/facts`.
 	FactsDir string `yaml:"facts_dir"`
+	// Report packages, users and more to the overlord, with their changes. See docs/inventory.md.
+	// Default: `on`. Example: `off`.
+	Inventory *bool `yaml:"inventory"`
+	// Sections of the inventory that are left out.
+	// Default: none. Example: `[ports, updates]`.
+	InventorySkip []string `yaml:"inventory_skip"`
 	// Absolute path of the Nagios plugins. Write access is limited as for `modules_dir`.
 	// Default: `/usr/lib/nagios/plugins`, else `/usr/lib64/nagios/plugins`. Example: `/opt/plugins`.
 	ChecksDir string `yaml:"checks_dir"`
 	// The user of these plugins, and what orders may run. See docs/monitoring.md.
 	Checks Checks `yaml:"checks"`
 
-	// Up to 64 rules that raise events. Each needs `check`, or else `when` or `critical`. See
+	// Up to 64 rules that raise events. Each needs `check`, `outside`, or else `when` or `critical`. See
 	// docs/monitoring.md.
 	// Default: none. Example: `[{name: busy, when: load.m5 > 8.0}]`.
 	Events []rules.Rule `yaml:"events"`
@@ -213,6 +219,8 @@ type settings struct {
 	terminal      Terminal
 	modulesDir    string
 	factsDir      string
+	inventory     bool
+	inventorySkip []string
 	modulesPush   bool
 	modulesMemory uint64 // bytes
 	checks        check.Plugins
@@ -288,7 +296,7 @@ func (c Config) check() (settings, error) {
 	if s.queued, err = bound("max_queued", c.MaxQueued, defaultQueued, 100_000); err != nil {
 		return settings{}, err
 	}
-	if err := cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c)); err != nil {
+	if err := cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c)); err != nil {
 		return settings{}, err
 	}
 	if s.rules, err = rules.Compile(c.Events); err != nil {

@@ -174,7 +174,7 @@ func (d *daemon) modules() []module.Module {
 	return modules(parts{
 		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checks, upgrader: &d.upgrader,
 		table: func() *module.Table { return d.agent.verifier.table() }, facts: func() []funcd.Fact { return d.agent.funcFacts() },
-		recordings: d.recordings, gather: d.gather,
+		recordings: d.recordings, gather: d.gather, daemon: d,
 		serve: func(ctx context.Context, env *module.Env, to stream.Target) error {
 			return d.agent.serveStream(ctx, env, to)
 		},
@@ -210,12 +210,13 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		Name: d.cfg.name, Trust: d.trust, Table: table, Overlords: d.enrolledWith(), Policy: pol, Own: d.own, Journal: d.jobs,
 		Save: d.dir.WriteFile, Saved: saved, Credit: session.NewPool(0), Heartbeat: d.clock, Log: d.log,
 		Version: d.cfg.version, Now: d.cfg.now, MaxRunning: d.cfg.running, MaxQueued: d.cfg.queued, OnRevocations: d.newList, Host: d.host,
-		Replica: d.replica, Forward: d.forwards(), Events: d.feed, upgrader: &d.upgrader,
+		Replica: d.replica, Forward: d.forwards(), Events: d.feed, Inventory: d.openInventory(), upgrader: &d.upgrader,
 	})
 	if err != nil {
 		return err
 	}
-	d.agent.features = []string{session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop}
+	d.agent.features = append(d.agent.features,
+		session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop)
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
@@ -289,6 +290,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	}
 	g.Go(func() error { d.renewals(accept); return nil })
 	g.Go(func() error { d.gatherFacts(accept); return nil })
+	g.Go(func() error { d.agent.inventory.Run(work); return nil })
 	g.Go(func() error { d.replica.Run(accept); return nil })
 	g.Go(func() error { d.reportMaintenance(accept); return nil })
 	g.Go(func() error { d.watchRules(accept); return nil })

@@ -43,9 +43,10 @@ type Embed struct {
 	Confd         Confd            // as in Config
 	Terminal      Terminal         // as in Config
 	Checks        Checks           // as in Config
-	ModulesDir    string           // as in Config, like the next two
+	ModulesDir    string           // as in Config, like the next three
 	ModulesPush   bool
 	ModulesMemory int
+	Inventory     *bool
 	Version       string       // of the agent; empty: "devel"
 	Log           *slog.Logger // nil: silent
 }
@@ -61,6 +62,7 @@ func NewEmbedded(e Embed) (*Embedded, error) {
 	c := Config{
 		Name: e.Name, State: e.State, Overlords: e.Addresses, Confd: e.Confd, Terminal: e.Terminal, Version: e.Version,
 		ModulesDir: e.ModulesDir, ModulesPush: e.ModulesPush, ModulesMemory: e.ModulesMemory, Checks: e.Checks,
+		Inventory: e.Inventory,
 	}
 	s, err := c.check()
 	if err != nil {
@@ -112,6 +114,7 @@ func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 		})
 	}
 	g.Go(func() error { d.gatherFacts(accept); return nil })
+	g.Go(func() error { d.agent.inventory.Run(work); return nil })
 	g.Go(func() error { d.replica.Run(accept); return nil })
 	g.Go(func() error {
 		<-accept.Done()

@@ -27,7 +27,10 @@ func (a *Agent) work(ctx context.Context, w *work) {
 	} else {
 		a.logOrder("order starts", w)
 		a.label(w)
-		r = a.perform(ctx, w)
+		endChange := a.beginChange(ctx, w)
+		if r = a.perform(ctx, w); r != nil {
+			defer endChange() // The answer goes first.
+		}
 	}
 	if r == nil { // the call ends after a restart of the agent
 		w.link.forget(w.id)

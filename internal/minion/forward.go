@@ -65,15 +65,8 @@ const waitForNews = -1
 // forward repeats step until the session ends. Between steps it waits for the returned delay or, if that
 // is waitForNews, for a signal on news. It stops if the overlord does not support the method.
 func (l *link) forward(what string, news <-chan struct{}, step func(context.Context) (again time.Duration, err error)) {
-	ctx, stop := context.WithCancel(l.ctx)
+	ctx, stop := l.sessionContext()
 	defer stop()
-	go func() { // ends with this function, or with the session
-		select {
-		case <-l.session.Done():
-			stop()
-		case <-ctx.Done():
-		}
-	}()
 	for {
 		wait, err := step(ctx)
 		switch code := call.CodeOf(err); {
@@ -96,6 +89,19 @@ func (l *link) forward(what string, news <-chan struct{}, step func(context.Cont
 			return
 		}
 	}
+}
+
+// sessionContext returns a context that ends with the session.
+func (l *link) sessionContext() (context.Context, context.CancelFunc) {
+	ctx, stop := context.WithCancel(l.ctx)
+	go func() {
+		select {
+		case <-l.session.Done():
+			stop()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, stop
 }
 
 // forwardOnce sends as many records as fit into one call, starting at an index. It returns the next index

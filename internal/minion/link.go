@@ -132,6 +132,9 @@ func (l *link) ready(s *session.Session) {
 	if l.agent.feed != nil {
 		l.wg.Go(l.forwardEvents)
 	}
+	if l.agent.inventory != nil {
+		l.wg.Go(l.forwardInventory)
+	}
 	l.wg.Go(func() { l.tellOffer(l.ctx) }) // it may have changed since HELLO
 	l.wg.Go(l.tellRefused)
 	if l.agent.opened != nil {
@@ -452,7 +455,7 @@ func (l *link) answer(id uint64, c *fleetpb.Call) (any, error) {
 		}
 		fallthrough
 	case session.MethodMap, session.MethodGroups, session.MethodLate, session.MethodEnrolment, session.MethodStop,
-		session.MethodOutputs, session.MethodPings:
+		session.MethodOutputs, session.MethodPings, session.MethodInventories:
 		if a.host == nil {
 			break
 		}

@@ -151,6 +151,7 @@ func (d *daemon) watchRules(ctx context.Context) {
 func (d *daemon) startWatcher(ctx context.Context, set rules.Set) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	w := rules.Watcher{Set: set, Spool: d.spool, Plugins: d.cfg.checks, Log: d.log}
+	w.Changes = d.agent.inventory.OutsideSince
 	var wg sync.WaitGroup
 	wg.Go(func() { w.Run(ctx) })
 	return func() {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"dominion/call"
 	"dominion/client"
@@ -16,10 +15,7 @@ import (
 // TellFiltered names the labels of --where that may be mistyped, the machines that it could not judge, and those in
 // maintenance. It also describes a sample.
 func TellFiltered(tell func(format string, args ...any), o *client.Options, r client.Resolved) {
-	lacked := "facts"
-	if strings.Contains(o.Where, "labels") {
-		lacked = "labels or facts"
-	}
+	lacked := phrase.ConditionData(o.Where)
 	for _, hint := range r.LabelHints {
 		tell("%s", hint)
 	}

@@ -131,6 +131,7 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewProofServiceHandler(auditAPI{o: o}, opts...))
 	mux.Handle(apipbconnect.NewMapServiceHandler(o.routes, opts...))
 	mux.Handle(apipbconnect.NewTreeServiceHandler(routes.TreeAPI{Router: o.routes}, opts...))
+	mux.Handle(apipbconnect.NewInventoryServiceHandler(routes.InventoryAPI{Router: o.routes}, opts...))
 	mux.Handle(apipbconnect.NewClusterServiceHandler(o.cluster, opts...))
 	mux.Handle(apipbconnect.NewNodeServiceHandler(o.nodes, opts...))
 	mux.Handle(apipbconnect.NewNodeControlServiceHandler(o.nodes, opts...))

@@ -33,6 +33,9 @@ func (o *Overlord) pruneLoop(ctx context.Context) {
 			continue // already reported
 		}
 		did, err := pruner.RunAt(ctx, now)
+		if err == nil {
+			err = o.targets.Inventories.Prune(ctx, now)
+		}
 		if did != (store.Pruned{}) {
 			o.Log.Info("pruned old data", "jobs", did.Jobs, "audit_records", did.Records, "certificates", did.Certs)
 		}

@@ -134,6 +134,12 @@ func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *
 		}
 		defer o.rules.Resend() // live groups may depend on facts
 		return struct{}{}, o.Storage.PutFacts(ctx, s.Peer().Name, c.Args)
+	case session.MethodInventory:
+		receipt, repackaged, err := o.targets.Inventories.Receive(ctx, s.Peer().Name, c.Args)
+		if repackaged { // Live groups may depend on packages.
+			o.rules.Resend()
+		}
+		return receipt, err
 	case session.MethodRecords:
 		return o.minionRecords(ctx, s.Peer().Name, c.Args)
 	case session.MethodEvents:

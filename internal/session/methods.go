@@ -256,6 +256,8 @@ type MatchResult struct {
 	Problem  string `json:"problem,omitempty"`  // why it can decide for no machine
 	// Labels lists each KEY and KEY=VALUE of the condition that was set at this overlord.
 	Labels []string `json:"labels,omitempty"`
+	// Packages has those of the condition that some machine has, and says whether a version has an epoch.
+	Packages map[string]bool `json:"packages,omitempty"`
 }
 
 // Limits of GroupsArgs and GroupsResult.

@@ -23,7 +23,14 @@ type peers struct {
 func startPeers(t *testing.T, machines int) peers {
 	t.Helper()
 	needPrograms(t, "clush", "rsync", "scp")
-	s := startSite(t, program.Today(t), machines)
+	s := startSite(t, program.Today(t), 0)
+	if machines > 1 { // They share one host, where each would ask apt for the same updates.
+		s.config = s.write("minion.yaml", "inventory_skip: [updates]")
+	}
+	for i := range machines {
+		s.minion(fmt.Sprintf("m%02d", i+1))
+	}
+	s.await(machines)
 	p := peers{t, s.login("alice").shell()}
 	p.sh.hang = 10 * time.Minute
 	login := s.sshd() + " HostName 127.0.0.1\n StrictHostKeyChecking accept-new\n"

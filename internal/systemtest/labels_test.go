@@ -69,7 +69,7 @@ func TestFleetLabelsAfterAnUpgrade(t *testing.T) {
 	s := startSite(t, released, 2)
 	s.token("token", "--name", "spare")
 	s.install(program.Today(t))
-	for _, line := range []string{"label set m01 a=b", "maintenance m01 --for 1h", "token create --name x --label a=b"} {
+	for _, line := range []string{"changes", "label set m01 a=b", "maintenance m01 --for 1h", "token create --name x --label a=b"} {
 		s.root.ends(1, line).tells("too old")
 	}
 	s.overlord.stop()
@@ -80,6 +80,7 @@ func TestFleetLabelsAfterAnUpgrade(t *testing.T) {
 	s.overlord.kill()
 	s.up()
 	s.await(2)
+	s.root.ends(3, "changes").tells("unknown: m[01-02] (2): the agent is too old")
 	const order = `run * --where labels.env=="prod" -- echo done`
 	s.root.do(order).prints("m01").tells("left out m02")
 	s.install(released)

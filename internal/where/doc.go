@@ -15,6 +15,9 @@
 // and CEL's standard functions and macros (has, all, exists, exists_one, map, filter). Integers and floats
 // may be compared with each other. An expression must be boolean.
 //
+// pkg("a") < version("1.2") holds if any installed version of the package does, and pkg("a") alone if it is installed.
+// version(x) < version(y) compares any two texts as dpkg would.
+//
 // # Unknown and missing facts
 //
 // Compile checks an expression against the schema. An unknown fact is an error that wraps ErrCondition and

@@ -60,7 +60,7 @@ type part struct {
 
 // Compile parses and checks an expression. Errors wrap ErrCondition.
 func (f *Figures) Compile(text string) (*Condition, error) {
-	tree, prog, err := f.language.compile(text, cel.EvalOptions(cel.OptTrackState))
+	tree, prog, err := f.language.compile(text, nil, cel.EvalOptions(cel.OptTrackState))
 	if err != nil {
 		return nil, err
 	}

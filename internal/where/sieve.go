@@ -26,7 +26,7 @@ func (e *Expr) NewSieve() *Sieve { return &Sieve{expr: e, verdicts: make(map[str
 // Matches reports whether a machine matches, as Expr.Judge does. It saves time only for a machine with Members.
 func (s *Sieve) Matches(ctx context.Context, m Machine) (bool, error) {
 	e := s.expr
-	if m.Members == nil || e.names || e.labels.all {
+	if m.Members == nil || e.names || e.labels.all || m.Packages != nil {
 		matches, _, err := e.Judge(ctx, m)
 		return matches, err
 	}

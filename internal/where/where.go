@@ -62,6 +62,7 @@ func New(facts []module.Field) *Language {
 		cel.Variable("facts", cel.ObjectType(typeName(factsPath))),
 		cel.Variable("labels", cel.MapType(cel.StringType, cel.StringType)),
 	}
+	l.vars = append(l.vars, declarePackages()...)
 	return l
 }
 
@@ -75,24 +76,29 @@ type Expr struct {
 	reads []string // These are the names in facts, sorted.
 	names bool     // It reads the machine's name.
 
-	labels labelReads
-	site   siteKinds
+	labels   labelReads
+	site     siteKinds
+	packages packageReads
 }
 
 // Compile parses and checks an expression. Errors wrap ErrCondition.
 func (l *Language) Compile(text string) (*Expr, error) {
-	tree, prog, err := l.compile(text)
+	var packages packageReads
+	tree, prog, err := l.compile(text, packages.extract)
 	if err != nil {
 		return nil, err
 	}
-	e := &Expr{text: text, facts: l.objects[typeName(factsPath)].only(used(tree)), prog: prog}
+	e := &Expr{text: text, facts: l.objects[typeName(factsPath)].only(used(tree)), prog: prog, packages: packages}
 	e.named, e.all = groupsOf(tree)
 	e.labels, e.site = findLabelReads(tree), findSiteKinds(tree)
 	e.reads, e.names = slices.Sorted(maps.Keys(e.facts.fields)), readsName(tree)
 	return e, nil
 }
 
-func (l *Language) compile(text string, options ...cel.ProgramOption) (*cel.Ast, cel.Program, error) {
+// compile lets rewrite change the tree before its check. rewrite may be nil.
+func (l *Language) compile(
+	text string, rewrite func(*cel.Ast) error, options ...cel.ProgramOption,
+) (*cel.Ast, cel.Program, error) {
 	refusef := func(format string, args ...any) error { return refusal{l.words.before + fmt.Sprintf(format, args...)} }
 	if strings.TrimSpace(text) == "" {
 		return nil, nil, refusef("it is empty; write for example %s", l.words.example())
@@ -117,7 +123,15 @@ func (l *Language) compile(text string, options ...cel.ProgramOption) (*cel.Ast,
 	if err != nil {
 		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
 	}
-	tree, issues := env.Compile(text)
+	tree, issues := env.Parse(text)
+	if issues.Err() == nil && rewrite != nil {
+		if err := rewrite(tree); err != nil {
+			return nil, nil, refusef("%v", err)
+		}
+	}
+	if issues.Err() == nil {
+		tree, issues = env.Check(tree)
+	}
 	if err := issues.Err(); err != nil {
 		return nil, nil, refusef("%s", l.explain(p, text, issues))
 	}
@@ -196,6 +210,10 @@ type Machine struct {
 	Facts  []byte // a JSON object; empty: it never sent any
 	// Members may hold the members of Facts. A caller that judges a machine again and again saves most of the time so.
 	Members map[string]json.RawMessage
+	// Packages is nil if they are not known.
+	Packages *Packages
+	// Elsewhere says that another overlord has the facts, so that not even has() can be decided.
+	Elsewhere bool
 }
 
 // Judge reports whether a machine matches. lacks is set if the condition cannot be decided, for example
@@ -212,6 +230,9 @@ func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err e
 		m.Groups = []string{}
 	}
 	vars := map[string]any{"name": m.Name, "groups": m.Groups, "facts": facts, "labels": m.Labels}
+	if vars[testsVariable] = e.packages.run(m.Packages); m.Elsewhere {
+		delete(vars, "facts")
+	}
 	out, _, err := e.prog.ContextEval(ctx, vars)
 	if ctx.Err() != nil {
 		return false, nil, context.Cause(ctx)

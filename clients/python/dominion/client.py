@@ -15,6 +15,8 @@ from typing import Any, Literal
 from dominion import program
 from dominion.errors import Error, Incomplete, NoMatch
 
+_WARNINGS = ("left out", "no machine has the label ", "no machine is known ", "version ", "not enrolled: ", "unknown: ")
+
 
 @dataclass(frozen=True)
 class Answer:
@@ -119,10 +121,23 @@ class Client:
         """End the maintenance of machines, and return those that had one."""
         return [row["machine"] for row in self._ask(["maintenance", "--end"], target)["maintenance"]]
 
-    def _ask(self, command: list[str], *words: str) -> Any:
+    def inventory(
+        self, target: str = "*", section: str = "packages", pattern: str = "", *, as_of: str | None = None
+    ) -> dict[str, Any]:
+        """Return the "items" of a section, and the machines that are "unknown" or "stale"."""
+        return dict(self._ask(["inventory", *program.flags(as_of=as_of)], target, section, pattern, partly=True))
+
+    def changes(
+        self, target: str = "*", section: str = "", pattern: str = "", *, since: str | None = None, limit: int = 1000
+    ) -> dict[str, Any]:
+        """Return the newest "changes", whether there are "more", and the machines that are "unknown" or "stale"."""
+        command = ["changes", *program.flags(since=since, limit=limit)]
+        return dict(self._ask(command, target, section, pattern, partly=True))
+
+    def _ask(self, command: list[str], *words: str, partly: bool = False) -> Any:
         argv = [program.find(), *command, "--output=json", *self._flags, "--", *words]
         done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)
-        _check(done.returncode, done.stderr, (program.DONE,))
+        _check(done.returncode, done.stderr, (program.DONE, program.INCOMPLETE) if partly else (program.DONE,))
         return json.loads(done.stdout)
 
 
@@ -132,7 +147,7 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
     if status not in good:
         raise NoMatch(text) if status == program.NO_MATCH else Error(text)
     for line in text.splitlines():
-        if line.partition(": ")[2].startswith(("left out ", "no machine has the label ", "not enrolled: ")):
+        if line.partition(": ")[2].startswith(_WARNINGS):
             warnings.warn(line, stacklevel=4)
 
 

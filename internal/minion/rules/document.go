@@ -54,6 +54,9 @@ func (d Document) Compile() (Set, error) {
 			Name: config.Text{Value: r.Name}, When: config.Text{Value: r.When}, Critical: config.Text{Value: r.Critical},
 			For: config.Duration(r.For), Every: config.Duration(r.Every), Text: r.Text,
 		}
+		if list[i].Outside = r.Outside(); list[i].Outside != nil {
+			list[i].When.Value = ""
+		}
 	}
 	set, err := Compile(list)
 	if e, ok := errors.AsType[*config.Error](err); ok {

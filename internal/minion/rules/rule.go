@@ -17,6 +17,7 @@ import (
 
 	"dominion/internal/config"
 	"dominion/internal/event"
+	"dominion/internal/inventory"
 	"dominion/internal/modules/check"
 	"dominion/internal/modules/metric"
 	"dominion/internal/truncate"
@@ -41,7 +42,7 @@ type Rule struct {
 	// Condition in CEL over the metrics of `metric.read`.
 	// Default: none. Example: `disk["/"].percent > 90`.
 	When config.Text `yaml:"when"`
-	// Level of the event while `when` holds: warning or critical.
+	// Level of the event of `when` or `outside`: warning or critical.
 	// Default: `warning`. Example: `critical`.
 	Level config.Text `yaml:"level"`
 	// Second condition. While it holds, the event is critical.
@@ -50,6 +51,9 @@ type Rule struct {
 	// Plugin in `checks_dir` and its arguments. Its exit status gives the level. No shell reads the words.
 	// Default: none. Example: `[check_http, -H, localhost]`.
 	Check Command `yaml:"check"`
+	// Sections of the inventory. A change there that no order explains raises the event for an hour.
+	// Default: none. Example: `[packages, users, keys]`.
+	Outside []string `yaml:"outside"`
 	// Time that a state must last before it raises an event, up to 24h.
 	// Default: `0`. Example: `10m`.
 	For config.Duration `yaml:"for"`
@@ -86,6 +90,7 @@ type rule struct {
 	when, critical *where.Condition // nil: none
 	level          event.Level
 	check          []string // nil: none
+	outside        []string // nil: none
 	hold, every    time.Duration
 	text           string
 }
@@ -136,7 +141,13 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 		return nil, wrong(max(r.Name.Line, r.When.Line, r.Check.Line), "name", err)
 	}
 	conditions := r.When.Value != "" || r.Critical.Value != ""
-	switch {
+	switch err := inventory.CheckSections(r.Outside...); {
+	case err != nil:
+		return nil, wrong(r.Name.Line, "outside", err)
+	case len(r.Outside) > 0 && (conditions || len(r.Check.Words) > 0 || r.For != 0):
+		return nil, wrong(r.Name.Line, "outside", fmt.Errorf("rule %s cannot also have a condition, check or for", out.name))
+	case len(r.Outside) > 0:
+		out.outside = r.Outside
 	case conditions == (len(r.Check.Words) > 0):
 		return nil, wrong(r.Name.Line, "name", fmt.Errorf("rule %s wants either conditions, when or critical, or a check", out.name))
 	case len(r.Check.Words) > 0 && !check.NameShape().MatchString(r.Check.Words[0]):
@@ -158,8 +169,8 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 	}
 	if r.Level.Value != "" {
 		l, err := event.ParseLevel(r.Level.Value)
-		if err != nil || l != event.Warning && l != event.Critical || r.When.Value == "" {
-			return nil, wrong(r.Level.Line, "level", fmt.Errorf("%q: use warning or critical; it applies only to when", r.Level.Value))
+		if err != nil || l != event.Warning && l != event.Critical || r.When.Value == "" && out.outside == nil {
+			return nil, wrong(r.Level.Line, "level", fmt.Errorf("%q: use warning or critical; it applies only to when and outside", r.Level.Value))
 		}
 		out.level = l
 	}

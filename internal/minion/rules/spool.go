@@ -101,15 +101,18 @@ func trim(events []event.Event) []event.Event {
 }
 
 // level returns a rule's current level.
-func (s *Spool) level(rule string) event.Level {
+func (s *Spool) level(rule string) event.Level { return s.last(rule).Level }
+
+// last returns a rule's newest event, or the zero value.
+func (s *Spool) last(rule string) event.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := len(s.book.Events) - 1; i >= 0; i-- {
 		if s.book.Events[i].Name == rule {
-			return s.book.Events[i].Level
+			return s.book.Events[i]
 		}
 	}
-	return event.OK
+	return event.Event{}
 }
 
 // retire clears the events of rules that no longer exist.

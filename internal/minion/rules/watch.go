@@ -30,6 +30,7 @@ type Watcher struct {
 	Set     Set
 	Spool   *Spool        // required
 	Plugins check.Plugins // of rules with a check
+	Changes Changes       // of rules with outside
 	Log     *slog.Logger  // required
 }
 
@@ -51,7 +52,7 @@ func (w *Watcher) Run(ctx context.Context) {
 func (w *Watcher) watch(ctx context.Context, r *rule, slots chan struct{}) {
 	s := &state{level: w.Spool.level(r.name)}
 	look := func(ctx context.Context) (finding, error) { return w.run(ctx, r, slots) }
-	if r.check == nil {
+	if r.check == nil && r.outside == nil {
 		m := metric.NewSampler(r.needs())
 		m.Begin()
 		look = func(ctx context.Context) (finding, error) { return r.judge(ctx, m) }
@@ -66,6 +67,10 @@ func (w *Watcher) watch(ctx context.Context, r *rule, slots chan struct{}) {
 			return
 		case now := <-next.C:
 			next.Reset(r.every)
+			if r.outside != nil {
+				w.raiseOutside(r, now)
+				continue
+			}
 			f, err := look(ctx)
 			if err != nil {
 				return // ctx has ended

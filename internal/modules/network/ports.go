@@ -26,20 +26,28 @@ const (
 	udpClosed = 0x07
 )
 
-func ports(ctx context.Context, _ *module.Env, in PortsIn) (Ports, error) {
-	var all []socket
+// readListeners lists the listening sockets of tcp, udp or all.
+func readListeners(protocol string) (all []socket, _ error) {
 	for _, t := range []struct {
 		file, protocol string
 		state          uint64
 	}{{"tcp", "tcp", tcpListen}, {"tcp6", "tcp", tcpListen}, {"udp", "udp", udpClosed}, {"udp6", "udp", udpClosed}} {
-		if in.Protocol != "all" && in.Protocol != t.protocol {
+		if protocol != "all" && protocol != t.protocol {
 			continue
 		}
 		text, err := sockets.ReadTable("/proc/self/net/" + t.file)
 		if err != nil {
-			return Ports{}, err
+			return nil, err
 		}
 		all = append(all, parseSockets(text, t.protocol, t.state)...)
+	}
+	return all, nil
+}
+
+func ports(ctx context.Context, _ *module.Env, in PortsIn) (Ports, error) {
+	all, err := readListeners(in.Protocol)
+	if err != nil {
+		return Ports{}, err
 	}
 	all = slices.DeleteFunc(all, func(s socket) bool { return in.Port != 0 && s.Port.Port != in.Port })
 	slices.SortFunc(all, func(a, b socket) int {

@@ -41,6 +41,8 @@ func (a *aptManager) available(ctx context.Context, _ inventory, security bool) 
 	return o, err
 }
 
+const noLists = "apt has no package lists; refresh=true fetches them"
+
 // staleWarning returns a warning if the lists are missing or old. apt itself finds no updates then.
 func (a *aptManager) staleWarning() string {
 	files, _ := filepath.Glob(a.m.root + "/var/lib/apt/lists/*_*") // the pattern is valid
@@ -52,7 +54,7 @@ func (a *aptManager) staleWarning() string {
 	}
 	switch {
 	case newest.IsZero():
-		return "apt has no package lists; refresh=true fetches them"
+		return noLists
 	case time.Since(newest) > staleLists:
 		return "apt's newest package list is from " + newest.UTC().Format(time.DateOnly) + "; refresh=true fetches new ones"
 	}

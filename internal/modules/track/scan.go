@@ -19,6 +19,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/inventory"
 	"dominion/internal/modules/place"
 )
 
@@ -39,6 +40,7 @@ type File struct {
 type known struct {
 	File
 	Content []byte `json:"content,omitempty"`
+	stamp   string // It is from before the digest.
 }
 
 // files maps paths to files.
@@ -58,6 +60,10 @@ func (w watch) covers(name string) bool { return w.Path == name || w.Recursive &
 
 // scan adds the current state of a watch's files.
 func (f files) scan(ctx context.Context, w watch, digests bool) error {
+	return f.scanFrom(ctx, walk{watch: w, digests: digests})
+}
+
+func (f files) scanFrom(ctx context.Context, w walk) error {
 	p, err := place.Open(w.Path)
 	if missing(err) {
 		return nil
@@ -67,13 +73,14 @@ func (f files) scan(ctx context.Context, w watch, digests bool) error {
 		return nil
 	}
 	defer p.Close()
-	return f.look(ctx, walk{w, digests}, p, w.Path, 0)
+	return f.look(ctx, w, p, w.Path, 0)
 }
 
 // walk is a watch with the options of one scan.
 type walk struct {
 	watch
 	digests bool
+	earlier files // A file that still has its stamp of then is not read again.
 }
 
 // look adds the entry at p and, in a recursive watch, everything below it. Invalid UTF-8 in names is
@@ -88,7 +95,7 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 		return nil
 	}
 	if !w.FilesOnly || info.Mode().IsRegular() {
-		k, err := w.describe(ctx, p, info)
+		k, err := w.describe(ctx, p, name, info)
 		if err != nil {
 			return err
 		}
@@ -138,8 +145,11 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 var kinds = map[fs.FileMode]string{0: "file", fs.ModeDir: "directory", fs.ModeSymlink: "link", fs.ModeNamedPipe: "fifo", fs.ModeSocket: "socket"}
 
 // describe returns a file's state. It fails only if ctx ends.
-func (w walk) describe(ctx context.Context, p *place.Place, info fs.FileInfo) (*known, error) {
-	k := &known{}
+func (w walk) describe(ctx context.Context, p *place.Place, name string, info fs.FileInfo) (*known, error) {
+	k := &known{stamp: string(inventory.AppendStamp(nil, info.Sys().(*syscall.Stat_t)))}
+	if old := w.earlier[name]; old != nil && old.stamp == k.stamp && old.Problem == "" {
+		return old, context.Cause(ctx)
+	}
 	k.set(info)
 	switch {
 	case k.Kind == "link":

@@ -63,7 +63,11 @@ func (t *Tracker) read(ctx context.Context) (*state, error) {
 		return nil, err
 	}
 	defer release()
-	return t.load()
+	s, err := t.load()
+	if err == nil {
+		t.watches.Store(new(slices.Clone(s.Watches)))
+	}
+	return s, err
 }
 
 func (t *Tracker) load() (*state, error) {
@@ -129,6 +133,8 @@ func (t *Tracker) change(ctx context.Context, dry bool, fn func(*state) error) (
 	if after, err = json.Marshal(s); err == nil {
 		err = t.dir.WriteFile(fileState, after)
 	}
-	out.Changed = err == nil
+	if out.Changed = err == nil; out.Changed {
+		t.watches.Store(new(s.Watches))
+	}
 	return out, err
 }

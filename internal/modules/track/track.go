@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -41,6 +42,8 @@ type Tracker struct {
 	dir  store
 	busy chan struct{} // capacity 1; the lock on the state
 	now  func() time.Time
+
+	watches atomic.Pointer[[]watch] // They are those of the state, once that was read.
 }
 
 // New returns a tracker that keeps its state in dir, in the file "track".

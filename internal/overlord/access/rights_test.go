@@ -106,7 +106,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
 	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
 	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
-	MaintenanceService/ListMaintenance`
+	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

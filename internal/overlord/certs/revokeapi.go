@@ -179,7 +179,7 @@ func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string
 }
 
 // forgetMachine removes a revoked machine from the groups and labels in loses, so that the next machine of its name
-// inherits no rights. With facts it deletes its facts, address and maintenance.
+// inherits no rights. With facts it deletes its facts, inventory, address and maintenance.
 func (cm *Manager) forgetMachine(
 	ctx context.Context, c caller.Caller, name string, loses *apipb.RevokeCertResponse, facts bool,
 ) error {
@@ -201,7 +201,9 @@ func (cm *Manager) forgetMachine(
 	if err := cm.Storage.EndMaintenance(ctx, c.Actor(), "the machine was removed", isIts); err != nil {
 		return err
 	}
-	return cm.db().Update(ctx, func(tx *store.Tx) error { return tx.DeleteMinion(ctx, name) })
+	return cm.db().Update(ctx, func(tx *store.Tx) error {
+		return errors.Join(tx.DeleteMinion(ctx, name), tx.DeleteInventory(ctx, name))
+	})
 }
 
 // removeRevoked removes what an earlier revocation left of a name. It returns notFound if the name is unknown.

@@ -16,6 +16,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/groupsource"
 	"dominion/internal/session"
+	"dominion/internal/where"
 	"dominion/target"
 )
 
@@ -188,7 +189,8 @@ type groupsFinder struct {
 	verdicts map[string]verdicts // on the condition, by the overlord's path
 
 	labelsBelow map[string]bool // Sub-overlords know these labels of the condition.
-	hints       []string        // They name labels that may be mistyped.
+	packages    where.SeenPackages
+	hints       []string // They name labels and packages that may be mistyped.
 }
 
 // newGroupsFinder returns a finder for a map. Until gather runs, it knows only the local groups.
@@ -196,7 +198,7 @@ func (rt *Router) newGroupsFinder(ix *delegation.Index) *groupsFinder {
 	return &groupsFinder{
 		rt: rt, ix: ix, usable: func(hop string) bool { return rt.Fleet.Session(hop) != nil },
 		below: make(map[string][]string), mute: make(map[string]bool), sourced: make(map[string][]string), verdicts: make(map[string]verdicts),
-		labelsBelow: make(map[string]bool),
+		labelsBelow: make(map[string]bool), packages: make(where.SeenPackages),
 	}
 }
 

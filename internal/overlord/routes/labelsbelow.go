@@ -94,7 +94,7 @@ func (g *groupsFinder) decidesAlone(cond *condition, machine string) bool {
 		return false
 	}
 	own := g.rt.Storage.Labels.Of(machine)
-	return !cond.ReadsFacts() && !slices.ContainsFunc(uses, func(u where.LabelUse) bool { return own[u.Key] == "" })
+	return !cond.TrustsMachine() && !slices.ContainsFunc(uses, func(u where.LabelUse) bool { return own[u.Key] == "" })
 }
 
 // membersAmong returns the members of a group. A live one is tried on the own machines, and on some below.

@@ -43,11 +43,14 @@ func (rt *Router) matchBelow(ctx context.Context, in *session.GroupsArgs) *sessi
 		in.Where = "" // Without the labels, the overlords below would judge wrongly.
 		return &session.MatchResult{Problem: err.Error()}
 	}
-	fit, unjudged, err := rt.targets.JudgeForParent(ctx, cond, rt.Fleet.Names(), members, above)
+	v, err := rt.targets.JudgeForParent(ctx, cond, rt.Fleet.Names(), members, above)
 	if err != nil {
 		return &session.MatchResult{Problem: err.Error()}
 	}
-	return &session.MatchResult{Names: target.Fold(fit), Unjudged: target.Fold(unjudged), Labels: rt.listKnownLabels(cond)}
+	return &session.MatchResult{
+		Names: target.Fold(v.Fit), Unjudged: target.Fold(v.Unjudged), Labels: rt.listKnownLabels(cond),
+		Packages: v.Packages,
+	}
 }
 
 // unitedMembers merges the local members of a condition's groups with the folded ones from the parent.
@@ -153,10 +156,17 @@ func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, roo
 		*l.to = names
 	}
 	g.verdicts[at.String()] = v
+	g.notePackages(m.Packages)
 	for _, known := range m.Labels {
 		g.labelsBelow[known] = true
 	}
 	return nil
+}
+
+func (g *groupsFinder) notePackages(seen where.SeenPackages) {
+	for name, hasEpoch := range seen {
+		g.packages[name] = g.packages[name] || hasEpoch
+	}
 }
 
 // judge returns the machines that satisfy a condition and those that cannot be judged, both sorted. Each
@@ -195,11 +205,13 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 	}
 	unjudged = slices.Concat(unjudged, routing.Conflicts)
 	slices.Sort(own)
-	f, u, err := g.rt.targets.Judge(ctx, cond.Expr, own, members)
+	here, err := g.rt.targets.Judge(ctx, cond.Expr, own, members)
 	if err != nil {
 		return nil, nil, err
 	}
-	fit, unjudged = slices.Concat(fit, f), slices.Concat(unjudged, u)
+	g.notePackages(here.Packages)
+	g.hints = append(g.hints, cond.HintAtPackages(g.packages)...)
+	fit, unjudged = slices.Concat(fit, here.Fit), slices.Concat(unjudged, here.Unjudged)
 	slices.Sort(fit)
 	slices.Sort(unjudged)
 	return slices.Compact(fit), slices.Compact(unjudged), nil

@@ -184,8 +184,9 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 		return nil, err
 	}
 	var tooOld []string
+	needsInventory := slices.ContainsFunc(doc.Rules, func(r rules.Shared) bool { return r.Outside() != nil })
 	for _, s := range k.Fleet.SessionsOf(members) {
-		if !s.PeerHas(session.FeatureRules) {
+		if !s.PeerHas(session.FeatureRules) || needsInventory && !s.PeerHas(session.FeatureInventory) {
 			tooOld = append(tooOld, s.Peer().Name)
 		}
 	}

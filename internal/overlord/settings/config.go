@@ -143,6 +143,9 @@ type Config struct {
 	// As in minion.yaml, for the agent inside a sub-overlord.
 	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
+	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Default: `on`. Example: `off`.
+	Inventory *bool `yaml:"inventory"`
 	// Network boot of bare machines. See docs/provisioning.md.
 	Provision ProvisionConfig `yaml:"provision"`
 

@@ -8,7 +8,7 @@ import (
 
 // RetentionConfig is the key retention of overlord.yaml. Data beyond an age or size limit are removed.
 type RetentionConfig struct {
-	// Time that closed jobs and their results stay; 0 keeps them for ever.
+	// Time that closed jobs, their results and the changes of inventories stay; 0 keeps them for ever.
 	// Default: `365d`. Example: `90d`.
 	Results *Duration `yaml:"results"`
 	// Total size of all jobs' outputs.

@@ -113,7 +113,7 @@ func compileOnLabels(condition string) *where.Expr {
 	if !strings.Contains(condition, "labels") {
 		return nil
 	}
-	if e, err := where.New(facts.Schema()).Compile(condition); err == nil && e.ReadsLabels() && !e.ReadsFacts() {
+	if e, err := where.New(facts.Schema()).Compile(condition); err == nil && e.ReadsLabels() && !e.TrustsMachine() {
 		return e
 	}
 	return nil

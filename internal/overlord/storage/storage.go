@@ -201,6 +201,9 @@ func (k *Storage) Arrived(ctx context.Context, s *session.Session) error {
 		name, now := s.Peer().Name, time.Now()
 		version, address := truncate.Bytes(s.PeerHello().AgentVersion, 64), s.RemoteAddr().String()
 		err := tx.SeeMinion(ctx, name, now, version, address)
+		if err == nil && !s.PeerHas(session.FeatureInventory) {
+			return tx.StopInventory(ctx, name)
+		}
 		if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}

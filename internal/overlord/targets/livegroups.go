@@ -30,8 +30,8 @@ func (tr *Resolver) LiveMembers(ctx context.Context, g *storage.LiveGroup, among
 	if named, all := cond.Groups(); all || len(named) > 0 {
 		return nil, call.Errorf(call.Invalid, "the condition of a group cannot ask for groups")
 	}
-	fit, _, err := tr.Judge(ctx, cond, res.Names, nil)
-	return fit, err
+	v, err := tr.Judge(ctx, cond, res.Names, nil)
+	return v.Fit, err
 }
 
 // AllGroups returns the members of every group. Live groups are evaluated over among, which is sorted.

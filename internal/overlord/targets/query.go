@@ -4,18 +4,15 @@ package targets
 import (
 	"context"
 	"errors"
-	"fmt"
-	"iter"
 	"slices"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/groupsource"
-	"dominion/internal/label"
 	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
-	"dominion/internal/store"
+	"dominion/internal/overlord/inventories"
 	"dominion/internal/where"
 	"dominion/target"
 )
@@ -24,7 +21,8 @@ import (
 type Resolver struct {
 	*core.Core
 	Conditions    *where.Language // of --where
-	OnGroupChange func()          // runs after an operator has changed a group
+	Inventories   *inventories.Keeper
+	OnGroupChange func() // runs after an operator has changed a group
 
 	access  *access.Control
 	sources *groupsource.Sources
@@ -34,7 +32,7 @@ type Resolver struct {
 func New(co *core.Core, ac *access.Control) *Resolver {
 	g := co.Config.Groups
 	return &Resolver{
-		Core: co, Conditions: where.New(facts.Schema()), access: ac,
+		Core: co, Conditions: where.New(facts.Schema()), Inventories: inventories.New(co), access: ac,
 		sources: groupsource.New(groupsource.Options{Dir: g.Dir, Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout)}),
 	}
 }
@@ -77,8 +75,6 @@ func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {
 	slices.Sort(known)
 	return slices.Compact(known), nil
 }
-
-const judgeTime = 10 * time.Second // timeout for judging all machines by one condition
 
 // query selects the machines that match Target and not exclude. If Narrow is set they must be in among,
 // and if where is set they must satisfy it.
@@ -132,7 +128,7 @@ func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 type Selection struct {
 	target.Result
 	Unjudged []string // machines for which the condition cannot be evaluated; sorted
-	Hints    []string // They name labels that may be mistyped.
+	Hints    []string // They name labels and packages that may be mistyped.
 }
 
 // Select returns the machines that a query matches now.
@@ -160,9 +156,11 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 		}
 		_, all := cond.Groups()
 		out.UsedGroups = out.UsedGroups || all || len(members) > 0
-		if out.Names, out.Unjudged, err = tr.Judge(ctx, cond, res.Names, members); err != nil {
+		v, err := tr.Judge(ctx, cond, res.Names, members)
+		if err != nil {
 			return Selection{}, err
 		}
+		out.Names, out.Unjudged, out.Hints = v.Fit, v.Unjudged, append(out.Hints, cond.HintAtPackages(v.Packages)...)
 	}
 	return out, CheckLimit(limit, len(out.Names))
 }
@@ -238,108 +236,6 @@ func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[strin
 			return nil, call.Errorf(call.Invalid, "--where: there is no group %q; groups: dominion group list", ref)
 		}
 		out[text] = members
-	}
-	return out, nil
-}
-
-// Judge returns the machines of names, which is sorted, that satisfy a condition, and those for which it
-// cannot be evaluated. members holds the groups that the condition names.
-func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (fit, unjudged []string, err error) {
-	return tr.JudgeForParent(ctx, cond, names, members, nil)
-}
-
-// JudgeForParent is Judge with the labels from the overlords above, which win over those that were set here.
-func (tr *Resolver) JudgeForParent(
-	ctx context.Context, cond *where.Expr, names []string, members map[string][]string, above map[string]label.Set,
-) (fit, unjudged []string, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime,
-		call.Errorf(call.TooMany, "--where: checking %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
-	defer cancel()
-	groups, err := tr.groupsByMachine(ctx, cond, names, members)
-	if err != nil {
-		return nil, nil, err
-	}
-	left := make(map[string]struct{}, len(names))
-	for _, n := range names {
-		left[n] = struct{}{}
-	}
-	take := func(name string, facts []byte) error {
-		labels := label.Merge(tr.Storage.Labels.Of(name), above[name])
-		ok, lacks, err := cond.Judge(ctx, where.Machine{Name: name, Groups: groups[name], Labels: labels, Facts: facts})
-		switch {
-		case err != nil:
-			return err
-		case lacks != nil:
-			unjudged = append(unjudged, name)
-		case ok:
-			fit = append(fit, name)
-		}
-		return nil
-	}
-	for m, err := range tr.readFacts(ctx, cond) {
-		if err != nil {
-			return nil, nil, causeOf(ctx, fmt.Errorf("read the facts: %w", err))
-		}
-		if _, asked := left[m.Name]; !asked {
-			continue
-		}
-		delete(left, m.Name)
-		if err := take(m.Name, m.Facts); err != nil {
-			return nil, nil, err
-		}
-	}
-	for name := range left { // enrolled, but without stored facts
-		if err := take(name, nil); err != nil {
-			return nil, nil, err
-		}
-	}
-	slices.Sort(fit)
-	slices.Sort(unjudged)
-	return fit, unjudged, nil
-}
-
-// readFacts yields the stored facts, or none if the condition needs none.
-func (tr *Resolver) readFacts(ctx context.Context, cond *where.Expr) iter.Seq2[store.MachineFacts, error] {
-	if !cond.ReadsFacts() {
-		return func(func(store.MachineFacts, error) bool) {}
-	}
-	return tr.db().Facts(ctx)
-}
-
-// causeOf returns ctx's cause if ctx has ended, and otherwise err.
-func causeOf(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
-}
-
-// groupsByMachine returns each machine's groups, limited to those that the condition uses.
-func (tr *Resolver) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
-	out := make(map[string][]string)
-	add := func(group string, members []string) {
-		for _, m := range members {
-			if _, ok := slices.BinarySearch(names, m); ok {
-				out[m] = append(out[m], group)
-			}
-		}
-	}
-	if _, all := cond.Groups(); all {
-		groups, err := tr.AllGroups(ctx, names)
-		if err != nil {
-			return nil, err
-		}
-		for name, own := range groups {
-			if _, is := members[name]; !is {
-				add(name, own)
-			}
-		}
-	}
-	for text, of := range members {
-		add(text, of)
-	}
-	for _, g := range out {
-		slices.Sort(g)
 	}
 	return out, nil
 }

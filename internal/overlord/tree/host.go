@@ -23,6 +23,8 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 		return h.l.Routes.MapBelow(ctx, args)
 	case session.MethodPings:
 		return h.l.Routes.PingBelow(ctx, args)
+	case session.MethodInventories:
+		return h.l.Routes.InventoriesBelow(ctx, args)
 	case session.MethodLate:
 		return h.l.Jobs.LateForParent(ctx, args)
 	case session.MethodOutputs:

@@ -1,0 +1,53 @@
+// Package inventory defines what an agent reports of its machine: sections of named items, and their differences.
+// DESIGN.md describes the way from a look to an answer.
+package inventory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The sections.
+const (
+	Packages = "packages"
+	Updates  = "updates"
+	Reboot   = "reboot"
+	Kernel   = "kernel"
+	Services = "services"
+	Ports    = "ports"
+	Users    = "users"
+	Keys     = "keys"
+	Files    = "files"
+)
+
+// Sections lists all sections.
+func Sections() []string {
+	return []string{Packages, Updates, Reboot, Kernel, Services, Ports, Users, Keys, Files}
+}
+
+// CheckSections returns an error that lists the sections if one of names is none.
+func CheckSections(names ...string) error {
+	for _, name := range names {
+		if !slices.Contains(Sections(), name) {
+			return fmt.Errorf("there is no section %.40q; there are %s", name, strings.Join(Sections(), ", "))
+		}
+	}
+	return nil
+}
+
+// ErrUnsettled is the error of a source that an order is still changing. The agent looks again later.
+var ErrUnsettled = errors.New("an order is still changing it")
+
+// Source reads one section on a machine. Its functions are never called at the same time.
+type Source struct {
+	Section string
+	// Stamp returns a text that changes whenever the section may have. If it is nil, each look reads the section.
+	Stamp func() string
+	// Read returns the values by name.
+	Read func(context.Context) (map[string]string, error)
+	// Slow says that no order may wait for Read.
+	Slow bool
+}

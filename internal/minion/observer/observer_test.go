@@ -1,0 +1,129 @@
+package observer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dominion/internal/inventory"
+)
+
+// host has one package, whose version a test sets.
+type host struct {
+	*Observer
+	version, reads atomic.Int64
+	saved          []byte
+	stop           func()
+}
+
+func (h *host) start(t *testing.T, opt Options) {
+	opt.Sources = append(opt.Sources, inventory.Source{
+		Section: inventory.Packages, Stamp: func() string { return fmt.Sprint(h.version.Load()) },
+		Read: func(context.Context) (map[string]string, error) {
+			if h.reads.Add(1); h.version.Load() < 0 {
+				return nil, errors.New("the database is damaged")
+			}
+			return map[string]string{"a": fmt.Sprint(h.version.Load())}, nil
+		},
+	})
+	opt.Saved, opt.Save = h.saved, func(b []byte) error { h.saved = b; return nil }
+	opt.Scheme, opt.Log = func() inventory.Scheme { return inventory.Deb }, slog.New(slog.DiscardHandler)
+	h.Observer = New(opt)
+	ctx, cancel := context.WithCancel(t.Context())
+	go h.Run(ctx)
+	h.stop = func() { cancel(); synctest.Wait() }
+	time.Sleep(lookEvery + time.Second)
+}
+
+func (h *host) expect(t *testing.T, want ...string) {
+	t.Helper()
+	h.stop()
+	var got []string
+	for _, d := range h.book.Differences[1:] {
+		line, _ := d.Items.Find("a")
+		for _, job := range d.Jobs {
+			line += " " + job.Operator
+		}
+		got = append(got, line)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the differences are %q; want %q", got, want)
+	}
+}
+
+func TestDifferenceNamesTheJobsSinceTheLookBefore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := new(host)
+		h.start(t, Options{})
+		h.version.Store(1)
+		endAlice := h.Begin(t.Context(), inventory.Job{Operator: "alice"})
+		h.version.Store(2)
+		endBob := h.Begin(t.Context(), inventory.Job{Operator: "bob"})
+		h.version.Store(3)
+		endAlice()
+		synctest.Wait()
+		h.version.Store(4)
+		endBob()
+		synctest.Wait()
+		h.version.Store(5)
+		time.Sleep(24 * time.Hour)
+		h.expect(t, "1", "2 alice", "3 alice bob", "4 bob", "5")
+		if h.reads.Load() != 6 {
+			t.Errorf("it has read six states %d times", h.reads.Load())
+		}
+	})
+}
+
+func TestJobsOutlastRestartsAndUnreadableSources(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := new(host)
+		h.start(t, Options{})
+		end := h.Begin(t.Context(), inventory.Job{Operator: "alice"})
+		h.version.Store(-1)
+		end()
+		if problems := h.LookNow(t.Context()); problems[inventory.Packages] == "" {
+			t.Error("the damaged database is no problem")
+		}
+		h.stop()
+		h.version.Store(1)
+		h.start(t, Options{Interrupted: []inventory.Job{{Operator: "bob"}}})
+		h.expect(t, "1 alice bob")
+	})
+}
+
+func TestHangingSourceDelaysNoOrderAndCostsNoOtherSection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hang := func(context.Context) (map[string]string, error) { <-t.Context().Done(); return nil, errLate }
+		h := new(host)
+		h.start(t, Options{Sources: []inventory.Source{{Section: inventory.Keys, Read: hang}}})
+		h.version.Store(1)
+		began := time.Now()
+		h.Begin(t.Context(), inventory.Job{})()
+		if report, _ := h.buildReport("dc1"); time.Since(began) > 0 || report.States[inventory.Keys].Problem == "" {
+			t.Errorf("the order has waited %s, and the states are %v", time.Since(began), report.States)
+		}
+		h.expect(t, "1")
+	})
+}
+
+func TestIdleMachineReportsOnceAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, reports := new(host), 0
+		h.start(t, Options{})
+		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+		defer cancel()
+		h.Forward(ctx, "dc1", func(context.Context, *inventory.Report) (inventory.Receipt, error) {
+			reports++
+			return inventory.Receipt{Next: 1}, nil
+		})
+		if reports != 24 {
+			t.Errorf("a day had %d reports", reports)
+		}
+	})
+}

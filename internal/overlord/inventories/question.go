@@ -1,0 +1,161 @@
+package inventories
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/inventory"
+	"dominion/internal/store"
+)
+
+const (
+	defaultChanges = 1000
+	maxChanges     = 10_000
+	maxPattern     = 1024
+	staleAfter     = 2 * time.Hour // An agent reports every hour.
+)
+
+// ErrTooLarge is the error of a question that asks for too much.
+var ErrTooLarge = call.Errorf(call.TooMany, "the answer is too large; give a narrower pattern, or fewer machines")
+
+// Question is a checked request for the items of a section, or for changes.
+type Question struct {
+	Request    *apipb.InventoryRequest
+	ForChanges bool
+
+	sections []string
+	match    func(name string) bool
+	limit    int
+}
+
+// NewQuestion checks a request. It ignores the request's machines.
+func NewQuestion(r *apipb.InventoryRequest, forChanges bool) (*Question, error) {
+	q := &Question{Request: r, ForChanges: forChanges, limit: int(cmp.Or(r.Limit, defaultChanges))}
+	q.sections = slices.DeleteFunc(inventory.Sections(), func(s string) bool {
+		return !slices.Contains(r.Sections, s) && (len(r.Sections) > 0 || s == inventory.Updates)
+	})
+	switch err := inventory.CheckSections(r.Sections...); {
+	case err != nil:
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	case !forChanges && len(q.sections) != 1:
+		return nil, call.Errorf(call.Invalid, "name one section of %s", strings.Join(inventory.Sections(), ", "))
+	case r.Limit > maxChanges || len(r.Pattern) > maxPattern:
+		return nil, call.Errorf(call.Invalid, "the limit is at most %d, and a pattern has at most %d bytes",
+			maxChanges, maxPattern)
+	case r.Pattern == "":
+		q.match = func(string) bool { return true }
+		return q, nil
+	}
+	// A key's name is its user and its fingerprint, and either alone finds it.
+	text := strings.NewReplacer(`\*`, ".*", `\?`, ".", ",", "|").Replace(regexp.QuoteMeta(r.Pattern))
+	pattern, err := regexp.Compile(`(?i)(^| )(` + text + `)($| SHA256:)`)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "pattern: %v", err)
+	}
+	q.match = pattern.MatchString
+	return q, nil
+}
+
+// Ask adds to an answer what this overlord knows of some of its machines, which are sorted.
+func (k *Keeper) Ask(ctx context.Context, a *Answer, machines []string) error {
+	q := a.question
+	if q.ForChanges {
+		return cmp.Or(k.noteGaps(ctx, a, machines), k.findChanges(ctx, a, machines))
+	}
+	section := q.sections[0]
+	states, err := k.Read(ctx, machines, section, q.match, q.Request.UntilMs)
+	if err != nil {
+		return err
+	}
+	for machine, s := range states {
+		k.noteState(a, machine, s)
+		for name, value := range s.Items.All() {
+			if section != inventory.Packages && section != inventory.Updates {
+				a.addItem(name, value, machine)
+				continue
+			}
+			for version := range strings.FieldsSeq(value) {
+				a.addItem(name, version, machine)
+			}
+		}
+		if a.isTooLarge() {
+			return ErrTooLarge
+		}
+	}
+	return nil
+}
+
+func (k *Keeper) noteState(a *Answer, machine string, s *State) {
+	at := a.question.Request.UntilMs
+	silent := k.Fleet.Session(machine) == nil || time.Since(time.UnixMilli(s.seenMs)) > staleAfter
+	if s.Unknown != "" {
+		a.AddUnknown(s.Unknown, machine)
+	} else if silent && (at == 0 || at > s.seenMs) {
+		a.addNote(note{kind: apipb.InventoryStale, timeMs: s.seenMs - s.seenMs%1000}, machine)
+	}
+}
+
+// noteGaps names the machines of which the list of changes may lack some. A section that a machine turns off counts
+// only if the question names it.
+func (k *Keeper) noteGaps(ctx context.Context, a *Answer, machines []string) error {
+	asked, firstMs := a.question.Request, make(map[string]int64)
+	for _, section := range a.question.sections {
+		states, err := k.readRows(ctx, machines, section, 0)
+		if err != nil {
+			return err
+		}
+		for machine, s := range states {
+			if len(asked.Sections) > 0 || s.row.Problem != inventory.Skipped {
+				k.noteState(a, machine, s)
+				firstMs[machine] = max(firstMs[machine], s.row.FirstMs)
+			}
+		}
+	}
+	for machine, first := range firstMs {
+		if asked.SinceMs != 0 && first > asked.SinceMs {
+			a.addNote(note{kind: apipb.InventoryRecent, timeMs: first - first%1000}, machine)
+		}
+	}
+	return nil
+}
+
+func (k *Keeper) findChanges(ctx context.Context, a *Answer, machines []string) error {
+	q, found := a.question, 0
+	for c, err := range k.db().InventoryChanges(ctx, machines, "", q.Request.SinceMs, cmp.Or(q.Request.UntilMs, math.MaxInt64)) {
+		if err != nil || found > q.limit {
+			return err
+		}
+		_, asked := slices.BinarySearch(machines, c.Machine)
+		if !asked || !slices.Contains(q.sections, c.Section) || q.Request.Outside && len(c.Jobs) > 0 {
+			continue
+		}
+		items := splitChange(c, q.match)
+		a.changes, found = append(a.changes, items...), found+len(items)
+	}
+	return nil
+}
+
+func splitChange(c store.InventoryChange, match func(string) bool) (out []*apipb.InventoryChange) {
+	var stored []inventory.Job
+	_ = json.Unmarshal(c.Jobs, &stored) // It is empty if no job ran.
+	var jobs []*apipb.InventoryJob
+	for _, j := range stored {
+		jobs = append(jobs, &apipb.InventoryJob{Job: j.ID, Operator: j.Operator, Method: j.Method})
+	}
+	for name, to := range c.New.Select(match).All() {
+		from, _ := c.Old.Find(name) // Both have the same names.
+		out = append(out, &apipb.InventoryChange{
+			Machine: c.Machine, Section: c.Section, Name: name, From: from, To: to,
+			TimeMs: c.TimeMs, SinceMs: c.SinceMs, Jobs: jobs,
+		})
+	}
+	return out
+}

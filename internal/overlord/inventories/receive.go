@@ -1,0 +1,175 @@
+package inventories
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/inventory"
+	"dominion/internal/store"
+)
+
+const (
+	// maxHistory bounds the changes of one section of a machine, in bytes. So busy ports cost no history of packages.
+	maxHistory = 1 << 20
+	rowBytes   = 400     // Each change counts so much beside its items.
+	maxWork    = 2 << 20 // One report may rewrite sections of so many bytes. Its machine sends the rest again.
+	maxSkewMs  = 5000    // Times are corrected if the clocks differ by more.
+)
+
+// Receive stores a report of session.inventory. repackaged reports whether the machine's packages have changed.
+func (k *Keeper) Receive(ctx context.Context, machine string, args []byte) (_ inventory.Receipt, repackaged bool, _ error) {
+	if !k.storing.TryAcquire(1) {
+		return inventory.Receipt{}, false, call.Errorf(call.Busy, "other machines are reporting their inventory")
+	}
+	defer k.storing.Release(1)
+	report, err := inventory.ParseReport(args)
+	if err != nil {
+		return inventory.Receipt{}, false, call.Errorf(call.Invalid, "%v", err)
+	}
+	var in *intake
+	nowMs := time.Now().UnixMilli()
+	err = k.db().Update(ctx, func(tx *store.Tx) error {
+		in = &intake{tx: tx, bases: &k.bases, report: report, nowMs: nowMs, sections: make(map[string]*openSection)}
+		if err := in.load(ctx, machine); err != nil {
+			return err
+		}
+		return in.takeReport(ctx)
+	})
+	if err != nil {
+		return inventory.Receipt{}, false, err
+	}
+	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, in.sections[inventory.Packages].loaded, nil
+}
+
+// intake is the transaction of one report.
+type intake struct {
+	tx       *store.Tx
+	bases    *baseCache
+	report   *inventory.Report
+	nowMs    int64
+	row      store.Inventory
+	sections map[string]*openSection
+	lacks    []string
+}
+
+type openSection struct {
+	store.InventorySection
+	stored store.InventorySection
+	loaded bool // The next two are set.
+	base   base
+	items  inventory.Items
+}
+
+func (in *intake) load(ctx context.Context, machine string) error {
+	rows, err := in.tx.Inventories(ctx, []string{machine})
+	if err != nil {
+		return err
+	}
+	in.row = append(rows, store.Inventory{Machine: machine})[0]
+	if in.row.Feed != in.report.Feed {
+		in.row.Feed, in.row.Next = in.report.Feed, 0
+	}
+	in.row.Next = max(in.row.Next, in.report.Oldest) // The digests show what a gap has lost.
+	in.row.Scheme = cmp.Or(string(in.report.Scheme), in.row.Scheme)
+	for _, name := range inventory.Sections() {
+		s := store.InventorySection{Section: name, Machine: machine}
+		in.sections[name] = &openSection{InventorySection: s, stored: s}
+	}
+	sections, err := in.tx.InventorySectionsOf(ctx, machine)
+	for _, s := range sections {
+		in.sections[s.Section] = &openSection{InventorySection: s, stored: s}
+	}
+	return err
+}
+
+func (in *intake) takeReport(ctx context.Context) error {
+	work := 0
+	for _, d := range in.report.Differences {
+		if d.Index != in.row.Next || work > maxWork {
+			continue
+		}
+		in.row.Next++
+		if s := in.sections[d.Section]; s != nil && (d.Whole || s.Digest != "") {
+			if err := in.takeDifference(ctx, s, d); err != nil {
+				return err
+			}
+			work += len(s.items)
+		}
+	}
+	complete := in.report.States != nil && in.row.Next == in.report.From+int64(len(in.report.Differences))
+	for _, name := range inventory.Sections() {
+		s := in.sections[name]
+		if state, told := in.report.States[name]; complete && told {
+			if s.Problem = state.Problem; s.Problem == "" && state.Digest != s.Digest {
+				in.lacks, s.Problem = append(in.lacks, name), "its report is not complete yet"
+			}
+		}
+		if err := in.saveSection(ctx, s); err != nil {
+			return err
+		}
+	}
+	if complete {
+		in.row.SeenMs, in.row.Stopped = in.nowMs, false
+	}
+	return in.tx.PutInventory(ctx, in.row)
+}
+
+func (in *intake) takeDifference(ctx context.Context, s *openSection, d inventory.Difference) (err error) {
+	if !s.loaded {
+		if s.base, err = in.bases.load(ctx, in.tx, s.Section, s.Base); err != nil {
+			return err
+		}
+		s.items, s.loaded = s.base.items.Apply(s.Patch), true
+	}
+	old, next, isFirst := s.items, s.items, s.Digest == ""
+	if d.Whole {
+		next = ""
+	}
+	if next = next.Apply(d.Items); len(next) > inventory.MaxItems || next == old && !isFirst {
+		return nil
+	}
+	s.items, s.Digest, s.ChangedMs = next, next.Digest(), max(in.correctTime(d.TimeMs), s.ChangedMs+1)
+	if isFirst {
+		s.FirstMs = s.ChangedMs
+		return nil
+	}
+	c := store.InventoryChange{
+		Machine: s.Machine, Section: s.Section, TimeMs: s.ChangedMs, Old: next.Diff(old), New: old.Diff(next),
+	}
+	if d.SinceMs != 0 {
+		c.SinceMs = min(in.correctTime(d.SinceMs), c.TimeMs)
+	}
+	if len(d.Jobs) > 0 {
+		c.Jobs, _ = json.Marshal(d.Jobs) // Texts always encode.
+	}
+	c.Size = int64(rowBytes + len(c.Jobs) + len(c.Old) + len(c.New))
+	s.History += c.Size
+	return in.tx.AddInventoryChange(ctx, c)
+}
+
+// correctTime moves a machine's time to this overlord's clock. The result is positive, and not in the future.
+func (in *intake) correctTime(ms int64) int64 {
+	if skew := in.nowMs - in.report.NowMs; skew > maxSkewMs || skew < -maxSkewMs {
+		ms += skew
+	}
+	return min(max(ms, 1), in.nowMs)
+}
+
+func (in *intake) saveSection(ctx context.Context, s *openSection) error {
+	if s.InventorySection == s.stored {
+		return nil
+	}
+	if s.loaded {
+		s.base, s.Patch = in.bases.choose(s.Section, s.items, s.base)
+		s.Base = s.base.digest
+	}
+	if s.History > maxHistory {
+		if err := in.tx.TrimInventoryHistory(ctx, &s.InventorySection, maxHistory*3/4); err != nil {
+			return err
+		}
+	}
+	return in.tx.PutInventorySection(ctx, s.InventorySection, s.base.items, s.stored.Base)
+}

@@ -1,0 +1,197 @@
+package routes
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/inventories"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/session"
+	"dominion/target"
+)
+
+const (
+	inventoryWait  = 15 * time.Second // It limits the answers of all sub-overlords.
+	inventoryWidth = 32
+	// An answer of this size fits into a call's output in base64.
+	maxInventoryAnswer = session.MaxCallOutput*3/4 - 1024
+)
+
+// InventoryAPI serves dominion.v1.InventoryService.
+type InventoryAPI struct{ *Router }
+
+// Inventory implements InventoryServiceHandler.
+func (a InventoryAPI) Inventory(
+	ctx context.Context, r *connect.Request[apipb.InventoryRequest],
+) (*connect.Response[apipb.InventoryResponse], error) {
+	return a.answer(ctx, r.Msg, false)
+}
+
+// Changes implements InventoryServiceHandler.
+func (a InventoryAPI) Changes(
+	ctx context.Context, r *connect.Request[apipb.InventoryRequest],
+) (*connect.Response[apipb.InventoryResponse], error) {
+	return a.answer(ctx, r.Msg, true)
+}
+
+func (a InventoryAPI) answer(
+	ctx context.Context, r *apipb.InventoryRequest, forChanges bool,
+) (*connect.Response[apipb.InventoryResponse], error) {
+	q, err := inventories.NewQuestion(r, forChanges)
+	if err != nil {
+		return nil, err
+	}
+	which := cmp.Or(r.Machines, new(apipb.ResolveRequest))
+	which.Target, r.Machines = cmp.Or(which.Target, "*"), nil // Each sub-overlord gets its own names instead.
+	find := a.findOwn
+	if which.Delegate {
+		find = a.findInTree
+	}
+	found, err := find(ctx, which)
+	if err != nil {
+		return nil, err
+	}
+	if len(found.own)+len(found.below)+len(found.unknown)+len(found.unjudged)+len(found.conflicts) == 0 {
+		return nil, call.Errorf(call.NoMatch, "no machine matches %q", which.Target)
+	}
+	answer := inventories.NewAnswer(q)
+	answer.AddUnknown("no machine of that name is enrolled", found.unknown...)
+	answer.AddUnknown("the condition cannot be decided", found.unjudged...)
+	answer.AddUnknown(detailClash, found.conflicts...)
+	if err := a.targets.Inventories.Ask(ctx, answer, found.own); err != nil {
+		return nil, err
+	}
+	a.askStations(ctx, q, answer, found.below)
+	out := answer.Response()
+	out.Silent = target.Fold(found.silent)
+	return connect.NewResponse(out), nil
+}
+
+// holders has the machines of a question, sorted, by the overlord that keeps their inventory.
+type holders struct {
+	own                                  []string
+	below                                map[*station][]string
+	unknown, unjudged, conflicts, silent []string
+}
+
+func (a InventoryAPI) findOwn(ctx context.Context, r *apipb.ResolveRequest) (holders, error) {
+	found, err := a.targets.Select(ctx, targets.QueryOf(r), r.Limit)
+	return holders{own: found.Names, unknown: found.Unknown, unjudged: found.Unjudged}, err
+}
+
+func (a InventoryAPI) findInTree(ctx context.Context, r *apipb.ResolveRequest) (h holders, _ error) {
+	s, found, err := TreeAPI(a).selectInTree(ctx, r, surveyOptions{wait: listWait, total: listTotal / 2})
+	if err != nil {
+		return h, err
+	}
+	unfold := func(folded string) []string {
+		names, _ := target.Unfold(folded) // They were just folded.
+		return names
+	}
+	h = holders{
+		below: make(map[*station][]string), unknown: unfold(found.Unknown), unjudged: unfold(found.Unjudged),
+		conflicts: unfold(found.Conflicts), silent: unfold(found.Silent),
+	}
+	for _, name := range unfold(found.Names) {
+		if at := s.places[name][0].at; at.via == "" {
+			h.own = append(h.own, name)
+		} else {
+			h.below[at] = append(h.below[at], name)
+		}
+	}
+	for _, sub := range s.subs {
+		if sub.report == nil && len(sub.node.Below) == 0 && !slices.Contains(h.silent, sub.node.Name) {
+			h.silent = append(h.silent, sub.node.Name)
+		}
+	}
+	return h, nil
+}
+
+// askStations adds the answers of sub-overlords. The machines of one that gives none are unknown.
+func (rt *Router) askStations(
+	ctx context.Context, q *inventories.Question, answer *inventories.Answer, below map[*station][]string,
+) {
+	ctx, cancel := context.WithTimeoutCause(ctx, inventoryWait, fmt.Errorf("no answer within %s", inventoryWait))
+	defer cancel()
+	request, _ := proto.Marshal(q.Request) // It was just decoded.
+	var mu sync.Mutex
+	var g errgroup.Group
+	g.SetLimit(inventoryWidth)
+	for at, machines := range below {
+		g.Go(func() (err error) {
+			var response []byte
+			if at.report != nil {
+				response, err = rt.inventoriesFrom(ctx, session.InventoriesArgs{
+					Path: at.path, Machines: target.Fold(machines), Changes: q.ForChanges, Request: request,
+				})
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				err = answer.Merge(response, machines)
+			}
+			switch {
+			case at.report == nil:
+				answer.AddUnknown(at.problem, machines...)
+			case call.CodeOf(err) == call.NotFound:
+				answer.AddUnknown("a sub-overlord of "+at.via+" is too old", machines...)
+			case err != nil:
+				answer.AddUnknown("sub-overlord "+at.via+": "+call.DetailOf(err), machines...)
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // The goroutines return no errors.
+}
+
+func (rt *Router) inventoriesFrom(ctx context.Context, in session.InventoriesArgs) (response []byte, _ error) {
+	first := in.Path[0]
+	in.Path = in.Path[1:]
+	b, err := rt.callHop(ctx, first, session.MethodInventories, in)
+	if err == nil {
+		err = json.Unmarshal(b, &response)
+	}
+	return response, err
+}
+
+// InventoriesBelow answers session.inventories for this overlord's machines, or relays the request along its path.
+func (rt *Router) InventoriesBelow(ctx context.Context, args []byte) ([]byte, error) {
+	var in session.InventoriesArgs
+	var request apipb.InventoryRequest
+	if json.Unmarshal(args, &in) != nil || len(in.Path) > call.MaxHops || proto.Unmarshal(in.Request, &request) != nil {
+		return nil, call.Errorf(call.Invalid, "the question about inventories is malformed")
+	}
+	if len(in.Path) > 0 {
+		ctx, cancel, err := nextHopContext(ctx, in.Path[0])
+		if err != nil {
+			return nil, err
+		}
+		defer cancel()
+		return rt.inventoriesFrom(ctx, in)
+	}
+	machines, malformed := target.Unfold(in.Machines)
+	q, err := inventories.NewQuestion(&request, in.Changes)
+	if err := cmp.Or(rt.Storage.CheckNotHeld(), malformed, err); err != nil {
+		return nil, err
+	}
+	answer := inventories.NewAnswer(q)
+	if err := rt.targets.Inventories.Ask(ctx, answer, machines); err != nil {
+		return nil, err
+	}
+	response, err := proto.Marshal(answer.Response())
+	if len(response) > maxInventoryAnswer {
+		return nil, inventories.ErrTooLarge
+	}
+	return response, err
+}

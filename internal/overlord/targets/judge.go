@@ -1,0 +1,153 @@
+package targets
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/inventory"
+	"dominion/internal/label"
+	"dominion/internal/store"
+	"dominion/internal/where"
+)
+
+const judgeTime = 10 * time.Second // timeout for judging all machines by one condition
+
+// Verdicts are the results of a condition.
+type Verdicts struct {
+	Fit      []string // These machines satisfy it. They are sorted.
+	Unjudged []string // It cannot be evaluated for these. They are sorted.
+	Packages where.SeenPackages
+}
+
+// Judge evaluates a condition for names, which is sorted. members holds the groups that the condition names.
+func (tr *Resolver) Judge(
+	ctx context.Context, cond *where.Expr, names []string, members map[string][]string,
+) (Verdicts, error) {
+	return tr.JudgeForParent(ctx, cond, names, members, nil)
+}
+
+// JudgeForParent is Judge with the labels from the overlords above, which win over those that were set here.
+func (tr *Resolver) JudgeForParent(
+	ctx context.Context, cond *where.Expr, names []string, members map[string][]string, above map[string]label.Set,
+) (Verdicts, error) {
+	const late = "--where: checking %d machines took longer than %s; use a simpler condition, or name fewer machines"
+	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime, call.Errorf(call.TooMany, late, len(names), judgeTime))
+	defer cancel()
+	groups, err := tr.groupsByMachine(ctx, cond, names, members)
+	if err != nil {
+		return Verdicts{}, err
+	}
+	v := Verdicts{Packages: make(where.SeenPackages)}
+	packages, err := tr.readPackages(ctx, cond, names, v.Packages)
+	if err != nil {
+		return Verdicts{}, causeOf(ctx, fmt.Errorf("read the inventory: %w", err))
+	}
+	left := make(map[string]bool, len(names))
+	for _, n := range names {
+		left[n] = true
+	}
+	take := func(m where.Machine) error {
+		delete(left, m.Name)
+		m.Groups, m.Packages = groups[m.Name], packages[m.Name]
+		m.Labels = label.Merge(tr.Storage.Labels.Of(m.Name), above[m.Name])
+		ok, lacks, err := cond.Judge(ctx, m)
+		if lacks != nil {
+			v.Unjudged = append(v.Unjudged, m.Name)
+		} else if ok {
+			v.Fit = append(v.Fit, m.Name)
+		}
+		return err
+	}
+	for m, err := range tr.readFacts(ctx, cond) {
+		if err != nil {
+			return Verdicts{}, causeOf(ctx, fmt.Errorf("read the facts: %w", err))
+		}
+		if !left[m.Name] {
+			continue
+		}
+		if err := take(where.Machine{Name: m.Name, Facts: m.Facts}); err != nil {
+			return Verdicts{}, err
+		}
+	}
+	own := tr.Fleet.Names()
+	for name := range left { // These have no stored facts.
+		_, isOwn := slices.BinarySearch(own, name)
+		if err := take(where.Machine{Name: name, Elsewhere: !isOwn}); err != nil {
+			return Verdicts{}, err
+		}
+	}
+	slices.Sort(v.Fit)
+	slices.Sort(v.Unjudged)
+	return v, nil
+}
+
+// readPackages returns the packages that a condition names, for the machines whose inventory is known.
+func (tr *Resolver) readPackages(
+	ctx context.Context, cond *where.Expr, machines []string, seen where.SeenPackages,
+) (map[string]*where.Packages, error) {
+	out := make(map[string]*where.Packages)
+	names, asOf := cond.Packages()
+	if len(names) == 0 {
+		return out, nil
+	}
+	isNamed := func(name string) bool { return slices.Contains(names, name) }
+	states, err := tr.Inventories.Read(ctx, machines, inventory.Packages, isNamed, apipb.Millis(asOf))
+	for machine, s := range states {
+		if s.Unknown == "" {
+			out[machine] = &where.Packages{Versions: s.Items, Scheme: s.Scheme}
+			seen.Note(out[machine])
+		}
+	}
+	return out, err
+}
+
+// readFacts yields the stored facts, or none if the condition needs none.
+func (tr *Resolver) readFacts(ctx context.Context, cond *where.Expr) iter.Seq2[store.MachineFacts, error] {
+	if !cond.ReadsFacts() {
+		return func(func(store.MachineFacts, error) bool) {}
+	}
+	return tr.db().Facts(ctx)
+}
+
+// causeOf returns ctx's cause if ctx has ended, and otherwise err.
+func causeOf(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// groupsByMachine returns each machine's groups, limited to those that the condition uses.
+func (tr *Resolver) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
+	out := make(map[string][]string)
+	add := func(group string, members []string) {
+		for _, m := range members {
+			if _, ok := slices.BinarySearch(names, m); ok {
+				out[m] = append(out[m], group)
+			}
+		}
+	}
+	if _, all := cond.Groups(); all {
+		groups, err := tr.AllGroups(ctx, names)
+		if err != nil {
+			return nil, err
+		}
+		for name, own := range groups {
+			if _, is := members[name]; !is {
+				add(name, own)
+			}
+		}
+	}
+	for text, of := range members {
+		add(text, of)
+	}
+	for _, g := range out {
+		slices.Sort(g)
+	}
+	return out, nil
+}

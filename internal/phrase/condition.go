@@ -1,0 +1,18 @@
+package phrase
+
+import "strings"
+
+// ConditionData names what a machine may lack if a condition cannot be decided for it.
+func ConditionData(condition string) string {
+	other := "facts"
+	if strings.Contains(condition, "labels") {
+		other = "labels or facts"
+	}
+	switch {
+	case !strings.Contains(condition, "pkg("):
+		return other
+	case other == "facts" && !strings.Contains(condition, "facts"):
+		return "inventory data"
+	}
+	return "inventory data or " + other
+}

@@ -1,0 +1,173 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"dominion/internal/inventory"
+)
+
+// Inventory is the state of one machine's reports. The times of inventories are Unix milliseconds.
+type Inventory struct {
+	Machine string
+	Feed    string
+	Next    int64 // It is the index of the next difference in the feed.
+	SeenMs  int64 // The last complete report came then.
+	Scheme  string
+	Stopped bool // An agent without an inventory has connected since.
+}
+
+var inventoryColumns = columnsOf[Inventory](func(i *Inventory) []column {
+	return []column{
+		{"machine", &i.Machine},
+		{"feed", &i.Feed},
+		{"next_idx", &i.Next},
+		{"seen_ms", &i.SeenMs},
+		{"scheme", &i.Scheme},
+		{"stopped", flag{&i.Stopped}},
+	}
+})
+
+// InventorySection is the present state of one section of a machine.
+type InventorySection struct {
+	Section, Machine string
+	Base             string // It is the digest of the items that Patch changes. It is empty if there are none.
+	Patch            inventory.Items
+	Digest           string // It is that of the result, and empty if the section was never read.
+	Problem          string
+	FirstMs          int64 // The history is complete from then on.
+	ChangedMs        int64
+	History          int64 // It is at least the size of all its stored changes.
+}
+
+var sectionColumns = columnsOf[InventorySection](func(s *InventorySection) []column {
+	return []column{
+		{"section", &s.Section},
+		{"machine", &s.Machine},
+		{"base", &s.Base},
+		{"patch", itemsField{&s.Patch}},
+		{"digest", &s.Digest},
+		{"problem", &s.Problem},
+		{"first_ms", &s.FirstMs},
+		{"changed_ms", &s.ChangedMs},
+		{"history", &s.History},
+	}
+})
+
+// itemsField stores items as bytes.
+type itemsField struct{ items *inventory.Items }
+
+func (f itemsField) stored() any { return bytesOrEmpty([]byte(*f.items)) }
+
+// Scan implements sql.Scanner.
+func (f itemsField) Scan(src any) error {
+	b, ok := src.([]byte)
+	if !ok && src != nil {
+		return fmt.Errorf("items are stored as %T", src)
+	}
+	*f.items = inventory.Items(b)
+	return nil
+}
+
+// maxInventoryLookups is the number of machines above which reading all rows is quicker than asking for each.
+const maxInventoryLookups = 50
+
+// readOfMachines returns the rows of a query by machine. It has at least those of the named machines. The query ends
+// within its WHERE clause.
+func readOfMachines[T any](
+	ctx context.Context, q querier, scan func(scanner) (T, error), machines []string, query string, args ...any,
+) (out []T, _ error) {
+	if len(machines) > maxInventoryLookups {
+		return all(ctx, q, scan, query, args...)
+	}
+	query += fmt.Sprintf(" AND machine = $%d", len(args)+1)
+	for _, machine := range machines {
+		rows, err := all(ctx, q, scan, query, append(slices.Clip(args), machine)...)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, rows...)
+	}
+	return out, nil
+}
+
+// Inventories returns the rows of the machines that have one, and perhaps of others.
+func (r *reader) Inventories(ctx context.Context, machines []string) ([]Inventory, error) {
+	query := inventoryColumns.selection() + " FROM inventories WHERE true"
+	return readOfMachines(ctx, r.q, inventoryColumns.scan, machines, query)
+}
+
+// InventorySections returns one section of the machines that have it, and perhaps of others.
+func (r *reader) InventorySections(ctx context.Context, section string, machines []string) ([]InventorySection, error) {
+	query := sectionColumns.selection() + " FROM inventory_sections WHERE section = $1"
+	return readOfMachines(ctx, r.q, sectionColumns.scan, machines, query, section)
+}
+
+// InventorySectionsOf returns all sections of a machine.
+func (r *reader) InventorySectionsOf(ctx context.Context, machine string) ([]InventorySection, error) {
+	query := sectionColumns.selection() + " FROM inventory_sections WHERE machine = $1"
+	return all(ctx, r.q, sectionColumns.scan, query, machine)
+}
+
+// InventoryBase returns the items of a digest.
+func (r *reader) InventoryBase(ctx context.Context, digest string) (inventory.Items, error) {
+	b, err := one(ctx, r.q, scanBytes, "inventory "+digest, "SELECT items FROM inventory_bases WHERE digest = $1", digest)
+	return inventory.Items(b), err
+}
+
+// PutInventory creates or replaces a machine's row.
+func (tx *Tx) PutInventory(ctx context.Context, i Inventory) error {
+	return tx.upsert(ctx, "inventories", "machine", inventoryColumns(&i))
+}
+
+// StopInventory notes that a machine's agent keeps no inventory.
+func (tx *Tx) StopInventory(ctx context.Context, machine string) error {
+	return tx.exec(ctx, "UPDATE inventories SET stopped = 1 WHERE machine = $1 AND stopped = 0", machine)
+}
+
+// PutInventorySection creates or replaces a section. If its base differs from formerBase, it stores the items of the
+// new one, and deletes the former one unless another section has it.
+func (tx *Tx) PutInventorySection(ctx context.Context, s InventorySection, base inventory.Items, formerBase string) error {
+	err := tx.upsert(ctx, "inventory_sections", "section, machine", sectionColumns(&s))
+	if err != nil || s.Base == formerBase {
+		return err
+	}
+	if s.Base != "" {
+		err = tx.exec(ctx, "INSERT INTO inventory_bases (digest, items) VALUES ($1, $2) ON CONFLICT (digest) DO NOTHING",
+			s.Base, []byte(base))
+	}
+	return errors.Join(err, tx.dropUnusedBase(ctx, formerBase))
+}
+
+func (tx *Tx) dropUnusedBase(ctx context.Context, digest string) error {
+	if digest == "" {
+		return nil
+	}
+	return tx.exec(ctx, "DELETE FROM inventory_bases WHERE digest = $1 "+
+		"AND NOT EXISTS (SELECT 1 FROM inventory_sections WHERE base = $1)", digest)
+}
+
+var inventoryTables = [...]string{"inventories", "inventory_sections", "inventory_changes"}
+
+// DeleteInventory removes a machine's inventory and its history.
+func (tx *Tx) DeleteInventory(ctx context.Context, machine string) error {
+	sections, err := tx.InventorySectionsOf(ctx, machine)
+	for _, table := range inventoryTables {
+		err = errors.Join(err, tx.exec(ctx, "DELETE FROM "+table+" WHERE machine = $1", machine))
+	}
+	for _, s := range sections {
+		err = errors.Join(err, tx.dropUnusedBase(ctx, s.Base))
+	}
+	return err
+}
+
+// RenameInventory gives a machine's inventory to another name, in place of any that this name has.
+func (tx *Tx) RenameInventory(ctx context.Context, from, to string) error {
+	err := tx.DeleteInventory(ctx, to)
+	for _, table := range inventoryTables {
+		err = errors.Join(err, tx.exec(ctx, "UPDATE "+table+" SET machine = $1 WHERE machine = $2", to, from))
+	}
+	return err
+}
