@@ -78,6 +78,7 @@ type Conn struct {
 	Labels      apipbconnect.LabelServiceClient
 	Maintenance apipbconnect.MaintenanceServiceClient
 	Inventory   apipbconnect.InventoryServiceClient
+	Moves       apipbconnect.MoveServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
 	where   string
@@ -218,15 +219,22 @@ func openContext(oc *Context) (*Conn, error) {
 	tr.DisableCompression = true
 	// The connections of a stopped process stay open, so only a ping detects it.
 	tr.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingWait}
-	first, _, several := strings.Cut(oc.Overlord, ",")
+	addresses := oc.Overlord
+	if addresses == oc.home {
+		addresses = readMoved(oc.dir, oc.home)
+	}
+	first, _, several := strings.Cut(addresses, ",")
 	active := func() string { return first }
 	if several {
-		h := newHosts(d, oc.Overlord, cfg)
+		h := newHosts(d, addresses, cfg)
 		tr.DialTLSContext, active = h.dial, func() string { return h.addrs[h.good.Load()] }
 	}
 	alert := func(ctx context.Context) error { return readAlert(ctx, d, active(), cfg) }
-	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: oc.Overlord, alert: alert}, func(c *Conn) {
+	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: addresses, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
+		if oc.Overlord == oc.home {
+			c.transports.onAnnounced = func(announced string) { learnAddresses(oc.dir, oc.home, addresses, active(), announced) }
+		}
 		c.dialHTTP1 = func(ctx context.Context) (io.ReadWriteCloser, error) { return dialLink(ctx, d, active(), cfg) }
 	}), nil
 }
@@ -277,6 +285,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
+	c.Moves = apipbconnect.NewMoveServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
 	c.Recovery = apipbconnect.NewRecoveryServiceClient(hc, base, opts...)

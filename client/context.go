@@ -160,6 +160,12 @@ func contextFor(dir, current, addr string) (*Context, error) {
 			return c, nil
 		}
 	}
+	for _, n := range names {
+		if c, err := readContext(dir, n); err == nil && c.hasLearnt(addr) {
+			c.Overlord = addr
+			return c, nil
+		}
+	}
 	return nil, &missingError{call.Errorf(call.NotFound,
 		"no context in %s is for the overlord at %s; make one with: dominion login --overlord %s --pin PIN NAME; or use a context of the same fleet with --context NAME", dir, addr, addr)}
 }

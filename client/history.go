@@ -62,3 +62,8 @@ func (c *Conn) LateResults(ctx context.Context, info *JobInfo) (late []*Group, e
 func (c *Conn) CanAskInventory(ctx context.Context) error {
 	return c.needsLevel(ctx, 3, "the inventory")
 }
+
+// CanRenameAndMove returns an error if the overlord is too old for the methods agent.rename and agent.move.
+func (c *Conn) CanRenameAndMove(ctx context.Context) error {
+	return c.needsLevel(ctx, 3, "renaming and moving")
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 	"weak"
 
@@ -139,7 +140,7 @@ func (c *Conn) renewNow(ctx context.Context) error {
 	if c.context.home != c.context.Overlord { // a sub-overlord cannot renew certificates
 		oc := c.context
 		home := &Context{
-			Name: oc.Name, Overlord: oc.home, Pin: oc.Pin, Operator: oc.Operator, proxy: oc.proxy, dir: oc.dir,
+			Name: oc.Name, Overlord: oc.home, Pin: oc.Pin, Operator: oc.Operator, proxy: oc.proxy, dir: oc.dir, home: oc.home,
 		}
 		if at, err = openContext(home); err != nil {
 			return err
@@ -210,6 +211,9 @@ func lockContext(dir string) (*pki.Dir, error) {
 // expired, every other request would be refused.
 type transports struct {
 	fresh func(context.Context) error // renews the certificate if due; nil without a certificate
+	// onAnnounced gets the first apipb.AddressHeader, even an empty one, and each that differs. It may be nil.
+	onAnnounced func(addresses string)
+	announced   atomic.Value
 
 	mu     sync.Mutex
 	newest *http.Transport
@@ -229,7 +233,13 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 	t.mu.Lock()
 	newest := t.newest
 	t.mu.Unlock()
-	return newest.RoundTrip(r)
+	resp, err := newest.RoundTrip(r)
+	if err == nil && t.onAnnounced != nil {
+		if addresses := resp.Header.Get(apipb.AddressHeader); t.announced.Swap(addresses) != addresses {
+			t.onAnnounced(addresses)
+		}
+	}
+	return resp, err
 }
 
 // renew makes later requests use new connections.

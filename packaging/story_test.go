@@ -111,6 +111,13 @@ func dailyWork() []page {
 		path:  "docs/maintenance.md",
 		notes: map[string]note{"--list": {says: "new disk"}},
 	}, {
+		path:  "docs/rename.md",
+		after: "dominion minions rename shop2 web2",
+	}, {
+		path:  "docs/move.md",
+		notes: map[string]note{"move": {varies: `problem: .* fallback`}},
+		after: "dominion move 192.0.2.1",
+	}, {
 		path: "docs/orders.md",
 		on:   "laptop",
 		// On db1, nginx fails.

@@ -20,7 +20,7 @@ func (a *App) minionsCmd() *cobra.Command {
 	var v minionsView
 	cmd := &cobra.Command{
 		Use:   "minions [TARGET]",
-		Short: "List the machines, see who is away, remove one",
+		Short: "List the machines, see who is away, rename or remove one",
 		Long: `Minions lists the enrolled machines with their state, agent version and address.
 A minion is the agent on a machine. Without TARGET, it lists all.
 
@@ -70,7 +70,7 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
 	})
 	v.register(a, cmd)
 	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, away, lost, unreachable or cloned; any other value is the overlord's state directory")
-	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd())
+	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd(), a.minionsRenameCmd())
 	return cmd
 }
 

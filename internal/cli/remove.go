@@ -59,8 +59,8 @@ func (a *App) minionsRemoveCmd() *cobra.Command {
 	return a.removeCmd(&cobra.Command{
 		Short: "Remove a machine permanently",
 		Long: `Remove revokes the machine's certificates and tokens, takes it out of its
-groups, closes its events, and deletes its facts and its node. Its jobs and
-audit records stay.
+groups, closes its events, and deletes its facts, inventory and node. Its jobs
+and audit records stay.
 
 To give its name and groups to a new machine, use this instead:
   dominion token create --name NAME --replace --install`,

@@ -86,7 +86,7 @@ them.`,
 	root.AddCommand(InGroup(GroupFleet, a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.labelCmd(), a.mapCmd(), a.statusCmd(), a.consoleCmd())...)
 	root.AddCommand(InGroup(GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.configCmd(), a.storeCmd(), a.recoverCmd())...)
-	root.AddCommand(InGroup(GroupDaemons, a.backupCmd(), a.restoreCmd())...)
+	root.AddCommand(InGroup(GroupDaemons, a.backupCmd(), a.restoreCmd(), a.moveCmd())...)
 	root.AddCommand(InGroup(GroupFleet, a.maintenanceCmd(), a.inventoryCmd(), a.changesCmd(), a.installCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.reloadCmd())...)
 	root.AddCommand(a.versionCmd(), a.linksCmd(), a.manCmd(), a.completionCmd())

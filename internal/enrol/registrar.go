@@ -295,7 +295,7 @@ func (r *Registrar) grant(tx Tx, t pki.Template, by, actor, action string) (Cert
 	if t.Identity.Role != pki.Operator && t.DNS == nil {
 		t.DNS = []string{t.Identity.Name}
 	}
-	if t.Identity.Role == pki.Minion && r.cfg.Life != nil {
+	if t.Identity.Role == pki.Minion && r.cfg.Life != nil && t.Life == 0 {
 		if t.Life, err = r.cfg.Life(tx, t.Identity.Name); err != nil {
 			return Cert{}, err
 		}

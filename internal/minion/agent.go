@@ -271,13 +271,14 @@ func (a *Agent) known(overlord string) bool {
 // Serve runs one session on a connection whose handshake is complete, no matter which side dialled. It
 // returns when the session is over, and the error is never nil. Running calls continue: see Drain.
 func (a *Agent) Serve(ctx context.Context, conn *tls.Conn) error {
-	_, err := a.serve(ctx, conn)
+	_, err := a.serve(ctx, conn, nil)
 	return err
 }
 
-// serve is Serve, and also reports whether HELLO was exchanged.
-func (a *Agent) serve(ctx context.Context, conn *tls.Conn) (opened bool, err error) {
+// serve is Serve, and also reports whether HELLO was exchanged. onOpen may be nil.
+func (a *Agent) serve(ctx context.Context, conn *tls.Conn, onOpen func(overlord string)) (opened bool, err error) {
 	l := &link{agent: a, ctx: ctx, answers: make(chan struct{}, maxAnswers), records: make(chan struct{}, 1), events: make(chan struct{}, 1)}
+	l.onOpen = onOpen
 	opt := a.opt
 	opt.Hello, opt.Ready, opt.Handler = l.hello, l.ready, l
 	s, err := session.New(conn, &opt)

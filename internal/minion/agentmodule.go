@@ -74,6 +74,10 @@ func modules(p parts) []module.Module {
 			module.Func("log", "Shows the machine's own signed log of what it ran.", module.Read, m.log, module.MethodOptions{}),
 			module.Func("inventory", "Takes the inventory now, and reports it to the overlord.", module.Read,
 				p.daemon.lookNow, module.MethodOptions{Timeout: 10 * time.Minute}),
+			module.Func("rename", "Takes another name, with a new key; see dominion minions rename.", module.Change,
+				p.daemon.rename, module.MethodOptions{}),
+			module.Func("move", "Learns new addresses of an overlord; see dominion move.", module.Change,
+				p.daemon.move, module.MethodOptions{Timeout: 5 * time.Minute}),
 		}, p.upgrader.methods()...),
 	})
 }

@@ -27,7 +27,7 @@ func (d *daemon) serveAcrossRenewals(accept, work context.Context, addr, overlor
 	serve := func(conn *tls.Conn) {
 		sessions++
 		go func() { // the loop below waits for it
-			opened, err := d.agent.serve(work, conn)
+			opened, err := d.agent.serve(work, conn, func(peer string) { d.settleMove(peer, addr) })
 			over <- end{opened, err}
 		}()
 	}

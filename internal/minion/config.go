@@ -34,14 +34,14 @@ const DefaultConfig = "/etc/dominion/minion.yaml"
 // default: an overlord and a pin are enough. make generate copies the comments of the keys to
 // docs/configuration.md.
 type Config struct {
-	// Name of this machine.
+	// Name of this machine. One from `dominion minions rename` wins over it.
 	// Default: the kernel's host name, which often lacks the domain. Example: `web1.example.org`.
 	Name string `yaml:"name"`
 	// Directory for key, certificates, journal and log. It gets mode 0700.
 	// Default: `/var/lib/dominion/minion`. Example: `/srv/minion`.
 	State string `yaml:"state"`
 	// Addresses of overlords, with port 51235 unless given. The agent connects to each. Only an enrolled
-	// machine with `listen` may have none.
+	// machine with `listen` may have none. `dominion move` replaces them, until you change them here.
 	// Default: none. Example: `[dc1.example.org, dc2.example.org]`.
 	Overlords []string `yaml:"overlords"`
 	// Fingerprint of the fleet's root key, from `dominion pin`. Enrolment needs it. Afterwards it is optional,
@@ -201,8 +201,11 @@ func LoadConfig(path string) (Config, error) { return config.Load[Config](path) 
 type settings struct {
 	name          string
 	state         string
-	overlords     []string // host:port
-	pin           string   // empty: taken from root.crt
+	overlords     []string        // host:port
+	configured    []string        // These are the overlords before any move.
+	moves         map[string]move // The key is an overlord. In a daemon, its mu guards them.
+	renamed       renamed
+	pin           string // empty: taken from root.crt
 	dialer        dial.Dialer
 	token         string
 	tokenFile     string
@@ -296,7 +299,7 @@ func (c Config) check() (settings, error) {
 	if s.queued, err = bound("max_queued", c.MaxQueued, defaultQueued, 100_000); err != nil {
 		return settings{}, err
 	}
-	if err := cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c)); err != nil {
+	if err := cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c), s.applyRename(), s.loadMoves()); err != nil {
 		return settings{}, err
 	}
 	if s.rules, err = rules.Compile(c.Events); err != nil {

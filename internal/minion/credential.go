@@ -190,6 +190,21 @@ func (d *daemon) recogniseHost(ctx context.Context, addr string) bool {
 	if len(d.enrolledWith()) == 0 {
 		return false
 	}
+	name, err := d.meet(ctx, addr) // enrolment will report the error
+	d.mu.Lock()
+	known := err == nil && d.certs[name] != nil
+	d.mu.Unlock()
+	if !known {
+		return false
+	}
+	if err := d.keepAddress(addr, name); err != nil {
+		d.log.Warn("address not saved", "address", addr, "error", err)
+	}
+	return true
+}
+
+// meet returns the name of the fleet's overlord that answers at an address.
+func (d *daemon) meet(ctx context.Context, addr string) (string, error) {
 	ctx, stop := context.WithTimeout(ctx, meetTime)
 	defer stop()
 	cfg := &tls.Config{
@@ -198,20 +213,11 @@ func (d *daemon) recogniseHost(ctx context.Context, addr string) bool {
 	}
 	conn, err := d.cfg.dialer.TLS(ctx, addr, cfg)
 	if err != nil {
-		return false // enrolment will report the error
+		return "", err
 	}
 	defer conn.Close()
 	id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0])
-	d.mu.Lock()
-	known := err == nil && d.certs[id.Name] != nil
-	d.mu.Unlock()
-	if !known {
-		return false
-	}
-	if err := d.keepAddress(addr, id.Name); err != nil {
-		d.log.Warn("address not saved", "address", addr, "error", err)
-	}
-	return true
+	return id.Name, err
 }
 
 // anyCertificate returns the certificate to show to an overlord that dials. The caller is not known yet,

@@ -61,6 +61,7 @@ type daemon struct {
 	asked   sync.Map // addresses whose enrolment request has been logged
 	clock   *session.Clock
 	wake    chan struct{} // capacity 1: a session has begun, so a renewal can be tried
+	moved   chan struct{} // It has room for one signal that the addresses have changed.
 	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
 
 	upgrader  upgrader
@@ -97,6 +98,15 @@ type daemon struct {
 // Then it refuses new calls, gives running ones up to 30 s, and returns nil. It returns errors only about
 // its configuration or its state directory. Temporary failures are logged and retried.
 func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
+	for {
+		if err := runOnce(ctx, cfg, log); !errors.Is(err, errRenamed) {
+			return err
+		}
+		cfg.Ready = nil
+	}
+}
+
+func runOnce(ctx context.Context, cfg Config, log *slog.Logger) error {
 	s, err := cfg.check()
 	if err != nil {
 		return fmt.Errorf("configuration: %w", err)
@@ -121,7 +131,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 
 func newDaemon(s settings, log *slog.Logger) *daemon {
 	d := &daemon{cfg: s, log: log, ask: enrol.Ask, clock: session.NewClock(0, 0), wake: make(chan struct{}, 1), again: make(chan struct{}, 1)}
-	d.upgrader.d = d
+	d.upgrader.d, d.moved = d, make(chan struct{}, 1)
 	d.siteFacts.Dir, d.siteFacts.Timeout, d.regather = s.factsDir, facts.SiteTimeout, make(chan struct{}, 1)
 	return d
 }
@@ -134,6 +144,9 @@ func (d *daemon) open() error {
 	}
 	if err := d.dir.Lock(); err != nil {
 		return err
+	}
+	if err := d.installRename(); err != nil {
+		return fmt.Errorf("take the name %s: %w", d.cfg.name, err)
 	}
 	if d.key, err = d.dir.LoadOrCreateKey("minion.key"); err != nil {
 		return err
@@ -282,9 +295,10 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 		g.Go(func() error { return ended(accept, l.Run(accept)) })
 	}
 
-	for _, addr := range d.cfg.overlords {
-		g.Go(func() error { d.keep(accept, work, addr); return nil })
-	}
+	g.Go(func() error {
+		d.dialEach(accept, func(accept context.Context, addr string) { d.keep(accept, work, addr) })
+		return nil
+	})
 	for _, addr := range d.undialled() {
 		g.Go(func() error { d.enrolsAgain(accept, addr); return nil })
 	}
@@ -336,7 +350,7 @@ func (d *daemon) listen() (net.Listener, error) {
 }
 
 func (d *daemon) serve(ctx context.Context, conn *tls.Conn) {
-	if _, err := d.agent.serve(ctx, conn); err != nil && ctx.Err() == nil {
+	if _, err := d.agent.serve(ctx, conn, nil); err != nil && ctx.Err() == nil {
 		d.log.Debug("session ended", "error", err)
 	}
 }

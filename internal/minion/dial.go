@@ -10,8 +10,6 @@ import (
 	"dominion/internal/session"
 )
 
-// Times for gathering facts.
-
 // tries is the retry state of one address.
 type tries struct {
 	wait  session.Backoff
@@ -195,7 +193,7 @@ func (d *daemon) park(accept, work context.Context, addr, overlord string) bool 
 func (d *daemon) hosts(overlord string) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, addr := range d.cfg.overlords {
+	for _, addr := range applyMoves(d.cfg.configured, d.cfg.moves) {
 		if d.overlords[addr] == overlord {
 			n++
 		}

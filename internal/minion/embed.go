@@ -104,15 +104,15 @@ func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 	g, accept := errgroup.WithContext(ctx)
 	g.Go(func() error { return ended(work, d.clock.Run(work)) })
 	d.startStates(accept, g)
-	for _, addr := range d.cfg.overlords {
-		g.Go(func() error {
+	g.Go(func() error {
+		d.dialEach(accept, func(accept context.Context, addr string) {
 			var t tries
 			for accept.Err() == nil {
 				d.hold(accept, work, addr, m.parent, &t)
 			}
-			return nil
 		})
-	}
+		return nil
+	})
 	g.Go(func() error { d.gatherFacts(accept); return nil })
 	g.Go(func() error { d.agent.inventory.Run(work); return nil })
 	g.Go(func() error { d.replica.Run(accept); return nil })

@@ -29,6 +29,8 @@ type link struct {
 	wg      sync.WaitGroup
 	telling sync.Mutex // held while facts are sent, so that none are sent twice
 
+	onOpen func(overlord string) // It may be nil.
+
 	offering sync.Mutex // held while an offer is announced
 	offered  string     // digest of the last announced offer; guarded by offering after HELLO
 
@@ -137,6 +139,9 @@ func (l *link) ready(s *session.Session) {
 	}
 	l.wg.Go(func() { l.tellOffer(l.ctx) }) // it may have changed since HELLO
 	l.wg.Go(l.tellRefused)
+	if l.onOpen != nil {
+		l.wg.Go(func() { l.onOpen(l.peer) })
+	}
 	if l.agent.opened != nil {
 		l.agent.opened()
 	}

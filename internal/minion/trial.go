@@ -49,8 +49,8 @@ func (u *upgrader) runDaemon(ctx context.Context, cfg Config) error {
 		a.opened = func() { opened(); report() }
 	}
 	err := u.d.run(running, cfg.Reload, cfg.Ready)
-	if ctx.Err() == nil && errors.Is(context.Cause(running), ErrUpgrade) {
-		return errors.Join(ErrUpgrade, err)
+	if why := context.Cause(running); ctx.Err() == nil && (errors.Is(why, ErrUpgrade) || errors.Is(why, errRenamed)) {
+		return errors.Join(why, err)
 	}
 	return err
 }

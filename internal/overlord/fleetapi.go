@@ -31,7 +31,7 @@ type fleetService struct {
 type fleetAPI struct{ o *Overlord }
 
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
-// and level 3 PowerService, TreeService, labels and maintenance.
+// and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames and moves.
 const apiLevel = 3
 
 // Status implements FleetServiceHandler.

@@ -37,7 +37,7 @@ import (
 func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
-	operator := o.access.OperatorsOnly(h)
+	operator := o.access.OperatorsOnly(o.hosts.WithAnnounced(h))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/")
 		joins := r.URL.Path == hosts.PathKeys && serving.Bearer(r) != ""
@@ -140,6 +140,7 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewAlertServiceHandler(o.alerts, opts...))
 	mux.Handle(apipbconnect.NewLabelServiceHandler(o.machines, opts...))
 	mux.Handle(apipbconnect.NewMaintenanceServiceHandler(o.machines, opts...))
+	mux.Handle(apipbconnect.NewMoveServiceHandler(o.hosts, opts...))
 	mux.Handle(apipbconnect.NewRuleServiceHandler(o.rules, opts...))
 	mux.Handle(apipbconnect.NewWatcherServiceHandler(o.jobs, opts...))
 	mux.Handle(apipbconnect.NewHistoryServiceHandler(o.jobs, opts...))
@@ -254,6 +255,7 @@ func (o *Overlord) startPolling(ctx context.Context, g *errgroup.Group) {
 	every(time.Second, "read the labels", o.machines.ReloadLabels)
 	every(time.Second, "end maintenance", o.machines.ExpireMaintenance)
 	every(time.Second, "raise events after maintenance", o.events.RaiseHeld)
+	every(time.Second, "finish renames", o.certs.FinishRenames)
 	every(time.Second, "send rules", o.rules.Distribute)
 	every(time.Minute, "compare the map with the tree", o.routes.CheckMap)
 	every(jobs.RetellEvery, "tell machines to stop", o.jobs.Retell)

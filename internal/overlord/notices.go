@@ -19,6 +19,8 @@ func (o *Overlord) notices() []*apipb.Notice {
 		o.alerts.Notices(),
 		o.jobs.Notices(),
 		o.machines.Notices(),
+		o.certs.RenameNotices(),
+		o.hosts.MoveNotices(),
 		o.routes.Notices(),
 		o.rules.Notices(),
 		backups.Notices(o.Core),

@@ -43,7 +43,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := errors.Join(o.presence.LoadRefusals(ctx), o.presence.Load(ctx), o.rules.Load(ctx), o.jobs.LoadStops(ctx)); err != nil {
 		return err
 	}
-	if err := o.alerts.Load(ctx); err != nil {
+	if err := errors.Join(o.alerts.Load(ctx), o.hosts.LoadAnnounced(ctx)); err != nil {
 		return err
 	}
 	if err := o.cluster.Load(ctx); err != nil {

@@ -135,11 +135,9 @@ func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *
 		defer o.rules.Resend() // live groups may depend on facts
 		return struct{}{}, o.Storage.PutFacts(ctx, s.Peer().Name, c.Args)
 	case session.MethodInventory:
-		receipt, repackaged, err := o.targets.Inventories.Receive(ctx, s.Peer().Name, c.Args)
-		if repackaged { // Live groups may depend on packages.
-			o.rules.Resend()
-		}
-		return receipt, err
+		return o.receiveInventory(ctx, s.Peer().Name, c.Args)
+	case session.MethodRename:
+		return o.certs.Rename(ctx, s, c.Args)
 	case session.MethodRecords:
 		return o.minionRecords(ctx, s.Peer().Name, c.Args)
 	case session.MethodEvents:
@@ -172,6 +170,17 @@ func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *
 		return session.RenewResult{Chain: chain}, err
 	}
 	return nil, call.Errorf(call.NotFound, "minions may not call %q", c.Method)
+}
+
+func (o *Overlord) receiveInventory(ctx context.Context, machine string, report []byte) (any, error) {
+	if o.Storage.AwaitsRename(machine) {
+		return nil, call.Errorf(call.Busy, "the inventory still has this machine's former name")
+	}
+	receipt, repackaged, err := o.targets.Inventories.Receive(ctx, machine, report)
+	if repackaged { // Live groups may depend on packages.
+		o.rules.Resend()
+	}
+	return receipt, err
 }
 
 // Cancel implements session.Handler. It does nothing, because minions' requests are short.

@@ -12,11 +12,14 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
+	"dominion/target"
 )
 
 // Search selects audit records. Every field that is set must match.
 type Search struct {
 	Machines func(folded string) bool // reports whether a folded list has a wanted machine
+	// Former has earlier names of the wanted machines. Each counts until its time.
+	Former   map[string]time.Time
 	Method   func(name string) bool
 	Operator string
 	Text     *regexp.Regexp // in the note or the detail
@@ -24,11 +27,20 @@ type Search struct {
 	Until    time.Time // Records of this time and later are left out. Zero means no limit.
 }
 
-func (s *Search) fits(b block) bool {
+// fits reports whether a block may have a matching record. None of its records is older than oldestMs.
+func (s *Search) fits(b block, oldestMs int64) bool {
+	hasWanted := func(folded string) bool {
+		for name, until := range s.Former {
+			if oldestMs <= ms(until) && target.Contains(folded, name) {
+				return true
+			}
+		}
+		return s.Machines(folded)
+	}
 	return b.newest >= ms(s.Since) &&
 		(s.Operator == "" || anyLine(b.operators, func(name string) bool { return name == s.Operator })) &&
 		(s.Method == nil || anyLine(b.methods, s.Method)) &&
-		(s.Machines == nil || anyLine(b.machines, s.Machines))
+		(s.Machines == nil || anyLine(b.machines, hasWanted))
 }
 
 func (s *Search) fitsRow(row audit.Row) bool {
@@ -37,7 +49,7 @@ func (s *Search) fitsRow(row audit.Row) bool {
 		return false
 	}
 	var b block
-	if b.add(&r); !s.fits(b) || !s.Until.IsZero() && r.TimeMs >= ms(s.Until) {
+	if b.add(&r); !s.fits(b, r.TimeMs) || !s.Until.IsZero() && r.TimeMs >= ms(s.Until) {
 		return false
 	}
 	line, comment := row.Note.Text()
@@ -85,7 +97,7 @@ func (r *reader) candidates(ctx context.Context, s *Search, from, to int64, newe
 			var passOver [page]bool
 			for b, readErr := range each(ctx, r.q, scanBlock, "SELECT "+blockColumns+" FROM record_blocks WHERE block >= $1 AND block < $2", low, high) {
 				if err = readErr; err == nil {
-					passOver[b.number-low] = !s.fits(b)
+					passOver[b.number-low] = !s.fits(b, 0)
 				}
 			}
 			for i := range high - low {

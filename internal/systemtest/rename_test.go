@@ -3,61 +3,114 @@
 package systemtest_test
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
+	"dominion/internal/fleettest/freeport"
 	"dominion/internal/fleettest/program"
+	"dominion/internal/store/pgtest"
 )
 
-func (s *site) awaitSession(name string) {
-	s.t.Helper()
-	s.until(name+" is connected", func() bool { return s.machine(name).GetConnected() })
+func TestFleetRenamedMachineKeepsWhatItHad(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
+	s.up("--autosign", "db1", "--config", s.write("overlord.yaml", "store: "+pgtest.New(t).Database()))
+	agent := s.observedMinion("db1")
+	s.root.do("group set db db1")
+	s.root.do("label set db1 rack=a3")
+	s.root.do("rule set db always --when true --every 1s")
+	s.root.do("call db1 track.add", s.write("watched", ""))
+	s.root.do("maintenance db1 --for 1h --reason disk")
+	s.root.do("minions rename db1 db2 --during-maintenance").tells("db1 is now db2")
+	s.root.do("minions --fields name,groups,labels,note -o csv").prints("db2,db,rack=a3", "disk").lacks("db1")
+	s.root.do("group list").lacks("db1")
+	s.root.do("maintenance db2 --end")
+	s.root.sees("events db2 --open", "always")
+	s.root.sees("changes db2 files", "during job")
+	s.root.do("minions remove db1")
+
+	agent.kill()
+	s.overlord.kill()
+	s.up()
+	s.minion("db1")
+	s.await(1)
+	s.root.do("minions rename db2 db3")
+	_, token := s.token("token", "--name", "db1", "--replace")
+	s.minion("successor", "--name", "db1", "--token-file", token)
+	s.await(2)
+	s.root.do("call db1 test.ping")
+	s.root.do("job list --machine db3").prints("track.add").lacks("test.ping")
+	s.root.do("audit verify --fleet")
 }
 
-func TestFleetRenamedMachineOutlivesItsOldName(t *testing.T) {
+func TestFleetRenameHarmsNoOtherMachine(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
+	policy := s.write("policy.yaml", "- {operators: bob, methods: 'agent.*', targets: 'm*'}")
+	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "policy: "+policy))
+	s.minion("m01")
+	s.releasedMinion("m02")
+	s.await(2)
+	bob := s.login("bob")
+	bob.ends(3, "minions rename m01 db1").tells("the right on both names")
+	bob.ends(3, "minions rename m01 m02").tells("has the name m02")
+	bob.ends(3, "minions rename m02 m03").tells("too old")
+	bob.ends(3, "call m* agent.rename m03").tells("only one machine")
+	bob.ends(1, "move 127.0.0.1:1").tells("may not call overlord.move")
+	job := s.root.do("run m01 --at +1h -- true").word()
+	bob.ends(3, "minions rename m01 m03").tells(job)
+	s.root.do("job cancel " + job)
+
+	// The machine gets its certificate, and cannot keep it.
+	blocker := filepath.Join(s.dir, "m01", "renamed")
+	noError(t, os.Mkdir(blocker, 0o700))
+	bob.ends(3, "minions rename m01 m03")
+	s.root.do("call m01 test.ping")
+	noError(t, os.Remove(blocker))
+	bob.do("minions rename m01 m03")
+	s.root.do("minions rename m03 db1")
+	s.root.do("call * test.ping").prints("db1,m02 (2)")
+}
+
+func TestFleetRenameReachesEveryLevel(t *testing.T) {
+	t.Parallel()
+	top, mid, _ := tree(t, program.Today(t))
+	top.root.do("map build")
+	top.root.do("label set low-1 env=prod")
+	mid.root.do("label set low-1 row=7")
+	top.root.ends(3, "minions rename --delegate low-1 top-1").tells("has the name top-1")
+	top.root.ends(3, "minions rename mid centre").tells("a sub-overlord cannot be renamed")
+	top.root.do("minions rename --delegate low-1 low-9").tells("map build")
+	top.root.do("map build")
+	top.root.do(`call --delegate * test.ping --where labels.env=="prod"&&labels.row=="7"`).prints("low-9: ok")
+	top.root.do("label list").lacks("low-1")
+	top.root.do("job list --machine low-9").prints("agent.rename")
+}
+
+func TestFleetFollowsItsOverlordToANewAddress(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	for _, name := range []string{"m01", "m02", "m01"} { // A host name may change back.
-		agent := s.minion("m01", "--name", name)
-		s.awaitSession(name)
-		agent.stop()
-	}
-	s.root.do("minions remove m01").lacks("STAYS")
-	agent := s.minion("m01", "--name", "m02")
-	s.awaitSession("m02")
-	s.root.do("ping m02")
-	s.root.do("cert revoke m02 --reason sold")
-	agent.awaitSaid("this key was revoked (sold)", "token create --install --replace --name m02")
-}
+	agent, sub, old := s.minion("m01"), s.sub(s, "dc2"), s.address
+	s.await(2)
+	alice, bob, next := s.login("alice"), s.login("bob"), freeport.Address(t, "tcp")
+	s.root.do("maintenance m01 --for 1h")
+	alice.ends(3, "move "+sub.address+" --dry-run").tells("another overlord, dc2")
+	alice.do("move " + freeport.Address(t, "tcp")) // This address is a mistake.
+	alice.do("move "+next).prints("dc2,m01", "reached: false", old)
+	s.overlord.stop()
+	s.up()
+	s.await(2)
+	bob.do("status")
 
-// A released agent keeps its key when its name changes.
-func TestFleetRemovingOneNameOfAKeyLeavesTheOther(t *testing.T) {
-	t.Parallel()
-	for _, where := range []string{"Top", "Below"} {
-		t.Run(where, func(t *testing.T) {
-			t.Parallel()
-			s := newSite(t, program.Today(t))
-			s.up("--autosign", "mid-*")
-			if where == "Below" {
-				s = s.sub(s, "mid")
-			}
-			s.binary = program.Released(t)
-			agent := s.minion("mid-1")
-			s.awaitSession("mid-1")
-			key := agent.awaitFingerprint()
-			agent.stop()
-			agent = s.minion("mid-1", "--name", "mid-2")
-			agent.awaitSaid("this key already has the name minion/mid-1")
-			agent.stop()
-			s.root.ends(1, "cert sign mid-2").tells("--new-identity")
-			s.root.do("cert sign mid-2 --replace --fingerprint " + key)
-
-			s.root.do("minions remove mid-1 --dry-run").prints("STAYS", "minion/mid-2")
-			s.root.do("minions remove mid-1").prints("revoked 1 certificate of mid-1", "minion/mid-2")
-			s.minion("mid-1", "--name", "mid-2")
-			s.awaitSession("mid-2")
-			s.root.do("minions").lacks("mid-1")
-			s.root.do("cert revoke mid-2 --reason stolen").lacks("STAYS")
-			s.await(0)
-		})
-	}
+	s.overlord.stop()
+	s.address = next
+	s.up()
+	agent.awaitSaid("the old one is given up")
+	agent.kill()
+	s.agent("m01", "--overlord", old)
+	alice.sees("call * test.ping", "dc2,m01 (2): ok")
+	bob.do("status --overlord " + next)
+	sub.root.sees("status", next)
+	bob.do("move "+next+" m01").prints("changed: false", "reached: true").lacks(old)
 }

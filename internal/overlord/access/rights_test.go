@@ -68,6 +68,7 @@ func attempts(job string) []attempt {
 		{policy.AlertsSet, "AlertService/SetDestination", &apipb.SetDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/RemoveDestination", &apipb.RemoveDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/TestDestination", nil},
+		{policy.Move, "MoveService/AnnounceAddress", &apipb.AnnounceAddressRequest{Address: "127.0.0.1:1", DryRun: true}},
 		{policy.Maintenance, "MaintenanceService/BeginMaintenance", &apipb.BeginMaintenanceRequest{Machines: "m01"}},
 		{policy.Maintenance, "MaintenanceService/EndMaintenance", &apipb.EndMaintenanceRequest{Machines: "m01"}},
 		{policy.AuditRedact, "HistoryService/Redact", &apipb.RedactRequest{}},

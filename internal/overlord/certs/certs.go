@@ -2,6 +2,7 @@
 package certs
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,9 @@ type Manager struct {
 	unlisted    atomic.Bool          // the revocation list may lack certificates that the store marks as revoked
 	lists       listSender
 	renewFailed time.Time // owned by the caller of CheckClock and RenewOwn
+
+	renaming     sync.Mutex           // It is held for each step of a rename.
+	renameFailed map[string]time.Time // The key is a job.
 }
 
 // Parts are the parts of the overlord that a grant or a revocation affects. All are required.
@@ -44,7 +48,7 @@ type Parts struct {
 
 // New returns a Manager.
 func New(co *core.Core, parts Parts) *Manager {
-	cm := &Manager{Core: co, Parts: parts}
+	cm := &Manager{Core: co, Parts: parts, renameFailed: make(map[string]time.Time)}
 	co.Metrics.MustRegister(endCollector{cm})
 	return cm
 }

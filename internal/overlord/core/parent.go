@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 
 	"dominion/api/apipb"
 	"dominion/internal/minion"
@@ -66,11 +67,19 @@ func (p *Parent) Save(dir *pki.Dir) error {
 	return dir.WriteFile(statedir.Parent, b)
 }
 
+// CurrentAddress is Address, or the one that an order has put in its place.
+func (p *Parent) CurrentAddress() string {
+	if p.Agent == nil {
+		return p.Address
+	}
+	return strings.Join(p.Agent.Addresses(), ",")
+}
+
 // Status describes the parent for the API. It returns nil if p is nil.
 func (p *Parent) Status() *apipb.Parent {
 	if p == nil {
 		return nil
 	}
 	since, ok := p.Agent.Connected()
-	return &apipb.Parent{Name: p.Name, Address: p.Address, Connected: ok, SinceMs: apipb.Millis(since)}
+	return &apipb.Parent{Name: p.Name, Address: p.CurrentAddress(), Connected: ok, SinceMs: apipb.Millis(since)}
 }

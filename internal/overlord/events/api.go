@@ -153,6 +153,11 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	for _, n := range res.Names {
 		names[n] = true
 	}
+	for former := range ek.Storage.FormerNames(func(name string) bool { return names[name] }) {
+		if _, hasSuccessor := ek.Fleet.State(former); !hasSuccessor {
+			names[former] = true
+		}
+	}
 	return names, target.Fold(res.Unknown), nil
 }
 

@@ -31,6 +31,8 @@ type Host struct {
 	askedKeys   atomic.Pointer[time.Time] // when another host last fetched them
 	contact     atomic.Pointer[rootContact]
 	keepingList sync.Mutex // held while SaveRevocations writes
+
+	announced atomic.Pointer[[]string] // It is nil unless a move was announced.
 }
 
 // New returns a Host. serve runs the session of a machine that has waited for the takeover.

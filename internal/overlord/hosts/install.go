@@ -25,7 +25,7 @@ var ProgramPath = lazyregexp.New(`^` + install.Path + `/` + install.ProgramPrefi
 
 // InstallPB returns the hosts and the key pin for the install line.
 func (hs *Host) InstallPB() *apipb.Install {
-	return &apipb.Install{Hosts: hs.Addresses.all(hs.Addresses.own()), KeyPin: install.KeyPin(hs.Keys.Server.Load().Leaf)}
+	return &apipb.Install{Hosts: hs.listForInstall(hs.Addresses.own()), KeyPin: install.KeyPin(hs.Keys.Server.Load().Leaf)}
 }
 
 // Installer returns a handler that serves the install script and the programs to holders of a join token.
@@ -64,7 +64,7 @@ func (hs *Host) serveScript(w http.ResponseWriter, r *http.Request, k *keyring.K
 	reached, err := install.ParseAddress(r.Host, "443") // behind NAT only the machine knows this address
 	var invitation install.Invitation
 	if err == nil {
-		invitation, err = install.NewInvitation(serving.Bearer(r), install.KeyPin(k.Server.Load().Leaf), hs.Addresses.all(reached))
+		invitation, err = install.NewInvitation(serving.Bearer(r), install.KeyPin(k.Server.Load().Leaf), hs.listForInstall(reached))
 	}
 	if err != nil {
 		http.Error(w, err.Error()+anotherLine, http.StatusForbidden)

@@ -32,6 +32,9 @@ func (c *maintenanceCache) put(periods map[string]maintenance.Period) {
 // Maintenance returns the current periods.
 func (k *Storage) Maintenance() *Maintenance { return k.maintenance.now.Load() }
 
+// Of returns a machine's period, or the zero value.
+func (m *Maintenance) Of(machine string) maintenance.Period { return m.periods[machine] }
+
 // Covers reports whether a machine's maintenance lasts beyond a time.
 func (m *Maintenance) Covers(machine string, at time.Time) bool {
 	return m.periods[machine].Until.After(at)

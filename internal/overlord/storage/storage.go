@@ -72,6 +72,7 @@ type Storage struct {
 	Labels  LabelCache
 
 	maintenance maintenanceCache
+	renames     atomic.Pointer[[]Rename]
 
 	// Cancellations counts the cancelled jobs. Machines are shown a checkpoint after each, as proof against a restore.
 	Cancellations atomic.Uint64
@@ -118,7 +119,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	if err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
-	if err := cmp.Or(k.LoadGroups(ctx), k.LoadLabels(ctx), k.loadMaintenance(ctx)); err != nil {
+	if err := cmp.Or(k.LoadGroups(ctx), k.LoadLabels(ctx), k.loadMaintenance(ctx), k.loadRenames(ctx)); err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
 	if k.Recorded, err = k.newestRecordTime(ctx); err != nil {

@@ -31,6 +31,7 @@ func (tr *Resolver) SearchOf(ctx context.Context, m *apipb.Search) (s *store.Sea
 		if s.Machines, err = tr.machineFilter(ctx, m.Machine); err != nil {
 			return nil, err
 		}
+		s.Former = tr.Storage.FormerNames(s.Machines)
 	}
 	if m.Method != "" {
 		glob, err := target.Glob(m.Method)

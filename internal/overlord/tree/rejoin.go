@@ -29,7 +29,7 @@ func (l *Link) KeepEnrolled(ctx context.Context) {
 		defer asking.Unlock()
 		err := l.Rejoin(ctx)
 		if err != nil && ctx.Err() == nil {
-			l.Log.Warn("no session with the parent, and it grants nothing", "parent", l.Parent.Address, "error", err)
+			l.Log.Warn("no session with the parent, and it grants nothing", "parent", l.Parent.CurrentAddress(), "error", err)
 		}
 		if errors.Is(err, enrol.ErrRejected) { // It was revoked while it was away, so it has no list that says so.
 			l.Jobs.StopInherited()
@@ -98,7 +98,7 @@ func (l *Link) Rejoin(ctx context.Context) error {
 	}
 	var said string
 	g, err := enrol.Ask(ctx, enrol.Options{
-		Address: p.Address, Pin: p.Pin, Identity: pki.Identity{Role: pki.Overlord, Name: l.Config.Name}, Key: l.Keys.Sub.TLS,
+		Address: p.CurrentAddress(), Pin: p.Pin, Identity: pki.Identity{Role: pki.Overlord, Name: l.Config.Name}, Key: l.Keys.Sub.TLS,
 		Overlord: &req, Attempts: attempts, Progress: func(p enrol.Progress) { said = l.tellJoining(p, said) },
 		Dialer: l.Config.ParentDialer(),
 	})

@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/await"
+	"dominion/internal/document"
+	"dominion/internal/input"
+	"dominion/internal/order"
+	"dominion/internal/session"
+	"dominion/module"
+)
+
+// renameWait limits the wait for a renamed machine's first session.
+const renameWait = time.Minute
+
+func (a *App) minionsRenameCmd() *cobra.Command {
+	var how orderFlags
+	cmd := &cobra.Command{
+		Use:   "rename OLD NEW",
+		Short: "Rename a machine, with its groups, labels and history",
+		Long: `Rename orders a machine to take another name, with a new key. Its groups, labels,
+maintenance, node, inventory and history follow. The old name is removed once
+the machine has connected under the new one. The host name stays as it is.
+
+You need the right agent.rename on both names. No other order may wait for the
+machine. Policies and live groups that spell the old name out are not changed.`,
+		Example: `  # Rename a machine
+  dominion minions rename db1 db2
+  # Rename one below a sub-overlord
+  dominion minions rename --delegate app1 app7`,
+		Args: Args(2, 2, "the machine's name, and its new one"), ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) (err error) {
+		for i, word := range words {
+			if words[i], err = input.Name(word); err != nil {
+				return Usagef("%v", err)
+			}
+		}
+		r := order.Request{Target: words[0], Method: session.OrderRename}
+		r.Arguments = func(module.Schema) ([]byte, error) { return document.Marshal(map[string]string{"name": words[1]}) }
+		if err := how.set(cmd, &r.Options); err != nil {
+			return err
+		}
+		o := a.newOrdering(cmd.CommandPath(), &how, r)
+		err = o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
+			if err := o.sender.Conn.CanRenameAndMove(ctx); err != nil {
+				return order.Outcome{}, err
+			}
+			return o.send(ctx)
+		})
+		if o.tellTooOld(); err != nil || how.async || how.dryRun || words[0] == words[1] {
+			return err
+		}
+		return o.awaitNewName(ctx, words[0], words[1])
+	})
+	how.register(cmd)
+	return cmd
+}
+
+// tellTooOld explains the answer of agents that lack the order's method.
+func (o *ordering) tellTooOld() {
+	if slices.ContainsFunc(o.view.folder.Groups(), func(g *client.Group) bool { return g.Code == call.NotFound }) {
+		o.view.Tell("an agent without %s is too old; run dominion upgrade, then repeat this", o.request.Method)
+	}
+}
+
+// awaitNewName returns when a machine has only its new name.
+func (o *ordering) awaitNewName(ctx context.Context, old, name string) error {
+	if err := o.connect(ctx); err != nil {
+		return err
+	}
+	defer o.sender.Conn.Close()
+	list := new(minionsView).listOwn
+	if o.request.Options.Delegate {
+		list = new(minionsView).listTree
+	}
+	ctx, stop := context.WithTimeout(ctx, renameWait)
+	defer stop()
+	for pause := 100 * time.Millisecond; await.Sleep(ctx, pause) == nil; pause += pause / 4 {
+		found, err := list(ctx, o.sender.Conn, &apipb.MinionsRequest{Target: old + "," + name})
+		if err != nil || len(found.docs) != 1 || found.docs[0].Name != name || !found.docs[0].Connected {
+			continue
+		}
+		if o.view.Tell("%s is now %s", old, name); o.request.Options.Delegate {
+			o.view.Tell("orders by the map reach it after: dominion map build")
+		}
+		return nil
+	}
+	text := fmt.Sprintf("%s has taken the name %s, but the rename has not finished yet; see: dominion status", old, name)
+	return ExitWith(ExitIncomplete, text)
+}

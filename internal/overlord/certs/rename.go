@@ -1,0 +1,163 @@
+package certs
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/input"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// Rename answers session.rename. The overlord's DESIGN.md has the steps.
+func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) (out session.RenewResult, _ error) {
+	var in session.RenameArgs
+	if err := json.Unmarshal(args, &in); err != nil {
+		return out, call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	if err := cm.Storage.CheckNotHeld(); err != nil {
+		return out, err
+	}
+	cm.renaming.Lock()
+	defer cm.renaming.Unlock()
+	if in.Done {
+		return out, cm.followRenameBelow(ctx, s.Peer().Name, in.Job)
+	}
+	r, err := cm.findRenameOrder(s.Peer(), in.Job)
+	if err != nil {
+		return out, err
+	}
+	var earlier storage.Rename
+	for _, other := range cm.Storage.Renames() {
+		if other.Job == r.Job && other.Stage != storage.RenameAllowed {
+			return out, call.Errorf(call.Conflict, "this order has had its certificate; give the command again")
+		} else if other.Stage == storage.RenameGranted && other.Old == r.Old && other.New == r.New {
+			earlier = other
+		}
+	}
+	if err := cm.checkRename(ctx, r, earlier.NewKey != ""); err != nil {
+		return out, err
+	}
+	if r.Peer != r.Old {
+		return out, cm.Storage.AdvanceRename(ctx, r, storage.RenameAllowed)
+	}
+	r.OldKey = pki.FingerprintOf(s.PeerCert())
+	out.Chain, err = cm.grantRename(ctx, r, in.CSR, earlier.NewKey)
+	return out, err
+}
+
+// findRenameOrder returns the rename that an open order demands of a peer, or of a machine below it.
+func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Rename, _ error) {
+	id, _ := call.ParseJobID(job) // No job has the zero id.
+	for _, open := range cm.Jobs.Table.Of(id) {
+		p := open.Run.Plan
+		if p.Order.Method != session.OrderRename || !open.NeedsPeer(peer.Name) || open.Run.Cancelled() || open.Signer == nil {
+			continue
+		}
+		if p.Order.Count != 1 {
+			return r, call.Errorf(call.Invalid, "an order can rename only one machine")
+		}
+		signer, err := pki.IdentityOf(open.Signer)
+		if _, revoked := cm.Access.IsRevoked(open.Signer); err != nil || revoked {
+			break
+		}
+		r = storage.Rename{Job: id.String(), Operator: signer.Name, Old: p.Machines()[0], Peer: peer.Name, Above: p.Part}
+		var args struct{ Name string }
+		if err = json.Unmarshal(p.Args, &args); err == nil {
+			r.New, err = input.Name(args.Name)
+		}
+		isOwn := r.Old == r.Peer
+		if err == nil && isOwn == (peer.Role == pki.Minion) && !p.Order.Early(time.Now()) {
+			return r, nil
+		}
+	}
+	return r, call.Errorf(call.Denied, "no open order renames this machine")
+}
+
+// checkRename asks this overlord, and those that the order came through. again says that an unfinished attempt has the
+// new name.
+func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, again bool) error {
+	denied := cm.Access.Policy().AllowAll(r.Operator, session.OrderRename, []string{r.Old, r.New})
+	if isLocalRoot := r.Operator == caller.Root && !r.Above; len(denied) > 0 && !isLocalRoot {
+		cm.Access.AuditDenied(ctx, operatorOf(r), session.OrderRename, denied[0], "policy")
+		return call.Errorf(call.Denied, "operator %q may not call %s on %s; it needs the right on both names",
+			r.Operator, session.OrderRename, denied[0])
+	}
+	_, isNode, err := storage.Found(cm.db().Node(ctx, r.New))
+	if err != nil {
+		return err
+	}
+	if isNode || !again && len(cm.Routes.Unknown([]string{r.New})) == 0 {
+		return call.Errorf(call.Conflict, "another machine, a node or the map has the name %s", r.New)
+	}
+	var others []string
+	for _, open := range cm.Jobs.Table.All() {
+		if p := open.Run.Plan; p.Order.Job.String() != r.Job && !p.Read && open.Run.Pending(r.Old) {
+			others = append(others, p.Order.Job.String())
+		}
+	}
+	if len(others) > 0 {
+		return call.Errorf(call.Conflict, "other orders are bound to the name %s; let them end, or cancel them: %s",
+			r.Old, strings.Join(others[:min(len(others), 5)], ", "))
+	}
+	if !r.Above {
+		return nil
+	}
+	return cm.Parent.Agent.Ask(ctx, session.MethodRename, session.RenameArgs{Job: r.Job}, new(struct{}))
+}
+
+func operatorOf(r storage.Rename) caller.Caller {
+	return caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: r.Operator}}
+}
+
+// grantRename returns the new certificate only after the new name has the groups, which may forbid something.
+func (cm *Manager) grantRename(ctx context.Context, r storage.Rename, csr []byte, abandoned string) ([][]byte, error) {
+	req, err := pki.ParseRequest(csr)
+	if err != nil || req.Identity != (pki.Identity{Role: pki.Minion, Name: r.New}) {
+		return nil, call.Errorf(call.Invalid, "the request is not for the certificate of %s", r.New)
+	}
+	r.NewKey = pki.Fingerprint(req.PublicKey)
+	if err := cm.Storage.AdvanceRename(ctx, r, storage.RenameGranted); err != nil {
+		return nil, err
+	}
+	c := operatorOf(r)
+	ask := enrol.Rename{Request: req, Former: r.Old, Actor: c.Actor(), Abandoned: abandoned}
+	chain, err := cm.Registrar.GrantRename(ctx, ask)
+	if err == nil {
+		err = cm.copyMemberships(ctx, r)
+	}
+	if old, _ := cm.Fleet.State(r.Old); err == nil && old.DialAddress != "" {
+		if err = cm.Storage.SetDial(ctx, c, r.New, old.DialAddress); err == nil {
+			err = cm.Fleet.SetDial(r.New, old.DialAddress)
+		}
+	}
+	return chain, err
+}
+
+// copyMemberships gives the new name the groups, labels and maintenance of the old one.
+func (cm *Manager) copyMemberships(ctx context.Context, r storage.Rename) error {
+	c, to := operatorOf(r), []string{r.New}
+	for group, members := range cm.Storage.Groups.Fixed() {
+		if slices.Contains(members, r.Old) && !slices.Contains(members, r.New) {
+			if _, err := cm.Storage.SetGroup(ctx, c, group, to, apipb.SetGroupRequest_ADD); err != nil {
+				return err
+			}
+		}
+	}
+	labels := []storage.LabelChange{{Machines: to, Set: cm.Storage.Labels.Of(r.Old)}}
+	if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
+		return err
+	}
+	if now := cm.Storage.Maintenance(); now.Of(r.Old).Until.After(now.Of(r.New).Until) {
+		return cm.Storage.BeginMaintenance(ctx, c.Actor(), to, now.Of(r.Old))
+	}
+	return nil
+}

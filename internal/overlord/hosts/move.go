@@ -1,0 +1,90 @@
+package hosts
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/install"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/policy"
+	"dominion/internal/store"
+)
+
+// metaAnnounced is the meta key of the addresses of the last dominion move, with commas between them.
+const metaAnnounced = "announced"
+
+// AnnounceAddress implements MoveServiceHandler.
+func (hs *Host) AnnounceAddress(
+	ctx context.Context, r *connect.Request[apipb.AnnounceAddressRequest],
+) (*connect.Response[apipb.AnnounceAddressResponse], error) {
+	c, err := hs.access.Admit(ctx, policy.Move, hs.Config.Name)
+	if err != nil {
+		return nil, err
+	}
+	addresses := strings.SplitN(r.Msg.Address, ",", maxHosts)
+	for i, text := range addresses {
+		if addresses[i], err = install.ParseAddress(text, "51235"); err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+	}
+	if text := strings.Join(addresses, ","); !r.Msg.DryRun {
+		err = hs.db().Update(ctx, func(tx *store.Tx) error {
+			record := &auditpb.Record{Actor: c.Actor(), Action: policy.Move.Name, Subject: hs.Config.Name, Detail: text}
+			_, err := tx.Audit(record)
+			return errors.Join(err, tx.SetMeta(ctx, metaAnnounced, text))
+		})
+		err = errors.Join(err, hs.LoadAnnounced(context.WithoutCancel(ctx)))
+	}
+	return connect.NewResponse(new(apipb.AnnounceAddressResponse)), err
+}
+
+// LoadAnnounced reads the announced addresses from the store.
+func (hs *Host) LoadAnnounced(ctx context.Context) error {
+	text, found, err := storage.Found(hs.db().Meta(ctx, metaAnnounced))
+	if found {
+		hs.announced.Store(new(strings.Split(text, ",")))
+	}
+	return err
+}
+
+// WithAnnounced names the announced addresses in each response of h.
+func (hs *Host) WithAnnounced(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if addresses := hs.announced.Load(); addresses != nil {
+			w.Header().Set(apipb.AddressHeader, strings.Join(*addresses, ","))
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// listForInstall returns the addresses that a new machine gets, so that it too outlasts an announced move.
+func (hs *Host) listForInstall(own string) []string {
+	all := hs.Addresses.all(own)
+	if announced := hs.announced.Load(); announced != nil {
+		for _, address := range *announced {
+			if !slices.Contains(all, address) && len(all) < maxHosts {
+				all = append(all, address)
+			}
+		}
+	}
+	return all
+}
+
+// MoveNotices reminds of the last step of a move.
+func (hs *Host) MoveNotices() []*apipb.Notice {
+	announced := hs.announced.Load()
+	if announced == nil || slices.Contains(*announced, hs.Addresses.own()) {
+		return nil
+	}
+	text := "install lines still use " + hs.Addresses.own() + "; when the overlord answers at " + (*announced)[0] +
+		", set that as address in overlord.yaml"
+	return []*apipb.Notice{{Subject: "move", Level: apipb.NoticeAdvice, Text: text}}
+}
