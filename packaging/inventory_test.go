@@ -1,4 +1,4 @@
-//go:build installtest
+//go:build installtest && night
 
 package packaging_test
 
@@ -22,7 +22,7 @@ const offerOpenSSL = `mkdir -p repo pack/DEBIAN tool/DEBIAN
 
 func TestInventoryOfRealMachines(t *testing.T) {
 	t.Parallel()
-	n := box.NewNetwork(t, "bookworm")
+	n := box.NewNetwork(t, "bookworm", "openssl")
 	server, web1, web2, old := add(t, n, "dc1", deb), add(t, n, "web1"), add(t, n, "web2"), add(t, n, "old")
 	line := server.line(setUpServer)
 	web1.run(offerOpenSSL + line)

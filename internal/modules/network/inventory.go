@@ -12,7 +12,7 @@ import (
 
 // Source returns the inventory's section of listening ports.
 func Source() inventory.Source {
-	var first, last int // Clients get their ports from this range.
+	var first, last int // Clients and local helpers get passing ports from this range.
 	read := func(context.Context) (map[string]string, error) {
 		if first == 0 {
 			text, _ := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
@@ -26,7 +26,8 @@ func Source() inventory.Source {
 		}
 		ports := make(map[string]string, len(all))
 		for _, s := range all {
-			if port := s.Port.Port; s.Protocol == "tcp" || port < first || port > last {
+			isOffered := s.Protocol == "tcp" && !net.ParseIP(s.Address).IsLoopback()
+			if port := s.Port.Port; isOffered || port < first || port > last {
 				name := s.Protocol + "/" + net.JoinHostPort(s.Address, strconv.Itoa(port))
 				ports[name] = max(ports[name], fmt.Sprintf("uid %d", s.UID)) // Several sockets may share a port.
 			}

@@ -4,10 +4,12 @@ import (
 	"net"
 	"slices"
 	"testing"
+
+	"dominion/internal/fleettest/freeport"
 )
 
 func TestBothWaysFindTheSameListener(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", freeport.Address(t, "tcp"))
 	if err != nil {
 		t.Fatal(err)
 	}
