@@ -112,7 +112,7 @@ func dailyWork() []page {
 		notes: map[string]note{"--list": {says: "new disk"}},
 	}, {
 		path:  "docs/rename.md",
-		after: "dominion minions rename shop2 web2",
+		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion minions rename shop2 web2\nweb2$ dominion setup minion --name web2",
 	}, {
 		path:  "docs/move.md",
 		notes: map[string]note{"move": {varies: `problem: .* fallback`}},

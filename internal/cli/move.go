@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/document"
+	"dominion/internal/install"
 	"dominion/internal/order"
 	"dominion/module"
 )
@@ -34,12 +35,14 @@ Machines in maintenance are told too. For those that are away, add --wait-for.`,
   dominion move dc2.example.org --wait-for 7d --async`,
 		Args: Args(1, 2, "the overlord's new address, and at most one target"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		address, err := client.Address(words[0])
-		if err != nil {
-			return Usagef("%v", err)
+	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) (err error) {
+		addresses := strings.Split(words[0], ",")
+		for i, text := range addresses {
+			if addresses[i], err = install.ParseAddress(text, client.DefaultPort); err != nil {
+				return Usagef("%v", err)
+			}
 		}
-		r := order.Request{Target: append(words, "*")[1], Method: "agent.move"}
+		r := order.Request{Target: append(words, "*")[1], Method: "agent.move", SkipHints: true}
 		if err := how.set(cmd, &r.Options); err != nil {
 			return err
 		}
@@ -48,9 +51,10 @@ Machines in maintenance are told too. For those that are away, add --wait-for.`,
 		}
 		r.Options.DuringMaintenance, how.way = true, order.WayDirect
 		o := a.newOrdering(cmd.CommandPath(), &how, r)
+		o.hasFixedTimeout = true
 		defer o.tellTooOld()
 		return o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			return o.sendMove(ctx, address, len(words) == 1)
+			return o.sendMove(ctx, strings.Join(addresses, ","), len(words) == 1)
 		})
 	})
 	how.register(cmd)
@@ -92,6 +96,6 @@ func (o *ordering) sendMove(ctx context.Context, address string, logins bool) (n
 		return none, ExitWith(ExitFailed, "the machines are being told, but no login; repeat the command: "+err.Error())
 	}
 	_ = conn.CanRenameAndMove(ctx) // Any request lets this operator's own login learn the address.
-	o.view.Tell("each login learns the address with its next command")
+	o.view.Tell("each login learns the address with its next command; after that, move the overlord")
 	return out, nil
 }

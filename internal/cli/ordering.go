@@ -23,6 +23,8 @@ type ordering struct {
 	sender  order.Sender // It has no connection before connect.
 	view    *JobView
 	async   bool // Only the job's id is printed.
+	// hasFixedTimeout says that the command has no --timeout.
+	hasFixedTimeout bool
 	// feed sends what the job's machines still need, while the job runs. It may be nil.
 	feed func(context.Context) error
 }
@@ -153,7 +155,7 @@ func (o *ordering) detach(ctx context.Context, job *client.Job) error {
 	if err := order.AwaitAccepted(job, func(e client.Event) error { return v.event(job, e) }); err != nil {
 		return v.explainBreak(ctx, job, err)
 	}
-	if !v.App.quiet {
+	if !v.App.quiet && !o.hasFixedTimeout {
 		o.tellLimits(job)
 	}
 	if v.App.Output == OutText {

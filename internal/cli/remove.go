@@ -69,12 +69,12 @@ To give its name and groups to a new machine, use this instead:
 
 		ValidArgsFunction: a.CompleteTarget,
 	}, pki.Minion, func(ctx context.Context, conn *client.Conn, name string, _ *apipb.RevokeCertResponse) error {
-		what := "its facts"
+		what := "its facts and inventory"
 		if nodes, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name})); err == nil && len(nodes.Msg.GetNodes()) > 0 {
 			if _, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: name})); err != nil {
 				return fmt.Errorf("delete its node: %w", err)
 			}
-			what += " and its node"
+			what += ", and its node"
 		}
 		a.Note("removed %s with %s; its history stays: dominion job list %[1]s", name, what)
 		return nil

@@ -51,6 +51,7 @@ machine. Policies and live groups that spell the old name out are not changed.`,
 			return err
 		}
 		o := a.newOrdering(cmd.CommandPath(), &how, r)
+		o.hasFixedTimeout = true
 		err = o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 			if err := o.sender.Conn.CanRenameAndMove(ctx); err != nil {
 				return order.Outcome{}, err

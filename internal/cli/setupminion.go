@@ -49,7 +49,7 @@ the overlord, and the exit status is 3.`,
 	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
 	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
 	f.proxy.register(fl, "through which the agent connects (or "+proxyVariable+")")
-	fl.BoolVar(&f.newIdentity, "new-identity", false, "to rename a machine or a clone: delete the key and history, and enrol under --name")
+	fl.BoolVar(&f.newIdentity, "new-identity", false, "for a clone: delete the key and history, and enrol under --name")
 	fl.StringVar(&a.state, "state", "", "state `DIR` (default /var/lib/dominion/minion)")
 	return cmd
 }
@@ -73,8 +73,10 @@ func (s *setupRun) minionFile(f *MinionFlags, token string, proxy dial.Proxy) (*
 	} else if token != "" {
 		keys = append(keys, setup.Key{Name: "token_file", Value: minionTokenFile})
 	}
+	// After a rename the file has the old name.
+	isEnrolledName := f.Name != "" && f.Name == minion.EnrolledName(cmp.Or(s.a.state, minion.DefaultState))
 	file, err := setup.Configure[minion.Config](minion.DefaultConfig, append(keys, setup.Key{
-		Name: "name", Value: cmp.Or(f.Name, host), Yield: f.Name == "", Replace: f.newIdentity,
+		Name: "name", Value: cmp.Or(f.Name, host), Yield: f.Name == "", Replace: f.newIdentity || isEnrolledName,
 		Advice: "to enrol this machine anew under that name, add --new-identity",
 	})...)
 	if err != nil {
@@ -143,6 +145,7 @@ func (s *setupRun) minion(ctx context.Context, f *MinionFlags) error {
 	if err := s.service.Await(ctx, connected); err != nil {
 		return err
 	}
+	s.doc.Name = cmp.Or(minion.EnrolledName(cmp.Or(file.Value.State, minion.DefaultState)), s.doc.Name)
 	return s.end("%s has joined the fleet. On the overlord try: sudo dominion ping %[1]s\n", s.doc.Name)
 }
 

@@ -12,8 +12,6 @@ type Rename struct {
 	pki.Request
 	Former string // It is the machine's present name.
 	Actor  string // This operator has ordered it.
-	// Abandoned is the fingerprint of a key that an earlier attempt has got the name for, or empty.
-	Abandoned string
 }
 
 // GrantRename certifies a fresh key under a free name. The caller has checked the order and its operator's rights, and
@@ -27,13 +25,12 @@ func (r *Registrar) GrantRename(ctx context.Context, req Rename) (chain [][]byte
 		}
 	}
 	var cert Cert
-	var replaced *revoking
-	err = r.update(ctx, func(tx Tx) (err error) {
-		if err := r.checkRename(tx, a, req.Abandoned); err != nil {
+	err = r.cfg.Store.Update(ctx, func(tx Tx) (err error) {
+		if err := r.checkRename(tx, a); err != nil {
 			return err
 		}
 		t := pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}
-		if replaced, err = r.replace(tx, a, req.Actor); err == nil && r.cfg.Life != nil {
+		if r.cfg.Life != nil {
 			t.Life, err = r.cfg.Life(tx, req.Former) // A node gets its new name only later.
 		}
 		if err == nil {
@@ -44,22 +41,20 @@ func (r *Registrar) GrantRename(ctx context.Context, req Rename) (chain [][]byte
 	if err != nil {
 		return nil, err
 	}
-	r.announce(replaced)
 	r.notifyGranted(a.Identity)
 	hooks.follow(ctx)
 	return r.chain(pki.Minion, cert.DER), nil
 }
 
-func (r *Registrar) checkRename(tx Tx, a *asking, abandoned string) error {
-	err := r.loadNameState(tx, a)
-	switch owner := a.owner(); {
+func (r *Registrar) checkRename(tx Tx, a *asking) error {
+	switch err := r.loadNameState(tx, a); {
 	case err != nil:
 		return err
 	case a.banned != nil || a.twin != nil:
 		return call.Errorf(call.Conflict, "a new name needs a new key")
 	case a.taken != "":
 		return call.Errorf(call.Conflict, "%s", a.taken)
-	case owner != nil && owner.Fingerprint != abandoned:
+	case a.owner() != nil:
 		return call.Errorf(call.Conflict, "another machine has the name %s", a.Identity.Name)
 	}
 	return nil

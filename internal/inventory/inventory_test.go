@@ -43,6 +43,9 @@ func FuzzAnyTextBecomesAnItem(f *testing.F) {
 	f.Add(strings.Repeat("ü ", maxText), strings.Repeat("\xff", maxText))
 	f.Fuzz(func(t *testing.T, name, value string) {
 		items, _ := NewItems(map[string]string{name: value, value: name})
+		if name != value && strings.Count(string(items), "\n") != 2 {
+			t.Fatalf("two names have become one: %q", items)
+		}
 		text, _ := items.MarshalText()
 		var back Items
 		if err := back.UnmarshalText(text); err != nil || back != items || Items("").Apply(back) != items {

@@ -1,7 +1,6 @@
 package inventory
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -31,8 +30,7 @@ type Items string
 func NewItems(values map[string]string) (Items, error) {
 	clean := make(map[string]string, len(values))
 	for name, value := range values {
-		name = cmp.Or(truncate.Line(name, maxText), "?")
-		clean[name] = max(clean[name], cmp.Or(truncate.Line(value, maxText), "?")) // Two names may have become one.
+		clean[makeLine(name)] = makeLine(value)
 	}
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(clean)) {
@@ -42,6 +40,14 @@ func NewItems(values map[string]string) (Items, error) {
 		return "", fmt.Errorf("its %d entries take more than %d KiB", len(clean), MaxItems>>10)
 	}
 	return Items(b.String()), nil
+}
+
+// makeLine adds a digest to a text that it has to change, so that different texts stay different.
+func makeLine(text string) string {
+	if text != "" && isLine(text) {
+		return text
+	}
+	return fmt.Sprintf("%s#%.8x", truncate.Line(text, maxText/4), sha256.Sum256([]byte(text)))
 }
 
 func writeItem(b *strings.Builder, name, value string) {

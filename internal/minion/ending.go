@@ -29,7 +29,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 		a.label(w)
 		endChange := a.beginChange(ctx, w)
 		if r = a.perform(ctx, w); r != nil {
-			defer endChange() // The answer goes first.
+			endChange() // A script may ask the overlord as soon as it has the answer.
 		}
 	}
 	if r == nil { // the call ends after a restart of the agent

@@ -57,8 +57,12 @@ func EnrolOnce(ctx context.Context, cfg Config) error {
 	return enrolling(cfg, nil, func(d *daemon) error { //nolint:contextcheck // as in Run
 		d.ask = askOnce
 		var unreached []error
-		for _, addr := range d.cfg.overlords {
+		givenUp := without(d.cfg.configured, d.cfg.overlords)
+		for _, addr := range slices.Concat(d.cfg.overlords, givenUp) {
 			err := d.enrol(ctx, addr, 2)
+			if (err == nil || errors.Is(err, ErrWaiting)) && slices.Contains(givenUp, addr) { // The overlord is back there.
+				return cmp.Or(d.dir.Remove(fileMoved), err)
+			}
 			if err == nil || errors.Is(err, ErrWaiting) || errors.Is(err, enrol.ErrRejected) || call.CodeOf(err) == call.Denied {
 				return err
 			}

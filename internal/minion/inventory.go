@@ -49,7 +49,8 @@ func (a *Agent) beginChange(ctx context.Context, w *work) (end func()) {
 		return func() {}
 	}
 	o := w.verdict.order
-	return a.inventory.Begin(ctx, inventory.Job{ID: o.Job.String(), Operator: w.verdict.operator, Method: o.Method})
+	job := inventory.Job{ID: o.Job.String(), Operator: w.verdict.operator, Method: o.Method}
+	return a.inventory.Begin(ctx, w.overlord, job)
 }
 
 func (l *link) forwardInventory() {
@@ -84,10 +85,9 @@ func (d *daemon) lookNow(ctx context.Context, env *module.Env, _ versionIn) (out
 	out.Problems = d.agent.inventory.LookNow(ctx)
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
-	if out.Stored = d.agent.inventory.AwaitStored(ctx, overlord); !out.Stored {
-		return out, errors.New("the overlord has not stored the inventory yet; see: dominion status")
-	}
-	return out, nil
+	err = d.agent.inventory.AwaitStored(ctx, overlord)
+	out.Stored = err == nil
+	return out, err
 }
 
 // senderOf returns the overlord that has brought a running call. d may be nil.

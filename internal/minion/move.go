@@ -17,6 +17,7 @@ const fileMoved = "moved" // It holds a move for each overlord, in JSON.
 
 // move has the addresses that an order has given an overlord.
 type move struct {
+	Job string `json:"job"` // Ids begin with their time.
 	// Replaces has the configured addresses of that time. Whoever removes one of them takes over again.
 	Replaces []string `json:"replaces"`
 	To       []string `json:"to"`
@@ -38,6 +39,9 @@ func (s *settings) loadMoves() error {
 
 func applyMoves(addresses []string, moves map[string]move) []string {
 	for _, m := range moves {
+		if len(m.Replaces) == 0 { // That overlord dials this machine.
+			continue
+		}
 		ordered := slices.Concat(m.To, m.Fallback)
 		addresses = append(without(addresses, slices.Concat(m.Replaces, ordered)), ordered...)
 	}
@@ -117,12 +121,12 @@ type moveIn struct {
 // MoveOut is the output of agent.move.
 type MoveOut struct {
 	Changed  bool     `json:"changed" doc:"whether the addresses are new, or would be"`
-	Reached  bool     `json:"reached" doc:"whether the overlord answers at all of them now"`
-	Problem  string   `json:"problem,omitempty" doc:"why it does not"`
+	Reached  bool     `json:"reached" doc:"whether the overlord answers at one of them now"`
+	Problem  string   `json:"problem,omitempty" doc:"why it does not answer at one"`
 	Fallback []string `json:"fallback,omitempty" doc:"addresses that stay until a new one has had a session"`
 }
 
-func (d *daemon) move(ctx context.Context, _ *module.Env, in moveIn) (out MoveOut, err error) {
+func (d *daemon) move(ctx context.Context, env *module.Env, in moveIn) (out MoveOut, err error) {
 	if d == nil {
 		return out, errNoDaemon
 	}
@@ -137,22 +141,31 @@ func (d *daemon) move(ctx context.Context, _ *module.Env, in moveIn) (out MoveOu
 			out.Problem = err.Error()
 		} else if there != in.Overlord {
 			return MoveOut{}, fmt.Errorf("another overlord, %s, answers at %s", there, in.Addresses[i])
+		} else {
+			out.Reached = true
 		}
 	}
-	out.Reached = out.Problem == ""
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	// A machine that was away gets its waiting orders in any sequence.
+	if newer := d.cfg.moves[in.Overlord].Job; newer > env.Job.String() {
+		return MoveOut{}, fmt.Errorf("the later job %s has given this machine an address, which stays", newer)
+	}
 	m, changed := d.planMoveLocked(in.Overlord, in.Addresses)
-	if out.Changed, out.Fallback = changed, m.Fallback; in.DryRun || !changed {
+	if m.Job, out.Changed, out.Fallback = env.Job.String(), changed, m.Fallback; in.DryRun {
 		return out, nil
 	}
-	for _, address := range m.To { // So the agent does not enrol with whatever answers there.
+	// So the agent does not enrol with whatever answers there. One that only listens asks there after an expiry.
+	for _, address := range m.To {
 		d.overlords[address] = in.Overlord
 	}
-	if err := d.writeStateFile(fileOverlords, d.overlords); err != nil || len(m.Replaces) == 0 {
-		return out, err // A machine that only listens needs the address to replace an expired certificate.
+	if err = d.writeStateFile(fileOverlords, d.overlords); err == nil {
+		err = d.saveMoveLocked(in.Overlord, m)
 	}
-	return out, d.saveMoveLocked(in.Overlord, m)
+	if err != nil {
+		return MoveOut{}, err
+	}
+	return out, nil
 }
 
 func (d *daemon) planMoveLocked(overlord string, to []string) (next move, changed bool) {

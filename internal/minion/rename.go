@@ -109,11 +109,19 @@ func (d *daemon) rename(ctx context.Context, env *module.Env, in renameIn) (none
 	case d.upgrader.onTrial():
 		return none, upgrade.ErrBusy
 	}
+	if _, err := d.readPolicy(); err != nil {
+		return none, fmt.Errorf("the agent could not start again: %w", err)
+	}
 	pool := &d.agent.workers
 	if others := pool.stopIfIdle(env.Job, upgrade.Patience{}, true); len(others) > 0 {
 		return none, fmt.Errorf("job %s of %s still runs here; let it end, or cancel it", others[0].ID, others[0].Operator)
 	}
 	if err := d.obtainName(ctx, overlord, name, env.Job); err != nil {
+		var kept renamed
+		if _ = readStateFile(d.cfg.state, fileRenamed, &kept); kept.Name != name { // A write can fail after its effect.
+			// If this is lost, the overlord notices with the next session or attempt.
+			_ = d.agent.Ask(ctx, overlord, session.MethodRename, session.RenameArgs{Abandon: true}, new(struct{}))
+		}
 		pool.reopen()
 		return none, err
 	}
@@ -129,6 +137,10 @@ func (d *daemon) rename(ctx context.Context, env *module.Env, in renameIn) (none
 
 // obtainName gets a certificate for a new key, so that the revocation of the former name does not reach this one.
 func (d *daemon) obtainName(ctx context.Context, overlord, name string, job call.JobID) error {
+	const fileProbe, room = "renamed.room", 256 << 10 // The restart writes a key, a certificate and a log.
+	if err := cmp.Or(d.dir.WriteFile(fileProbe, make([]byte, room)), d.dir.Remove(fileProbe)); err != nil {
+		return fmt.Errorf("the agent's disk has no room for a new name: %w", err)
+	}
 	id := pki.Identity{Role: pki.Minion, Name: name}
 	key, err := pki.NewKey()
 	if err != nil {
@@ -140,7 +152,9 @@ func (d *daemon) obtainName(ctx context.Context, overlord, name string, job call
 	}
 	var granted session.RenewResult
 	err = d.agent.Ask(ctx, overlord, session.MethodRename, session.RenameArgs{Job: job.String(), CSR: csr}, &granted)
-	if err != nil {
+	if call.CodeOf(err) == call.NotFound {
+		return errors.New("an overlord above this machine is too old for renaming; upgrade it first")
+	} else if err != nil {
 		return call.Errorf(call.Failed, "%s", call.DetailOf(err))
 	}
 	v, err := d.trust.VerifyRaw(granted.Chain, d.cfg.now())

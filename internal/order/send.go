@@ -39,6 +39,8 @@ type Request struct {
 	Way            Way
 	// DryRun asks the method to change nothing. If the method has no dry run, nothing is sent.
 	DryRun bool
+	// SkipHints is for an order that is not meant for machines below sub-overlords.
+	SkipHints bool
 	// Arguments returns the method's arguments as a JSON object, once its schema is known.
 	Arguments func(module.Schema) ([]byte, error)
 }
@@ -61,7 +63,12 @@ func (e NoMachineError) Error() string { return string(e) }
 // mistake in the request, such as an unknown method, is an error with the code Invalid.
 func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	r.Options.Confirm, r.Options.Reconnect = s.confirmer(r.DryRun), s.Reconnect
-	r.Options.OnResolve = func(found client.Resolved) { s.TellMissed(found, &r.Options) }
+	r.Options.OnResolve = func(found client.Resolved) {
+		if r.SkipHints {
+			found.Hints = nil
+		}
+		s.TellMissed(found, &r.Options)
+	}
 	c, err := r.Way.NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
 	if err != nil {
 		return Outcome{}, err

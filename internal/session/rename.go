@@ -13,4 +13,6 @@ type RenameArgs struct {
 	CSR []byte `json:"csr,omitempty"` // A machine sends it for a new key.
 	// Done is set by a sub-overlord once the machine has connected under its new name.
 	Done bool `json:"done,omitempty"`
+	// Abandon is set by a machine that could not keep its new certificate.
+	Abandon bool `json:"abandon,omitempty"`
 }

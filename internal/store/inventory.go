@@ -40,6 +40,8 @@ type InventorySection struct {
 	FirstMs          int64 // The history is complete from then on.
 	ChangedMs        int64
 	History          int64 // It is at least the size of all its stored changes.
+	Trimmed          bool  // Changes were dropped for their size.
+	KnownMs          int64 // With a problem, it is the time of the last report without one.
 }
 
 var sectionColumns = columnsOf[InventorySection](func(s *InventorySection) []column {
@@ -52,6 +54,8 @@ var sectionColumns = columnsOf[InventorySection](func(s *InventorySection) []col
 		{"problem", &s.Problem},
 		{"first_ms", &s.FirstMs},
 		{"changed_ms", &s.ChangedMs},
+		{"known_ms", &s.KnownMs},
+		{"trimmed", flag{&s.Trimmed}},
 		{"history", &s.History},
 	}
 })

@@ -15,6 +15,7 @@ type InventoryChange struct {
 	Machine, Section string
 	TimeMs           int64 // It grows with each change of the section.
 	SinceMs          int64 // Zero means that the cause is not known.
+	KnownMs          int64 // Unless it is zero, the section was not known from then until TimeMs.
 	Size             int64 // It counts against the bound of the section's history.
 	Jobs             []byte
 	Old, New         inventory.Items
@@ -26,6 +27,7 @@ var changeColumns = columnsOf[InventoryChange](func(c *InventoryChange) []column
 		{"section", &c.Section},
 		{"time_ms", &c.TimeMs},
 		{"since_ms", &c.SinceMs},
+		{"known_ms", &c.KnownMs},
 		{"size", &c.Size},
 		{"jobs", &c.Jobs},
 		{"old_items", itemsField{&c.Old}},
@@ -73,7 +75,7 @@ func (tx *Tx) TrimInventoryHistory(ctx context.Context, s *InventorySection, siz
 	s.History = 0
 	for i, c := range rows {
 		if i > 0 && s.History+c.Size > size {
-			s.FirstMs = c.TimeMs
+			s.FirstMs, s.Trimmed = c.TimeMs, true
 			return tx.exec(ctx, "DELETE"+which+" AND time_ms <= $3", s.Machine, s.Section, c.TimeMs)
 		}
 		s.History += c.Size

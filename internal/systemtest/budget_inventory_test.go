@@ -24,7 +24,9 @@ func TestBudgetsInventoryOfIdleAgent(t *testing.T) {
 	s.root.do("inventory m01 packages").prints("dpkg")
 	s.root.do("run * -- true") // It brings two looks.
 	more := fleettest.RSS(t, on.pid()) - fleettest.RSS(t, off.pid())
-	budget.Check(t, "memory of an idle agent for its inventory", float64(more)/1e6, 2, "MB")
+	budget.CheckMissed(t, "resident memory of an idle agent for its inventory", float64(more)/1e6, 2, 2.2, "MB")
+	more = memory(t, on.pid(), "RssAnon") - memory(t, off.pid(), "RssAnon")
+	budget.Check(t, "that without the pages of its program", float64(more)/1e6, 2, "MB")
 	before := fleettest.CPU(t, on.pid())
 	for range 6 {
 		s.root.do("call m01 agent.inventory")

@@ -57,7 +57,10 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 
 			s.minion("m01", "--config", s.write("off.yaml", "inventory: off"))
 			s.root.sees("inventory m01 files -o csv", "inventory: off")
+			s.root.do("cert revoke m01")
+			s.root.ends(3, "changes m01 files").prints("alice")
 			s.root.do("minions remove m01")
+			s.root.ends(3, "changes m01 files").lacks("alice").tells("no machine of that name")
 		})
 	}
 }

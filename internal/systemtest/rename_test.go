@@ -66,7 +66,7 @@ func TestFleetRenameHarmsNoOtherMachine(t *testing.T) {
 	blocker := filepath.Join(s.dir, "m01", "renamed")
 	noError(t, os.Mkdir(blocker, 0o700))
 	bob.ends(3, "minions rename m01 m03")
-	s.root.do("call m01 test.ping")
+	s.root.do("call * test.ping")
 	noError(t, os.Remove(blocker))
 	bob.do("minions rename m01 m03")
 	s.root.do("minions rename m03 db1")
@@ -82,6 +82,7 @@ func TestFleetRenameReachesEveryLevel(t *testing.T) {
 	top.root.ends(3, "minions rename --delegate low-1 top-1").tells("has the name top-1")
 	top.root.ends(3, "minions rename mid centre").tells("a sub-overlord cannot be renamed")
 	top.root.do("minions rename --delegate low-1 low-9").tells("map build")
+	top.root.ends(3, "minions rename top-1 low-9").tells("has the name low-9")
 	top.root.do("map build")
 	top.root.do(`call --delegate * test.ping --where labels.env=="prod"&&labels.row=="7"`).prints("low-9: ok")
 	top.root.do("label list").lacks("low-1")
@@ -113,4 +114,36 @@ func TestFleetFollowsItsOverlordToANewAddress(t *testing.T) {
 	bob.do("status --overlord " + next)
 	sub.root.sees("status", next)
 	bob.do("move "+next+" m01").prints("changed: false", "reached: true").lacks(old)
+}
+
+func TestFleetOlderMoveDoesNotUndoANewerOne(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	s.root.do("move " + s.address + " m01")
+	s.minion("m00")
+	s.await(2)
+	mistake := s.root.do("call m* agent.move overlord", freeport.Address(t, "tcp"), "--batch=1", "--confirm", "--async").word()
+	s.root.sees("job show "+mistake, "waits for confirmation")
+	s.root.do("move " + s.address + " m01").prints("changed: false")
+	s.root.do("job resume " + mistake)
+	s.root.ends(3, "job watch "+mistake).tells("m01", "the later job")
+}
+
+func TestFleetRevocationReachesAnUnfinishedRename(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	policy := s.write("own.yaml", "- {operators: '*', methods: '*', targets: '*'}")
+	agent := s.minion("m01", "--config", s.write("m01.yaml", "policy: "+policy))
+	s.await(1)
+	noError(t, os.Rename(policy, policy+".away"))
+	s.root.ends(3, "minions rename m01 m02").tells("could not start again")
+	noError(t, os.Rename(policy+".away", policy))
+	damaged := s.write("m01/moved", "{") // So the agent ends before it connects under its new name.
+	s.root.do("minions rename m01 m02 --async")
+	s.until("the agent has ended", agent.hasEnded)
+	s.root.do("minions").prints("m01", "m02")
+	s.root.do("cert revoke m01")
+	s.root.sees("audit list", "the rename of m01 has not finished")
+	noError(t, os.Remove(damaged))
+	s.minion("m01").awaitSaid("this key was revoked")
 }

@@ -33,7 +33,7 @@ var accepted = map[string][]int{
 
 var (
 	packageShape = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9+._-]{0,200}$`)
-	versionShape = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9+._~^:-]{0,200}$`)
+	versionShape = lazyregexp.New(`^[0-9][A-Za-z0-9+._~^:-]{0,200}$`)
 )
 
 const packageUsage = `write pkg("openssl") < version("3.0.15-1"), or pkg("telnet") alone to ask whether it is installed`
@@ -132,7 +132,7 @@ func (p *packageReads) rewriteComparison(e ast.Expr) error {
 			continue
 		}
 		if !versionShape().MatchString(literalText(other)) {
-			return errors.New("a package is compared with one version in quotes; " + packageUsage)
+			return errors.New("a package is compared with one version in quotes, which begins with a digit; " + packageUsage)
 		}
 		return p.addTest(e, name, packageTest{version: literalText(other), operator: operator, sign: 1 - 2*i})
 	}
@@ -198,8 +198,8 @@ func (e *Expr) HintAtPackages(seen SeenPackages) (hints []string) {
 		hasEpoch, installed := seen[t.name]
 		hint := "no machine is known to have the package " + t.name
 		if installed {
-			hint = fmt.Sprintf("version %s lacks the epoch that %s has, so it counts as older; see: dominion inventory "+
-				"'*' packages %[2]s", t.version, t.name)
+			hint = fmt.Sprintf("version %s lacks the epoch that %s has on some machines, so theirs counts as newer; "+
+				"see: dominion inventory '*' packages %[2]s", t.version, t.name)
 		}
 		lacksEpoch := hasEpoch && t.version != "" && !strings.Contains(t.version, ":")
 		if (!installed || lacksEpoch) && !slices.Contains(hints, hint) {

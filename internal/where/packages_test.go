@@ -38,6 +38,7 @@ func TestAnyInstalledVersionSatisfiesAComparison(t *testing.T) {
 func TestMistakesWithPackagesAreExplained(t *testing.T) {
 	for text, want := range map[string]string{
 		`pkg("openssl*")`:               "one whole name",
+		`pkg("a") < version("v1.5")`:    "begins with a digit",
 		`pkg(name)`:                     "one whole name",
 		`pkg("a") < 3.0`:                "version in quotes",
 		`pkg("a") < pkg("b")`:           "version in quotes",

@@ -15,6 +15,8 @@ const (
 	maxStored  = 128 << 10
 )
 
+const ruleMs = 60 * 60 * 1000 // Rules look back so long.
+
 // book is the content of the file.
 type book struct {
 	Feed        string                 `json:"feed"`
@@ -62,7 +64,8 @@ func (b *book) add(d inventory.Difference, stored int64) {
 	b.Differences = append(b.Differences, d)
 	size := 0
 	for i, old := range slices.Backward(b.Differences) {
-		if size += sizeOf(old); size > maxWaiting || size > maxStored && old.Index < stored {
+		isSpare := old.Index < stored && d.TimeMs-old.TimeMs > ruleMs
+		if size += sizeOf(old); size > maxWaiting || size > maxStored && isSpare {
 			b.Differences = slices.Delete(b.Differences, 0, i+1)
 			return
 		}

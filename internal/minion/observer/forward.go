@@ -2,6 +2,7 @@ package observer
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -34,6 +35,7 @@ type Sender func(context.Context, *inventory.Report) (inventory.Receipt, error)
 // Forward reports to an overlord until ctx, which stands for a session, ends. It returns early if that overlord takes
 // no inventory.
 func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
+	o.setTooOld(overlord, false)
 	pace, pause := rate.NewLimiter(rate.Every(reportPause), reportBurst), time.Second
 	// The overlord may have been restored. A whole fleet may have just returned too, so this can wait.
 	due := time.NewTimer(rand.N(lookEvery))
@@ -47,7 +49,10 @@ func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
 			pause = time.Second
 			due.Reset(reportEvery)
 			continue
-		case code == call.NotFound, ctx.Err() != nil:
+		case code == call.NotFound:
+			o.setTooOld(overlord, true)
+			return
+		case ctx.Err() != nil:
 			return
 		case code != call.Busy && pause == time.Second:
 			o.opt.Log.Warn("inventory not reported; trying again", "overlord", overlord, "error", err)
@@ -56,6 +61,13 @@ func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
 		pause = min(2*pause, retryTime)
 		due.Reset(0)
 	}
+}
+
+func (o *Observer) setTooOld(overlord string, is bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.tooOld[overlord] = is
+	o.announceLocked()
 }
 
 // awaitNews waits until the overlord lacks something, or a report is due. It returns false if ctx ends first.
@@ -78,22 +90,24 @@ func (o *Observer) awaitNews(ctx context.Context, overlord string, due <-chan ti
 	}
 }
 
-// AwaitStored has the present state reported, and tells whether an overlord has confirmed it before ctx ends.
-func (o *Observer) AwaitStored(ctx context.Context, overlord string) bool {
+// AwaitStored has the present state reported, and returns nil once an overlord has confirmed it.
+func (o *Observer) AwaitStored(ctx context.Context, overlord string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.version++
 	o.announceLocked()
 	for wanted := o.version; ctx.Err() == nil; {
 		if t := o.told[overlord]; t != nil && t.version >= wanted {
-			return true
+			return nil
+		} else if o.tooOld[overlord] {
+			return fmt.Errorf("the overlord %s is too old for an inventory", overlord)
 		}
 		news := o.news
 		o.mu.Unlock()
 		awaitAll(ctx, []<-chan struct{}{news})
 		o.mu.Lock()
 	}
-	return false
+	return fmt.Errorf("the overlord %s has not stored the inventory yet; see: dominion status", overlord)
 }
 
 func (o *Observer) buildReport(overlord string) (_ *inventory.Report, version int64) {

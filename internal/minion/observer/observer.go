@@ -18,7 +18,7 @@ const (
 	lookEvery   = 10 * time.Minute
 	firstSpread = time.Minute     // A machine without an inventory first looks within this time.
 	slowDelay   = 2 * time.Minute // Slow sources wait at least so long after a start.
-	orderWait   = 2 * time.Second // An order waits at most so long for the look before it.
+	orderWait   = 2 * time.Second // An order waits at most so long before it, and after it.
 	readTime    = 5 * time.Minute // It limits one reading of a source.
 )
 
@@ -48,13 +48,15 @@ type Observer struct {
 	version int64            // It grows with each change of the book.
 	news    chan struct{}    // It is closed and replaced when a look or a report has ended.
 	told    map[string]*told // The key is an overlord.
+	tooOld  map[string]bool  // These overlords take no inventory.
+	changes int64            // It counts the differences that an order waits for. Ports come and go too often.
 }
 
 // New returns an Observer that has not looked yet.
 func New(opt Options) *Observer {
 	o := &Observer{
 		opt: opt, unsaved: make(chan struct{}, 1), again: make(chan struct{}, 1), news: make(chan struct{}),
-		running: make(map[inventory.Job]bool), told: make(map[string]*told),
+		running: make(map[inventory.Job]bool), told: make(map[string]*told), tooOld: make(map[string]bool),
 	}
 	o.book.load(opt.Saved, opt.Log)
 	for _, s := range opt.Sources {
@@ -104,8 +106,8 @@ func (o *Observer) Run(ctx context.Context) {
 }
 
 // Begin looks before a job that may change the machine. The caller calls end after the job, unless that goes on beyond
-// this process.
-func (o *Observer) Begin(ctx context.Context, job inventory.Job) (end func()) {
+// this process. end looks again, and gives the overlord a moment to store what it has found.
+func (o *Observer) Begin(ctx context.Context, overlord string, job inventory.Job) (end func()) {
 	if o == nil {
 		return func() {}
 	}
@@ -116,11 +118,20 @@ func (o *Observer) Begin(ctx context.Context, job inventory.Job) (end func()) {
 	defer o.mu.Unlock()
 	o.running[job] = true
 	o.addJobLocked(job)
+	before := o.changes
 	return func() {
 		o.mu.Lock()
 		delete(o.running, job)
 		o.mu.Unlock()
-		o.startLooks(ctx, quickSources)
+		waiting, stop := context.WithTimeout(ctx, orderWait)
+		defer stop()
+		awaitAll(waiting, o.startLooks(ctx, quickSources))
+		o.mu.Lock()
+		changed := o.changes != before
+		o.mu.Unlock()
+		if changed {
+			_ = o.AwaitStored(waiting, overlord) // The report follows later then.
+		}
 	}
 }
 
@@ -182,7 +193,9 @@ func (o *Observer) appendLocked(d inventory.Difference) {
 	for _, t := range o.told {
 		stored = max(stored, t.next)
 	}
-	o.book.add(d, stored)
+	if o.book.add(d, stored); len(d.Jobs) > 0 && d.Section != inventory.Ports {
+		o.changes++
+	}
 	o.version++
 	await.Notify(o.unsaved)
 }

@@ -62,9 +62,9 @@ func TestDifferenceNamesTheJobsSinceTheLookBefore(t *testing.T) {
 		h := new(host)
 		h.start(t, Options{})
 		h.version.Store(1)
-		endAlice := h.Begin(t.Context(), inventory.Job{Operator: "alice"})
+		endAlice := h.Begin(t.Context(), "dc1", inventory.Job{Operator: "alice"})
 		h.version.Store(2)
-		endBob := h.Begin(t.Context(), inventory.Job{Operator: "bob"})
+		endBob := h.Begin(t.Context(), "dc1", inventory.Job{Operator: "bob"})
 		h.version.Store(3)
 		endAlice()
 		synctest.Wait()
@@ -84,7 +84,7 @@ func TestJobsOutlastRestartsAndUnreadableSources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := new(host)
 		h.start(t, Options{})
-		end := h.Begin(t.Context(), inventory.Job{Operator: "alice"})
+		end := h.Begin(t.Context(), "dc1", inventory.Job{Operator: "alice"})
 		h.version.Store(-1)
 		end()
 		if problems := h.LookNow(t.Context()); problems[inventory.Packages] == "" {
@@ -104,7 +104,7 @@ func TestHangingSourceDelaysNoOrderAndCostsNoOtherSection(t *testing.T) {
 		h.start(t, Options{Sources: []inventory.Source{{Section: inventory.Keys, Read: hang}}})
 		h.version.Store(1)
 		began := time.Now()
-		h.Begin(t.Context(), inventory.Job{})()
+		h.Begin(t.Context(), "dc1", inventory.Job{})()
 		if report, _ := h.buildReport("dc1"); time.Since(began) > 0 || report.States[inventory.Keys].Problem == "" {
 			t.Errorf("the order has waited %s, and the states are %v", time.Since(began), report.States)
 		}
@@ -124,6 +124,33 @@ func TestIdleMachineReportsOnceAnHour(t *testing.T) {
 		})
 		if reports != 24 {
 			t.Errorf("a day had %d reports", reports)
+		}
+	})
+}
+
+func TestLargeDifferenceHidesNoEarlierOneFromRules(t *testing.T) {
+	var b book
+	b.add(inventory.Difference{TimeMs: 1}, 0)
+	b.add(inventory.Difference{TimeMs: 2, Items: inventory.Items(make([]byte, maxStored))}, 1)
+	kept := len(b.Differences)
+	if b.add(inventory.Difference{TimeMs: 2 * ruleMs}, 2); kept != 2 || len(b.Differences) != 1 {
+		t.Errorf("it keeps %d differences at first, and %d later; want 2 and 1", kept, len(b.Differences))
+	}
+}
+
+func TestOrderEndsAfterItsChangeIsStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := new(host)
+		h.start(t, Options{})
+		var stored atomic.Int64
+		go h.Forward(t.Context(), "dc1", func(_ context.Context, r *inventory.Report) (inventory.Receipt, error) {
+			stored.Store(r.From + int64(len(r.Differences)))
+			return inventory.Receipt{Next: stored.Load()}, nil
+		})
+		end := h.Begin(t.Context(), "dc1", inventory.Job{})
+		h.version.Store(1)
+		if end(); stored.Load() != 2 {
+			t.Errorf("the overlord has %d of 2 differences", stored.Load())
 		}
 	})
 }

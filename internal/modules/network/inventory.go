@@ -10,6 +10,8 @@ import (
 	"dominion/internal/inventory"
 )
 
+const wireGuard = 51820 // This usual UDP port lies in the range for clients.
+
 // Source returns the inventory's section of listening ports.
 func Source() inventory.Source {
 	var first, last int // Clients and local helpers get passing ports from this range.
@@ -26,7 +28,7 @@ func Source() inventory.Source {
 		}
 		ports := make(map[string]string, len(all))
 		for _, s := range all {
-			isOffered := s.Protocol == "tcp" && !net.ParseIP(s.Address).IsLoopback()
+			isOffered := s.Protocol == "tcp" && !net.ParseIP(s.Address).IsLoopback() || s.Port.Port == wireGuard
 			if port := s.Port.Port; isOffered || port < first || port > last {
 				name := s.Protocol + "/" + net.JoinHostPort(s.Address, strconv.Itoa(port))
 				ports[name] = max(ports[name], fmt.Sprintf("uid %d", s.UID)) // Several sockets may share a port.

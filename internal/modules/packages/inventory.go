@@ -21,7 +21,7 @@ func Scheme() sections.Scheme {
 // StampDatabase returns a text that changes with the installed packages. It leaves out rpm's directories and shared
 // memory, which each query changes.
 func StampDatabase() string {
-	return sections.StampFiles("/var/lib/dpkg/status", "/var/lib/dpkg/updates",
+	return sections.StampFiles("/var/lib/dpkg/status", "/var/lib/dpkg/updates", "/root/.rpmdb/rpmdb.sqlite",
 		"/usr/lib/sysimage/rpm/rpmdb.sqlite", "/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages")
 }
 

@@ -4,12 +4,19 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"dominion/internal/inventory"
+	"dominion/internal/truncate"
 )
 
 // Sources returns the inventory's sections of local users and of their ssh keys.
@@ -44,47 +51,88 @@ func (m machine) describeUsers(context.Context) (map[string]string, error) {
 		}
 	}
 	out := make(map[string]string, len(users))
-	for _, u := range slices.Backward(users) { // The first line of a name counts.
-		out[u.Name] = fmt.Sprintf("%d:%d %s %s", u.UID, u.GID, u.Home, u.Shell)
+	for _, u := range users {
+		value := fmt.Sprintf("%d:%d %s %s", u.UID, u.GID, u.Home, u.Shell)
 		if in := memberOf[u.Name]; len(in) > 0 {
 			slices.Sort(in)
-			out[u.Name] += " in " + strings.Join(in, ",")
+			value += " in " + strings.Join(in, ",")
 		}
+		addLine(out, u.Name, value)
 	}
 	return out, err
 }
 
-// describeKeys also returns the files that it has tried. A user controls her own file, so its problems are an item, and
-// cost the others nothing.
-func (m machine) describeKeys() (keys map[string]string, files []string, _ error) {
-	const maxOfUser, maxComment = 500, 60
+// addLine keeps every line of a name, since a second one may give more rights than the first.
+func addLine(values map[string]string, name, line string) {
+	values[name] = strings.TrimPrefix(values[name]+"; "+strings.TrimSpace(line), "; ")
+}
+
+// describeKeys also returns the paths whose change matters. A user controls her own files, so their problems are an
+// item, and cost the others nothing.
+func (m machine) describeKeys() (keys map[string]string, watched []string, _ error) {
 	users, err := m.Users()
 	keys = make(map[string]string)
 	for _, u := range users {
-		if !filepath.IsAbs(u.Home) || u.Home == "/" && u.UID != 0 || u.Home == "/dev/null" {
+		if !filepath.IsAbs(u.Home) {
 			continue
 		}
-		text, file, err := m.readKeys(u)
-		if files = append(files, file); err != nil {
-			keys[u.Name] = "not read: " + err.Error()
-		}
-		others := len(keys)
-		for line := range bytes.Lines(text) {
-			k, err := parseKeyLine(line)
-			if err != nil {
+		watched = append(watched, m.ssh(u))
+		for _, name := range []string{"authorized_keys", "authorized_keys2"} { // sshd reads both by default.
+			file := filepath.Join(m.ssh(u), name)
+			if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
 				continue
 			}
-			if len(keys)-others == maxOfUser {
-				keys[u.Name] = fmt.Sprintf("more than %d keys; digest %.6x", maxOfUser, sha256.Sum256(text))
-				break
+			watched = append(watched, file)
+			if err := addKeys(keys, u.Name, file); err != nil {
+				stamp := sha256.Sum256([]byte(inventory.StampFiles(file)))
+				addLine(keys, u.Name, fmt.Sprintf("%s is not read whole: %v (state %.4x)", name, err, stamp))
 			}
-			value := fmt.Sprintf("%.*s %.*s", maxComment, k.kind, maxComment, k.comment)
-			if k.options != "" { // Their commands and variables may hold secrets.
-				value += fmt.Sprintf(" (options %.2x)", sha256.Sum256([]byte(k.options)))
-			}
-			keys[u.Name+" "+k.fingerprint()] = value
 		}
 	}
-	slices.Sort(files)
-	return keys, slices.Compact(files), err
+	slices.Sort(watched)
+	return keys, slices.Compact(watched), err
+}
+
+func addKeys(keys map[string]string, user, file string) error {
+	const maxLines, maxComment = 500, 60
+	text, err := readAsSSHD(file)
+	found := 0
+	for line := range bytes.Lines(text) {
+		k, err := parseKeyLine(line)
+		if err != nil {
+			continue
+		}
+		if found++; found > maxLines {
+			return fmt.Errorf("it has more than %d keys", maxLines)
+		}
+		value := truncate.Line(k.kind, maxComment) + " " + truncate.Line(k.comment, maxComment)
+		if k.options != "" { // Their commands and variables may hold secrets.
+			value += fmt.Sprintf(" (options %.4x)", sha256.Sum256([]byte(k.options)))
+		}
+		addLine(keys, user+" "+k.fingerprint(), value)
+	}
+	return err
+}
+
+// readAsSSHD follows links, as sshd does. A user chooses where they lead, so it opens nothing but a regular file.
+func readAsSSHD(file string) ([]byte, error) {
+	handle, err := os.OpenFile(file, unix.O_PATH, 0)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	defer handle.Close()
+	info, err := handle.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 { // The files in /proc have no size.
+		return nil, err
+	}
+	f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", handle.Fd()), unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxKeysFile))
+	if info.Size() > maxKeysFile {
+		return text, fmt.Errorf("it has more than %d bytes", maxKeysFile)
+	}
+	return text, errors.Unwrap(err)
 }

@@ -28,6 +28,9 @@ func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) 
 	}
 	cm.renaming.Lock()
 	defer cm.renaming.Unlock()
+	if in.Abandon {
+		return out, cm.abandonRenamesOf(ctx, s)
+	}
 	if in.Done {
 		return out, cm.followRenameBelow(ctx, s.Peer().Name, in.Job)
 	}
@@ -35,22 +38,22 @@ func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) 
 	if err != nil {
 		return out, err
 	}
-	var earlier storage.Rename
 	for _, other := range cm.Storage.Renames() {
 		if other.Job == r.Job && other.Stage != storage.RenameAllowed {
 			return out, call.Errorf(call.Conflict, "this order has had its certificate; give the command again")
-		} else if other.Stage == storage.RenameGranted && other.Old == r.Old && other.New == r.New {
-			earlier = other
 		}
 	}
-	if err := cm.checkRename(ctx, r, earlier.NewKey != ""); err != nil {
+	if err := cm.abandonRenamesOf(ctx, s); err != nil {
+		return out, err
+	}
+	if err := cm.checkRename(ctx, r); err != nil {
 		return out, err
 	}
 	if r.Peer != r.Old {
 		return out, cm.Storage.AdvanceRename(ctx, r, storage.RenameAllowed)
 	}
 	r.OldKey = pki.FingerprintOf(s.PeerCert())
-	out.Chain, err = cm.grantRename(ctx, r, in.CSR, earlier.NewKey)
+	out.Chain, err = cm.grantRename(ctx, r, in.CSR)
 	return out, err
 }
 
@@ -82,9 +85,8 @@ func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 	return r, call.Errorf(call.Denied, "no open order renames this machine")
 }
 
-// checkRename asks this overlord, and those that the order came through. again says that an unfinished attempt has the
-// new name.
-func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, again bool) error {
+// checkRename asks this overlord, and those that the order came through.
+func (cm *Manager) checkRename(ctx context.Context, r storage.Rename) error {
 	denied := cm.Access.Policy().AllowAll(r.Operator, session.OrderRename, []string{r.Old, r.New})
 	if isLocalRoot := r.Operator == caller.Root && !r.Above; len(denied) > 0 && !isLocalRoot {
 		cm.Access.AuditDenied(ctx, operatorOf(r), session.OrderRename, denied[0], "policy")
@@ -95,8 +97,10 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, again bool
 	if err != nil {
 		return err
 	}
-	if isNode || !again && len(cm.Routes.Unknown([]string{r.New})) == 0 {
-		return call.Errorf(call.Conflict, "another machine, a node or the map has the name %s", r.New)
+	if isTaken, err := cm.Routes.IsInTree(ctx, r.New); err != nil {
+		return err
+	} else if isNode || isTaken {
+		return call.Errorf(call.Conflict, "another machine or a node has the name %s", r.New)
 	}
 	var others []string
 	for _, open := range cm.Jobs.Table.All() {
@@ -119,7 +123,7 @@ func operatorOf(r storage.Rename) caller.Caller {
 }
 
 // grantRename returns the new certificate only after the new name has the groups, which may forbid something.
-func (cm *Manager) grantRename(ctx context.Context, r storage.Rename, csr []byte, abandoned string) ([][]byte, error) {
+func (cm *Manager) grantRename(ctx context.Context, r storage.Rename, csr []byte) ([][]byte, error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil || req.Identity != (pki.Identity{Role: pki.Minion, Name: r.New}) {
 		return nil, call.Errorf(call.Invalid, "the request is not for the certificate of %s", r.New)
@@ -129,7 +133,7 @@ func (cm *Manager) grantRename(ctx context.Context, r storage.Rename, csr []byte
 		return nil, err
 	}
 	c := operatorOf(r)
-	ask := enrol.Rename{Request: req, Former: r.Old, Actor: c.Actor(), Abandoned: abandoned}
+	ask := enrol.Rename{Request: req, Former: r.Old, Actor: c.Actor()}
 	chain, err := cm.Registrar.GrantRename(ctx, ask)
 	if err == nil {
 		err = cm.copyMemberships(ctx, r)

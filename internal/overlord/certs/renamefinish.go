@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/store"
 )
 
 // renameTime is how long a rename may take before status names it. A step that has failed is repeated after it.
@@ -57,8 +58,8 @@ func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 	hasSuccessor := oldKey != "" && oldKey != r.OldKey
 	switch {
 	case r.Stage == storage.RenameCarried:
-	case hasSuccessor || members[r.New].Fingerprint != r.NewKey:
-		return cm.Storage.AdvanceRename(ctx, r, storage.RenameDropped)
+	case oldKey != r.OldKey || members[r.New].Fingerprint != r.NewKey || cm.hasKeptOldName(r):
+		return cm.abandonRename(ctx, r) // So a machine that is revoked meanwhile cannot return under its new name.
 	case r.Stage == storage.RenameGranted && cm.Fleet.Session(r.New) == nil:
 		return nil
 	default:
@@ -72,7 +73,7 @@ func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 		err = cm.Parent.Agent.Ask(asking, session.MethodRename, session.RenameArgs{Job: r.Job, Done: true}, new(struct{}))
 	}
 	if err == nil && !hasSuccessor {
-		err = cm.removeOldName(ctx, r)
+		err = cm.removeName(ctx, r, r.Old, fmt.Sprintf("renamed to %.100s", r.New))
 	}
 	if err != nil {
 		return err
@@ -80,17 +81,48 @@ func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 	return cm.Storage.AdvanceRename(ctx, r, storage.RenameDone)
 }
 
-func (cm *Manager) removeOldName(ctx context.Context, r storage.Rename) error {
+// hasKeptOldName reports whether a machine has come back under its old name, and its order is over.
+func (cm *Manager) hasKeptOldName(r storage.Rename) bool {
+	const drainTime = 45 * time.Second // An agent that has the new name keeps no session longer.
+	job, _ := call.ParseJobID(r.Job)   // The overlord has written it.
+	s := cm.Fleet.Session(r.Old)
+	return s != nil && s.Since().After(r.At) && time.Since(s.Since()) > drainTime && len(cm.Jobs.Table.Of(job)) == 0
+}
+
+func (cm *Manager) abandonRenamesOf(ctx context.Context, s *session.Session) (err error) {
+	for _, r := range cm.Storage.Renames() {
+		if r.Stage == storage.RenameGranted && r.OldKey == pki.FingerprintOf(s.PeerCert()) {
+			err = errors.Join(err, cm.abandonRename(ctx, r))
+		}
+	}
+	return err
+}
+
+// abandonRename takes the new name back, unless another key has it by now.
+func (cm *Manager) abandonRename(ctx context.Context, r storage.Rename) error {
+	ctx = store.Urgent(ctx)
+	members, err := cm.Storage.Members(ctx)
+	if err == nil && r.NewKey != "" && members[r.New].Fingerprint == r.NewKey {
+		err = cm.removeName(ctx, r, r.New, fmt.Sprintf("the rename of %.100s has not finished", r.Old))
+	}
+	if err != nil {
+		return err
+	}
+	return cm.Storage.AdvanceRename(ctx, r, storage.RenameDropped)
+}
+
+// removeName removes one of a rename's two names. Only the machine's own overlord has certificates to revoke.
+func (cm *Manager) removeName(ctx context.Context, r storage.Rename, name, reason string) error {
 	c := operatorOf(r)
-	loses := &apipb.RevokeCertResponse{Groups: cm.groupsToLeave(ctx, r.Old), Labels: cm.Storage.Labels.Of(r.Old)}
-	if err := cm.forgetMachine(ctx, c, r.Old, loses, true); err != nil || r.OldKey == "" {
+	loses := &apipb.RevokeCertResponse{Groups: cm.groupsToLeave(ctx, name), Labels: cm.Storage.Labels.Of(name)}
+	if err := cm.forgetMachine(ctx, c, name, loses, true); err != nil || r.OldKey == "" {
 		return err
 	}
-	id, reason := pki.Identity{Role: pki.Minion, Name: r.Old}, fmt.Sprintf("renamed to %.100s", r.New)
-	if _, err := cm.Registrar.Revoke(ctx, c.Actor(), id, "", reason); call.CodeOf(err) != call.NotFound {
-		return err
+	_, err := cm.Registrar.Revoke(ctx, c.Actor(), pki.Identity{Role: pki.Minion, Name: name}, "", reason)
+	if call.CodeOf(err) == call.NotFound {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // RenameNotices names the renames that take too long.
@@ -99,7 +131,7 @@ func (cm *Manager) RenameNotices() (notices []*apipb.Notice) {
 		if !isUnfinished(r) || time.Since(r.At) < renameTime {
 			continue
 		}
-		text := "%[1]s has not connected as %[2]s; if it still answers as %[1]s, repeat the rename, or remove %[2]s"
+		text := "%[1]s has not connected as %[2]s; both names exist until it returns"
 		if r.Stage == storage.RenameCarried {
 			text = "%s is now %s, but its old name could not be removed; the overlord's log says why"
 		}

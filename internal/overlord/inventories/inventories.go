@@ -4,7 +4,6 @@ package inventories
 
 import (
 	"context"
-	"iter"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -25,19 +24,6 @@ type Keeper struct {
 
 // New returns a Keeper.
 func New(co *core.Core) *Keeper { return &Keeper{Core: co, storing: semaphore.NewWeighted(maxStoring)} }
-
-// database lists the methods of the store that this part uses.
-type database interface {
-	baseReader
-	Inventories(ctx context.Context, machines []string) ([]store.Inventory, error)
-	InventorySections(ctx context.Context, section string, machines []string) ([]store.InventorySection, error)
-	InventoryChanges(
-		ctx context.Context, machines []string, section string, fromMs, toMs int64,
-	) iter.Seq2[store.InventoryChange, error]
-	Update(ctx context.Context, fn func(tx *store.Tx) error) error
-}
-
-func (k *Keeper) db() database { return k.Storage.DB }
 
 // Prune removes the changes that are older than the jobs which they may name.
 func (k *Keeper) Prune(ctx context.Context, now time.Time) (err error) {

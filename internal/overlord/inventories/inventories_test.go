@@ -64,7 +64,7 @@ func (a *agent) report(t *testing.T, k *Keeper, machine string) *agent {
 	t.Helper()
 	ctx, end := context.WithTimeout(t.Context(), wait.Patience)
 	stored := make(chan bool, 1)
-	go func() { stored <- a.AwaitStored(ctx, "dc1"); end() }()
+	go func() { stored <- a.AwaitStored(ctx, "dc1") == nil; end() }()
 	a.Forward(ctx, "dc1", func(_ context.Context, r *inventory.Report) (inventory.Receipt, error) {
 		return deliver(t, k, machine, r), nil
 	})
@@ -119,6 +119,13 @@ func TestEachDifferenceIsStoredOnceWhateverIsLost(t *testing.T) {
 	newAgent(snapshot).install(t, "2").report(t, k, "m1")
 	newAgent([]byte("{damaged")).install(t, "6", "7").report(t, k, "m1")
 	expectHistory(t, k, "2 3 4 5 2? 6? 7")
+
+	time.Sleep(10 * time.Millisecond) // The store counts milliseconds.
+	gap := &apipb.InventoryRequest{Pattern: "openssl", UntilMs: time.Now().UnixMilli() - 1}
+	newAgent(nil).install(t, "8").report(t, k, "m1")
+	if r := ask(t, k, gap, false, "m1"); len(r.Items) > 0 || r.Notes[0].Reason != whyGap {
+		t.Errorf("for a time without a record the answer is %v", r)
+	}
 }
 
 func TestSimilarMachinesShareOneBase(t *testing.T) {
@@ -195,6 +202,9 @@ func TestPastIsRightOrUnknown(t *testing.T) {
 	k = New(coretest.Open(t))
 	reportDays(t, k, 5, inventory.Items(padding.String()))
 	expectDays(t, k, "???234")
+	if notes := ask(t, k, new(apipb.InventoryRequest), true, "m1").Notes; notes[0].Kind != apipb.InventoryRecent {
+		t.Errorf("the notes on a history that was cut are %v", notes)
+	}
 }
 
 func FuzzSubOverlordSpeaksOnlyOfItsMachines(f *testing.F) {

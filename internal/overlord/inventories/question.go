@@ -115,12 +115,14 @@ func (k *Keeper) noteGaps(ctx context.Context, a *Answer, machines []string) err
 		for machine, s := range states {
 			if len(asked.Sections) > 0 || s.row.Problem != inventory.Skipped {
 				k.noteState(a, machine, s)
+			}
+			if asked.SinceMs != 0 || s.row.Trimmed {
 				firstMs[machine] = max(firstMs[machine], s.row.FirstMs)
 			}
 		}
 	}
 	for machine, first := range firstMs {
-		if asked.SinceMs != 0 && first > asked.SinceMs {
+		if first > asked.SinceMs {
 			a.addNote(note{kind: apipb.InventoryRecent, timeMs: first - first%1000}, machine)
 		}
 	}

@@ -69,6 +69,7 @@ func (in *intake) load(ctx context.Context, machine string) error {
 		return err
 	}
 	in.row = append(rows, store.Inventory{Machine: machine})[0]
+	hasGap := in.row.Feed != in.report.Feed || in.row.Next < in.report.Oldest || in.row.Stopped
 	if in.row.Feed != in.report.Feed {
 		in.row.Feed, in.row.Next = in.report.Feed, 0
 	}
@@ -81,8 +82,21 @@ func (in *intake) load(ctx context.Context, machine string) error {
 	sections, err := in.tx.InventorySectionsOf(ctx, machine)
 	for _, s := range sections {
 		in.sections[s.Section] = &openSection{InventorySection: s, stored: s}
+		if hasGap {
+			in.setProblem(in.sections[s.Section], incomplete)
+		}
 	}
 	return err
+}
+
+const incomplete = "its report is not complete yet"
+
+func (in *intake) setProblem(s *openSection, problem string) {
+	if s.Problem = problem; problem == "" {
+		s.KnownMs = 0
+	} else if s.KnownMs == 0 {
+		s.KnownMs = in.row.SeenMs
+	}
 }
 
 func (in *intake) takeReport(ctx context.Context) error {
@@ -103,9 +117,10 @@ func (in *intake) takeReport(ctx context.Context) error {
 	for _, name := range inventory.Sections() {
 		s := in.sections[name]
 		if state, told := in.report.States[name]; complete && told {
-			if s.Problem = state.Problem; s.Problem == "" && state.Digest != s.Digest {
-				in.lacks, s.Problem = append(in.lacks, name), "its report is not complete yet"
+			if state.Problem == "" && state.Digest != s.Digest {
+				in.lacks, state.Problem = append(in.lacks, name), incomplete
 			}
+			in.setProblem(s, state.Problem)
 		}
 		if err := in.saveSection(ctx, s); err != nil {
 			return err
@@ -138,6 +153,7 @@ func (in *intake) takeDifference(ctx context.Context, s *openSection, d inventor
 	}
 	c := store.InventoryChange{
 		Machine: s.Machine, Section: s.Section, TimeMs: s.ChangedMs, Old: next.Diff(old), New: old.Diff(next),
+		KnownMs: s.KnownMs,
 	}
 	if d.SinceMs != 0 {
 		c.SinceMs = min(in.correctTime(d.SinceMs), c.TimeMs)

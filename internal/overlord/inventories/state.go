@@ -25,6 +25,7 @@ const (
 	whyNoInventory = "the agent is too old, or has inventory: off"
 	whyNoReport    = "there is no report yet; ask for one with the method agent.inventory"
 	whyLater       = "the history begins later"
+	whyGap         = "no record was kept at that time"
 )
 
 // readRows returns a state without items for each machine. atMs is zero for the present.
@@ -60,11 +61,13 @@ func (k *Keeper) readRows(ctx context.Context, machines []string, section string
 
 func (k *Keeper) explainUnknown(machine string, s *State, atMs int64) string {
 	switch row := &s.row; {
-	case row.Problem != "" && (atMs == 0 || atMs > row.ChangedMs):
+	case row.Problem != "" && (atMs == 0 || atMs > row.KnownMs):
 		return row.Section + ": " + row.Problem
 	case row.Digest == "" || s.seenMs == 0:
 		if link := k.Fleet.Session(machine); link != nil && !link.PeerHas(session.FeatureInventory) {
 			return whyNoInventory
+		} else if _, enrolled := k.Fleet.State(machine); !enrolled {
+			return "no machine of that name is enrolled"
 		}
 		return whyNoReport
 	case atMs != 0 && atMs < row.FirstMs:
@@ -93,7 +96,10 @@ func (k *Keeper) Read(
 			return nil, err
 		}
 		if s := states[c.Machine]; s != nil && s.Unknown == "" {
-			s.Items = s.Items.Apply(c.Old.Select(match))
+			undo := c.Old.Select(match)
+			if s.Items = s.Items.Apply(undo); undo != "" && c.KnownMs != 0 && atMs > c.KnownMs {
+				s.Unknown, s.Items = whyGap, ""
+			}
 		}
 	}
 	return states, nil

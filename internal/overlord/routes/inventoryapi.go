@@ -66,10 +66,11 @@ func (a InventoryAPI) answer(
 		return nil, call.Errorf(call.NoMatch, "no machine matches %q", which.Target)
 	}
 	answer := inventories.NewAnswer(q)
-	answer.AddUnknown("no machine of that name is enrolled", found.unknown...)
 	answer.AddUnknown("the condition cannot be decided", found.unjudged...)
 	answer.AddUnknown(detailClash, found.conflicts...)
-	if err := a.targets.Inventories.Ask(ctx, answer, found.own); err != nil {
+	own := slices.Concat(found.own, found.unknown) // A revoked machine has its history until it is removed.
+	slices.Sort(own)
+	if err := a.targets.Inventories.Ask(ctx, answer, own); err != nil {
 		return nil, err
 	}
 	a.askStations(ctx, q, answer, found.below)
@@ -145,7 +146,7 @@ func (rt *Router) askStations(
 			case at.report == nil:
 				answer.AddUnknown(at.problem, machines...)
 			case call.CodeOf(err) == call.NotFound:
-				answer.AddUnknown("a sub-overlord of "+at.via+" is too old", machines...)
+				answer.AddUnknown("sub-overlord "+at.via+", or one above it, is too old", machines...)
 			case err != nil:
 				answer.AddUnknown("sub-overlord "+at.via+": "+call.DetailOf(err), machines...)
 			}

@@ -286,3 +286,9 @@ func (s *survey) answered(hop string) bool {
 	n, ok := s.tree.Find(hop)
 	return ok && n.Life == delegation.Alive && n.Problem == ""
 }
+
+// IsInTree reports whether a machine at any level has a name. Unlike the map, it knows the newest ones.
+func (rt *Router) IsInTree(ctx context.Context, name string) (bool, error) {
+	s, err := rt.surveyTree(ctx, surveyOptions{wait: listWait, total: listWait})
+	return err == nil && len(s.places[name]) > 0, err
+}

@@ -23,7 +23,7 @@ const (
 	RenameGranted RenameStage = "granted" // Both names have a certificate.
 	RenameCarried RenameStage = "carried" // The machine has connected under its new name, which has the history now.
 	RenameDone    RenameStage = "done"    // The old name is removed.
-	RenameDropped RenameStage = "dropped" // One of the names has gone to another key meanwhile.
+	RenameDropped RenameStage = "dropped" // The new name was taken back.
 )
 
 // Rename is the record of one order that renames a machine.

@@ -22,7 +22,9 @@ CREATE TABLE inventory_sections (
     problem    TEXT   NOT NULL,
     first_ms   BIGINT NOT NULL,
     changed_ms BIGINT NOT NULL,
+    known_ms   BIGINT NOT NULL,
     history    BIGINT NOT NULL,
+    trimmed    BIGINT NOT NULL,
     PRIMARY KEY (section, machine)
 );
 CREATE INDEX inventory_sections_machine ON inventory_sections (machine);
@@ -33,6 +35,7 @@ CREATE TABLE inventory_changes (
     section   TEXT   NOT NULL,
     time_ms   BIGINT NOT NULL,
     since_ms  BIGINT NOT NULL,
+    known_ms  BIGINT NOT NULL,
     size      BIGINT NOT NULL,
     jobs      BYTEA  NOT NULL,
     old_items BYTEA  NOT NULL,
