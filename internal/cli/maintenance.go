@@ -171,7 +171,8 @@ func (m *maintaining) runHere() error {
 	if err != nil {
 		return err
 	}
-	own, err := minion.OpenMaintenance(cmp.Or(m.a.daemonState(), cfg.State, minion.DefaultState))
+	state := cmp.Or(m.a.daemonState(), cfg.State, minion.DefaultState)
+	own, err := minion.OpenMaintenance(state)
 	if err != nil {
 		return err
 	}
@@ -194,7 +195,7 @@ func (m *maintaining) runHere() error {
 		m.a.Note("dominion maintenance: warning: no agent of this release runs here, and an older one still takes changes")
 	}
 	host, _ := os.Hostname() // The name is only shown.
-	names := []string{cmp.Or(cfg.Name, host)}
+	names := []string{cmp.Or(minion.EnrolledName(state), cfg.Name, host)}
 	return m.show([]client.Maintenance{{Names: names, Since: p.Since, Until: p.Until, Operator: p.By, Reason: p.Reason}})
 }
 

@@ -42,7 +42,8 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 		OldFlagName(cmd, "limit", "max-machines")
 	}
 	fl.StringVar(&f.where, "where", "", "only machines that meet `CONDITION`, such as 'facts.memory_gb >= 64'")
-	fl.StringVar(&f.asOf, "as-of", "", "use the inventory of `TIME`, as for pkg() in --where: monday, 7d, 2027-01-05 (default: now)")
+	fl.StringVar(&f.asOf, "as-of", "",
+		"use the inventory of `TIME`, as for pkg() in --where: monday, 7d, 2027-01-05 (default: now)")
 	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines listed in `FILE`; - is standard input")
 	fl.StringVar(&f.rerun, "rerun", "", "only machines that failed, were unreachable or were skipped in `JOB`")
 	fl.StringVar(&f.sample, "sample", "", "only `N` random machines, or a share such as 10%")

@@ -47,7 +47,9 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	ask := &apipb.BeginMaintenanceRequest{Machines: machines, LengthMs: uint64(max(length.Milliseconds(), 0)), Reason: reason}
+	ask := &apipb.BeginMaintenanceRequest{
+		Machines: machines, LengthMs: uint64(max(length.Milliseconds(), 0)), Reason: reason,
+	}
 	resp, err := c.conn.Maintenance.BeginMaintenance(ctx, connect.NewRequest(ask))
 	if err != nil {
 		return outcome{}, err

@@ -163,7 +163,8 @@ func (f *Fleet) Enrol(name string, cfg minion.Config) *Minion {
 		cfg.State = filepath.Join(f.T.TempDir(), name)
 	}
 	cfg.Name, cfg.Pin = name, f.Pin
-	cfg.Inventory = cmp.Or(cfg.Inventory, new(false))                              // Its reports would use up the faults that tests inject.
+	// Its reports would use up the faults that tests inject.
+	cfg.Inventory = cmp.Or(cfg.Inventory, new(false))
 	cfg.Confd.Listen = cmp.Or(cfg.Confd.Listen, "127.0.0.1:0")                     // many fleets cannot share port 1814
 	cfg.ModulesDir = cmp.Or(cfg.ModulesDir, filepath.Join(cfg.State, "modules.d")) // not the host's own; it need not exist
 	if len(cfg.Overlords) == 0 && cfg.Listen == "" {

@@ -203,7 +203,7 @@ type settings struct {
 	state         string
 	overlords     []string        // host:port
 	configured    []string        // These are the overlords before any move.
-	moves         map[string]move // The key is an overlord. In a daemon, its mu guards them.
+	moves         map[string]move // The key is an overlord. A daemon's mu guards moves and overlords.
 	renamed       renamed
 	pin           string // empty: taken from root.crt
 	dialer        dial.Dialer
@@ -299,7 +299,8 @@ func (c Config) check() (settings, error) {
 	if s.queued, err = bound("max_queued", c.MaxQueued, defaultQueued, 100_000); err != nil {
 		return settings{}, err
 	}
-	if err := cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c), s.applyRename(), s.loadMoves()); err != nil {
+	err = cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c), s.applyRename(), s.loadMoves())
+	if err != nil {
 		return settings{}, err
 	}
 	if s.rules, err = rules.Compile(c.Events); err != nil {

@@ -193,7 +193,7 @@ func (d *daemon) park(accept, work context.Context, addr, overlord string) bool 
 func (d *daemon) hosts(overlord string) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, addr := range applyMoves(d.cfg.configured, d.cfg.moves) {
+	for _, addr := range d.cfg.overlords {
 		if d.overlords[addr] == overlord {
 			n++
 		}

@@ -12,7 +12,11 @@ import (
 
 // work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
 func (a *Agent) work(ctx context.Context, w *work) {
+	endChange := a.beginChange(ctx, w) // It can take seconds, so the last checks come after it.
 	err := a.begin(ctx, w)
+	if err != nil {
+		defer endChange()
+	}
 	if err != nil && w.timed && ctx.Err() != nil { // A dropped order must not return to the schedule.
 		err = context.Cause(ctx)
 	}
@@ -27,7 +31,6 @@ func (a *Agent) work(ctx context.Context, w *work) {
 	} else {
 		a.logOrder("order starts", w)
 		a.label(w)
-		endChange := a.beginChange(ctx, w)
 		if r = a.perform(ctx, w); r != nil {
 			endChange() // A script may ask the overlord as soon as it has the answer.
 		}

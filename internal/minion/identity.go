@@ -48,8 +48,10 @@ func resetIdentity(state string, revoked bool) (former string, err error) {
 		err = cmp.Or(dir.WriteFile(fileFormer, []byte(former)), dir.Root().RemoveAll(dirRevokedLog))
 	}
 	// The key goes last, so that a reset that was cut short can be repeated.
-	for _, name := range []string{dirCerts, fileOverlords, dirTimed, "journal", "log", FileLater, FileEvents, fileRules, dirKeys,
-		fileInventory, fileRenamed, "minion.key"} {
+	for _, name := range []string{
+		dirCerts, fileOverlords, dirTimed, "journal", "log", FileLater, FileEvents, fileRules, dirKeys,
+		fileInventory, fileRenamed, "minion.key",
+	} {
 		if err == nil {
 			err = dir.Root().RemoveAll(name)
 		}

@@ -52,7 +52,7 @@ func applyMoves(addresses []string, moves map[string]move) []string {
 func (d *daemon) addresses() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return applyMoves(d.cfg.configured, d.cfg.moves)
+	return d.cfg.overlords
 }
 
 // Addresses returns where the agent dials the parent now.
@@ -90,7 +90,7 @@ func (d *daemon) saveMoveLocked(overlord string, m move) error {
 	next[overlord] = m
 	err := d.writeStateFile(fileMoved, next)
 	if err == nil {
-		d.cfg.moves = next
+		d.cfg.moves, d.cfg.overlords = next, applyMoves(d.cfg.configured, next)
 		await.Notify(d.moved)
 	}
 	return err

@@ -141,7 +141,7 @@ func (u *upgrader) resume(_ context.Context, env *module.Env, _ []byte) (any, er
 	return nil, call.Errorf(call.Failed, "the upgrade was interrupted; the agent runs version %s", cmp.Or(env.Version, "devel"))
 }
 
-var errUpgrading = &call.Error{Code: call.Unavailable, Detail: "this machine's agent restarts for an upgrade or a new name"}
+var errUpgrading = &call.Error{Code: call.Unavailable, Detail: "this machine's agent restarts for an upgrade or rename"}
 
 // stopIfIdle refuses further calls unless another job than the given one blocks the upgrade, and returns those that
 // do. When it is late, calls that only read do not.

@@ -133,7 +133,9 @@ func (tx *Tx) StopInventory(ctx context.Context, machine string) error {
 
 // PutInventorySection creates or replaces a section. If its base differs from formerBase, it stores the items of the
 // new one, and deletes the former one unless another section has it.
-func (tx *Tx) PutInventorySection(ctx context.Context, s InventorySection, base inventory.Items, formerBase string) error {
+func (tx *Tx) PutInventorySection(
+	ctx context.Context, s InventorySection, base inventory.Items, formerBase string,
+) error {
 	err := tx.upsert(ctx, "inventory_sections", "section, machine", sectionColumns(&s))
 	if err != nil || s.Base == formerBase {
 		return err

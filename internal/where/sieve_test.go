@@ -32,7 +32,7 @@ func TestSieveAgreesWithJudge(t *testing.T) {
 			}
 			want, _, _ := e.Judge(t.Context(), m)
 			if got, err := sieve.Matches(t.Context(), m); got != want || err != nil {
-				t.Fatalf("%s for %s: %v, %v; want %v", condition, m, got, err, want)
+				t.Fatalf("%s for %+v: %v, %v; want %v", condition, m, got, err, want)
 			}
 			if want {
 				matched++

@@ -22,7 +22,7 @@ func askForListeners() (all []socket, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer unix.Close(fd)
+	defer unix.Close(fd) //nolint:errcheck // It has nothing to flush.
 	page := make([]byte, 8<<10)
 	for _, q := range []struct {
 		name                    string

@@ -47,8 +47,8 @@ func isUnfinished(r storage.Rename) bool {
 	return r.Stage == storage.RenameGranted || r.Stage == storage.RenameCarried
 }
 
-// finishRename takes the steps that are possible now. Each can be repeated. The keys tell whether the names still belong
-// to this machine, so that no other one is ever removed.
+// finishRename takes the steps that are possible now. Each can be repeated. The keys tell whether the names still
+// belong to this machine, so that no other one is ever removed.
 func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 	members, err := cm.Storage.Members(ctx)
 	if err != nil {

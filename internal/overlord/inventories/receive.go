@@ -20,7 +20,9 @@ const (
 )
 
 // Receive stores a report of session.inventory. repackaged reports whether the machine's packages have changed.
-func (k *Keeper) Receive(ctx context.Context, machine string, args []byte) (_ inventory.Receipt, repackaged bool, _ error) {
+func (k *Keeper) Receive(
+	ctx context.Context, machine string, args []byte,
+) (_ inventory.Receipt, repackaged bool, _ error) {
 	if !k.storing.TryAcquire(1) {
 		return inventory.Receipt{}, false, call.Errorf(call.Busy, "other machines are reporting their inventory")
 	}

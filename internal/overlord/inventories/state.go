@@ -29,7 +29,9 @@ const (
 )
 
 // readRows returns a state without items for each machine. atMs is zero for the present.
-func (k *Keeper) readRows(ctx context.Context, machines []string, section string, atMs int64) (map[string]*State, error) {
+func (k *Keeper) readRows(
+	ctx context.Context, machines []string, section string, atMs int64,
+) (map[string]*State, error) {
 	reports, err := k.db().Inventories(ctx, machines)
 	if err != nil {
 		return nil, err

@@ -70,8 +70,9 @@ func TestConfigurationExamples(t *testing.T) {
 		"autosign.*", "provision.approve.*"))
 	agent := keysOf(t, reflect.TypeFor[minion.Config](), "")
 	check[minion.Config](t, exampleFile(agent, "events.*"))
-	check[minion.Config](t, exampleFile(agent, "events.check"))
-	check[minion.Config](t, exampleFile(agent, "events.when", "events.level", "events.critical"))
+	check[minion.Config](t, exampleFile(agent, "events.check", "events.outside"))
+	check[minion.Config](t, exampleFile(agent, "events.when", "events.level", "events.critical", "events.outside"))
+	check[minion.Config](t, exampleFile(agent, "events.when", "events.critical", "events.check", "events.for"))
 }
 
 // check reads a file as its daemon does.

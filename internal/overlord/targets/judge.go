@@ -123,7 +123,9 @@ func causeOf(ctx context.Context, err error) error {
 }
 
 // groupsByMachine returns each machine's groups, limited to those that the condition uses.
-func (tr *Resolver) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
+func (tr *Resolver) groupsByMachine(
+	ctx context.Context, cond *where.Expr, names []string, members map[string][]string,
+) (map[string][]string, error) {
 	out := make(map[string][]string)
 	add := func(group string, members []string) {
 		for _, m := range members {
