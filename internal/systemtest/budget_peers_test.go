@@ -137,7 +137,7 @@ func TestBudgetsRunBesideClush(t *testing.T) {
 func TestScaleCopy(t *testing.T) {
 	for _, c := range []struct{ name, tenth, whole string }{
 		{"90,000 files", makeTreeLine("tenth", 9_000), makeTreeLine("whole", 90_000)},
-		{"5 GB", "head -c 500000000 /dev/urandom >tenth", "head -c 5000000000 /dev/urandom >whole"},
+		{"5 GB", "head -c 50000000ROUND /dev/urandom >tenth", "head -c 500000000ROUND /dev/urandom >whole"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := startSite(t, program.Today(t), 0)
@@ -145,17 +145,21 @@ func TestScaleCopy(t *testing.T) {
 			s.await(1)
 			sh := s.login("alice").shell()
 			sh.hang = 10 * time.Minute
-			measure := func(name, prepare string) *command {
-				sh.run("-c", prepare+" && sync").exits(0)
-				run := sh.run("-c", "exec dominion copy $0 m01:$PWD/$0.copy", name).exits(0)
-				sh.run("-c", "diff -r $0 $0.copy", name).exits(0)
-				return run
+			took, commandPeak := make(map[string][]time.Duration), int64(0)
+			for round := range 3 {
+				for _, size := range []struct{ name, prepare string }{{"tenth", c.tenth}, {"whole", c.whole}} {
+					sh.run("-c", strings.ReplaceAll(size.prepare, "ROUND", fmt.Sprint(round))+" && sync").exits(0)
+					run := sh.run("-c", "exec dominion copy $0 m01:$PWD/$0.copy", size.name).exits(0)
+					sh.run("-c", "diff -r $0 $0.copy && rm -r $0 $0.copy", size.name).exits(0)
+					took[size.name] = append(took[size.name], run.took)
+					commandPeak = max(commandPeak, run.cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss<<10)
+				}
 			}
-			tenth, whole := measure("tenth", c.tenth), measure("whole", c.whole)
-			fmt.Printf("measured: copy of %s: %.1f s; of a tenth: %.1f s\n", c.name, whole.took.Seconds(), tenth.took.Seconds())
-			budget.Check(t, "copy of "+c.name+", in times of a tenth", whole.took.Seconds()/tenth.took.Seconds(), 12, "x")
+			tenth, whole := median(took["tenth"]).Seconds(), median(took["whole"]).Seconds()
+			fmt.Printf("measured: copy of %s, median of 3: %.1f s; of a tenth: %.1f s\n", c.name, whole, tenth)
+			budget.Check(t, "copy of "+c.name+", in times of a tenth", whole/tenth, 12, "x")
 			for process, peak := range map[string]int64{
-				"command":  whole.cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10,
+				"command":  commandPeak,
 				"overlord": int64(memory(t, s.overlord.pid(), "VmHWM")),
 				"agent":    int64(memory(t, agent.pid(), "VmHWM")),
 			} {
