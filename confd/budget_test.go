@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	shared "dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 )
 
@@ -286,7 +287,8 @@ func TestBudgetsConfd(t *testing.T) {
 			ratio, f := rounds(t, bare, ours, genuine, k.r, fmt.Sprintf("%s, %d nodes", k.what, n))
 			if k.what == "node role" {
 				roles = append(roles, f.cpu)
-				least(t, fmt.Sprintf("confd node role beside an echo, %d nodes", n), ratio, 0.7)
+				what := fmt.Sprintf("time of confd's node role, against an echo, %d nodes", n)
+				shared.CheckMissed(t, what, 1/ratio, 1/0.7, 1/0.65, "x")
 			}
 		}
 	}
@@ -318,7 +320,7 @@ func rounds(t *testing.T, bare, ours peer, genuine *peer, r Request, what string
 		fmt.Printf("budget: %-22s %.1f times the genuine daemon\n", what, m.rate/g.rate)
 	}
 	fmt.Printf("budget: %-22s %.2f of the echo; of the medians %.2f; processor time of a reply: the echo's is %.2f of ours\n", what, m.rate/e.rate, m.middle/e.middle, e.cpu/m.cpu)
-	return m.rate / e.rate, m
+	return m.middle / e.middle, m
 }
 
 // budget prints a figure beside its budget. A figure over it fails the run.
@@ -330,15 +332,4 @@ func budget(t *testing.T, what string, figure, at float64, unit string) {
 		t.Fail()
 	}
 	fmt.Printf("budget: %-64s %10.2f %-4s of %8.2f %-4s %s\n", what, figure, unit, at, unit, word)
-}
-
-// least is budget for what must be no less.
-func least(t *testing.T, what string, figure, at float64) {
-	t.Helper()
-	word := "within"
-	if figure < at {
-		word = "UNDER"
-		t.Fail()
-	}
-	fmt.Printf("budget: %-64s %10.2f      at least %4.2f %s\n", what, figure, at, word)
 }

@@ -175,12 +175,12 @@ func TestBudgetsFanOut(t *testing.T) {
 			budget.CheckMissed(t, fmt.Sprintf("memory per idle session, %d sessions", n), float64(idle()-before)/float64(n)/1024, 24, 26, "KB")
 		}
 		wall, cpu := r.measured(15, func() time.Duration { return r.ping("*") })
-		budget.CheckMissed(t, fmt.Sprintf("overlord CPU per call, session PING of %d", n), us(cpu)/float64(n), 20, 26, "µs")
+		budget.CheckTime(t, fmt.Sprintf("overlord CPU per call, session PING of %d", n), us(cpu)/float64(n), 20, 26, "µs")
 		if n == 5000 {
-			budget.CheckMissed(t, "wall of a session PING of 5000", us(wall)/1e3, 100, 138, "ms")
+			budget.CheckTime(t, "wall of a session PING of 5000", us(wall)/1e3, 100, 138, "ms")
 		}
 		wall, cpu = r.measured(15, func() time.Duration { return r.order("*", "test.ping") })
-		budget.Check(t, fmt.Sprintf("overlord CPU per call, signed and stored, %d", n), us(cpu)/float64(n), 40, "µs")
+		budget.CheckTime(t, fmt.Sprintf("overlord CPU per call, signed and stored, %d", n), us(cpu)/float64(n), 40, 0, "µs")
 		if n == 5000 {
 			r.orderWall(crowd, wall, n)
 		}

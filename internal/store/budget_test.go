@@ -4,12 +4,12 @@ package store_test
 
 import (
 	"bytes"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/internal/store/pgtest"
@@ -19,14 +19,16 @@ import (
 // TestBudgetsStore stores results that do not fold, the dearest kind, as one
 // job of 5,000 machines and more of them deliver: many in a write.
 func TestBudgetsStore(t *testing.T) {
-	t.Run("SQLite", func(t *testing.T) { budget(t, "SQLite", func(b *testing.B) storetest.Place { return fresh(b) }) })
+	t.Run("SQLite", func(t *testing.T) {
+		measureResults(t, "SQLite", func(b *testing.B) storetest.Place { return fresh(b) })
+	})
 	t.Run("PostgreSQL", func(t *testing.T) {
 		server := pgtest.New(t, "shared_buffers = 128MB")
-		budget(t, "PostgreSQL", func(*testing.B) storetest.Place { return database(server.Database()) })
+		measureResults(t, "PostgreSQL", func(*testing.B) storetest.Place { return database(server.Database()) })
 	})
 }
 
-func budget(t *testing.T, engine string, fresh func(*testing.B) storetest.Place) {
+func measureResults(t *testing.T, engine string, fresh func(*testing.B) storetest.Place) {
 	t.Helper()
 	const each = 20 // results in one write, each a group of its own
 	res := testing.Benchmark(func(b *testing.B) {
@@ -48,11 +50,9 @@ func budget(t *testing.T, engine string, fresh func(*testing.B) storetest.Place)
 			return db.Update(b.Context(), func(tx *store.Tx) error { return tx.AddResults(b.Context(), j.ID, gs) })
 		})
 	})
-	rate := float64(res.N*each) / res.T.Seconds()
-	word := "within"
-	if !(rate >= 50_000) { // also when the benchmark failed and there is none
-		word = "OVER"
-		t.Fail()
+	if res.N == 0 {
+		t.Fatal("the benchmark has failed")
 	}
-	fmt.Printf("budget: %-64s %10.0f /s   of %8.0f /s   %s\n", "stored results per second, none equal, "+engine+" (at least)", rate, 50_000.0, word)
+	budget.CheckTime(t, "storing 50,000 results, none equal, "+engine, 50_000*res.T.Seconds()/float64(res.N*each), 1,
+		0, "s")
 }

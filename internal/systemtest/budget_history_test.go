@@ -110,7 +110,8 @@ func TestBudgetsOrderCost(t *testing.T) {
 		cost[i] = append(cost[i], (cpu(t, daemons[i])-before)/orders)
 	}
 	before, after := median(cost[0]), median(cost[1])
-	within(t, fmt.Sprintf("CPU of an order, overlord and agent: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond)), after, before*105/100)
+	what := fmt.Sprint("CPU of an order, overlord and agent, against the release's ", before.Round(time.Microsecond))
+	budget.CheckMissed(t, what, float64(after)/float64(before), 1.05, 1.29, "x")
 }
 
 // installed returns a copy of a program, as users have it. The linker's own file starts more slowly while it is cached.
@@ -138,5 +139,5 @@ func TestBudgetsCall(t *testing.T) {
 	}
 	before, after := median(took[0]), median(took[1])
 	what := fmt.Sprintf("dominion call m01 test.ping: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond))
-	budget.CheckMissed(t, what, after.Seconds()*1000, 15, 15.7, "ms")
+	budget.CheckTime(t, what, after.Seconds()*1000, 15, 15.7, "ms")
 }

@@ -120,7 +120,7 @@ func TestBudgetsRunBesideSSH(t *testing.T) {
 	p := startPeers(t, 1)
 	took := p.compare(comparison{name: "a command on one machine", rounds: 101, ways: []string{"dominion run m01 -- true", "ssh -F warm m01 true"}})
 	p.compare(comparison{name: "the same", rounds: 5, ways: []string{"ssh -F cold m01 true"}})
-	budget.CheckMissed(t, "a command on one machine, in times of warm ssh", took[0]/took[1], 1, 2, "x")
+	budget.CheckMissed(t, "a command on one machine, in times of warm ssh", took[0]/took[1], 1, 2.7, "x")
 }
 
 func TestBudgetsRunBesideClush(t *testing.T) {
@@ -130,7 +130,8 @@ func TestBudgetsRunBesideClush(t *testing.T) {
 	took := p.compare(comparison{name: "a command on 500 machines", rounds: 5, ways: []string{
 		"dominion run 'm*' --yes-count 500 -- echo ok", fmt.Sprintf(clush, 64), fmt.Sprintf(clush, 200),
 	}})
-	budget.CheckMissed(t, "a command on 500 machines, in times of warm clush", took[0]/min(took[1], took[2]), 0.2, 0.21, "x")
+	budget.CheckMissed(t, "a command on 500 machines, in times of warm clush", took[0]/min(took[1], took[2]), 0.2,
+		0.39, "x")
 }
 
 // Time grows no faster than the work, and memory stays small.

@@ -27,7 +27,7 @@ func judge(t interface{ Fail() }, measured, bound, known float64) string {
 	case measured <= bound:
 		return "within"
 	case measured <= known*drift:
-		return fmt.Sprintf("missed, as is known (%g)", known)
+		return fmt.Sprintf("missed, as is known (%.3g)", known)
 	}
 	t.Fail()
 	return "OVER"

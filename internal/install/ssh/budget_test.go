@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"dominion/internal/fleettest/budget"
 )
 
 // 100 machines are installed within a minute, although three of them refuse, hang or lack sudo.
 func TestBudgetsInstall(t *testing.T) {
-	const machines, refuses, hangs, noSudo, budget = 100, 17, 50, 83, time.Minute
+	const machines, refuses, hangs, noSudo = 100, 17, 50, 83
 	s := newSite(t)
 	inventory := "[web]\n"
 	for n := 1; n <= machines; n++ {
@@ -31,8 +33,5 @@ func TestBudgetsInstall(t *testing.T) {
 		"web017: unreachable: the ssh connection is refused", "web050: unreachable: no ssh login within 20s", "web083: failed: sudo is not installed")
 	took := time.Since(began)
 	s.run(0, "dominion ping @web", "(97): alive")
-	t.Logf("figure: dominion install on %d machines: %.1f s of %s", machines, took.Seconds(), budget)
-	if took > budget {
-		t.Errorf("the installation took %s; the budget is %s", took, budget)
-	}
+	budget.CheckTime(t, "dominion install on 100 machines", took.Seconds(), 60, 0, "s")
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/overlord/overlordtest"
 	"dominion/internal/overlord/settings"
@@ -77,7 +78,8 @@ func TestBudgetsBoot(t *testing.T) {
 	fmt.Printf("provision: %d nodes done after %v, %d results on the audit log; script p50 %v\n",
 		nodes, time.Since(began).Round(time.Millisecond), len(s.Audited("node.result")), took[nodes/2].Round(time.Millisecond))
 	p99 := took[nodes*99/100]
-	provisionBudget(t, "200 nodes boot at once with 10 scripts: p99 of the script", p99.Seconds(), budgetScript.Seconds(), "s", p99 < budgetScript)
+	budget.CheckTime(t, "200 nodes boot at once with 10 scripts: p99 of the script", p99.Seconds(),
+		budgetScript.Seconds(), 0, "s")
 }
 
 // TestBudgetsCapsule compares the overlord with nginx on one file of 1 GiB. Both speak HTTP/1.1 over TLS 1.3 with the
