@@ -108,9 +108,14 @@ type group struct {
 	file *os.File
 }
 
+// sweptFor holds the job of the last sweep. The steps of one job need only one.
+var sweptFor atomic.Value
+
 // newGroup creates a cgroup below home. It first sweeps the empty cgroups of earlier calls.
 func newGroup(home string, job call.JobID) (*group, error) {
-	sweep(home)
+	if sweptFor.Swap(job) != job || job.IsZero() {
+		sweep(home)
+	}
 	for range 10 { // a sweep can remove the directory before we lock it
 		dir, err := os.MkdirTemp(home, groupPrefix+job.String()+"-*")
 		if err != nil {
