@@ -272,7 +272,11 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if raw, err = c.conn.plainArgs(ctx, method, raw); err != nil {
 		return nil, err // it names the method
 	}
-	r, err := c.ResolveFor(ctx, method)
+	schema, judged, err := c.conn.describeCall(ctx, schema, raw)
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.ResolveFor(ctx, judged)
 	if err != nil {
 		return nil, err
 	}
@@ -299,7 +303,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	req.TimeoutMs = uint64(c.timeout(schema).Milliseconds())
 	job.ID, job.Timeout = id, c.timeout(schema)
 	job.line = c.conn.newLine(ctx, id, c.opt.Reconnect, false)
-	job.line.recent, job.onScreen = c.opt.Recent, c.opt.OnScreen
+	job.line.recent, job.onScreen = c.opt.Recent || method == MethodSteps, c.opt.OnScreen
 	job.line.order = func() (eventStream, error) {
 		if c.opt.Rollout.On() {
 			return c.conn.Fleet.RollOut(ctx, connect.NewRequest(&apipb.RollOutRequest{Call: req, Rules: c.opt.Rollout.String()}))

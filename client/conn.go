@@ -79,6 +79,7 @@ type Conn struct {
 	Maintenance apipbconnect.MaintenanceServiceClient
 	Inventory   apipbconnect.InventoryServiceClient
 	Moves       apipbconnect.MoveServiceClient
+	scheduler   apipbconnect.ScheduleServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
 	where   string
@@ -285,6 +286,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
+	c.scheduler = apipbconnect.NewScheduleServiceClient(hc, base, opts...)
 	c.Moves = apipbconnect.NewMoveServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)

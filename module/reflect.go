@@ -88,6 +88,9 @@ func inputType(f *Field, t reflect.Type) error {
 	case t == bytesType:
 		f.Type = "bytes"
 		return nil
+	case t == rawType:
+		f.Type = typeAny
+		return nil
 	}
 	switch k := t.Kind(); k {
 	case reflect.String:

@@ -42,8 +42,13 @@ func guides() []page {
 			db1$ sudo sh "$WORK"/updates.sh pgbouncer 1.18-1 1.18-2`,
 		notes: map[string]note{
 			"service.list": {before: "dc1$ sudo dominion run '*' -- systemctl reset-failed"}, // These hosts have no BMC.
-			"reboot.now":   {reboots: "web1 web2", varies: stages + `|seconds: [\d.]+`},
-			"--canary":     {varies: stages},
+			"id: up":       {after: `cp "$WORK"/block patch.yaml`},
+			"dominion steps": {
+				before:  `web1$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh amd64-microcode 3.2-1 3.2-2 reboot`,
+				reboots: "web1", varies: stages,
+			},
+			"reboot.now if": {reboots: "web1 web2", varies: stages + `|seconds: [\d.]+`},
+			"--canary":      {varies: stages},
 		},
 	}, {
 		path: "docs/what-changed.md",

@@ -6488,27 +6488,29 @@ func (x *RevokeCertRequest) GetForget() bool {
 }
 
 type RevokeCertResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serials       []string               `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
-	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                                 // of the new revocation list; 0: there is none, the machine was removed whose certificates had ended
-	Removed       bool                   `protobuf:"varint,3,opt,name=removed,proto3" json:"removed,omitempty"`                               // the certificates had ended
-	Unlisted      bool                   `protobuf:"varint,4,opt,name=unlisted,proto3" json:"unlisted,omitempty"`                             // this overlord refuses them; the list follows when the root's key is in reach
-	Tokens        []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                  // withdrawn
-	Requests      []string               `protobuf:"bytes,6,rep,name=requests,proto3" json:"requests,omitempty"`                              // rejected, by the fingerprints of their keys
-	Nodes         string                 `protobuf:"bytes,7,opt,name=nodes,proto3" json:"nodes,omitempty"`                                    // folded; they lose their approval
-	Jobs          []string               `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`                                      // open jobs that start nothing more of this operator, or on this machine
-	Streams       uint64                 `protobuf:"varint,9,opt,name=streams,proto3" json:"streams,omitempty"`                               // open requests of the operator, or the machine's terminals and tunnels
-	Machines      string                 `protobuf:"bytes,10,opt,name=machines,proto3" json:"machines,omitempty"`                             // folded; below the sub-overlord, as far as the map knows
-	OtherSerials  []string               `protobuf:"bytes,11,rep,name=other_serials,json=otherSerials,proto3" json:"other_serials,omitempty"` // certificates with other keys, which stay valid
-	SharedTokens  []*Token               `protobuf:"bytes,12,rep,name=shared_tokens,json=sharedTokens,proto3" json:"shared_tokens,omitempty"` // let the machine in, and still enrol other names
-	Groups        []string               `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`                                 // that lose the machine
-	Rules         []string               `protobuf:"bytes,14,rep,name=rules,proto3" json:"rules,omitempty"`                                   // groups whose rules the operator signed; these rules end
-	Unreached     []*Unreached           `protobuf:"bytes,15,rep,name=unreached,proto3" json:"unreached,omitempty"`
-	Unrecorded    bool                   `protobuf:"varint,16,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"`                                                                  // a restored store knows no certificate of the name, and refuses any that appears
-	SameKey       []string               `protobuf:"bytes,20,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"`                                                          // other identities that have a key of this one, and stay valid
-	Labels        map[string]string      `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // that the machine loses
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Serials         []string               `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
+	Number          uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                                 // of the new revocation list; 0: there is none, the machine was removed whose certificates had ended
+	Removed         bool                   `protobuf:"varint,3,opt,name=removed,proto3" json:"removed,omitempty"`                               // the certificates had ended
+	Unlisted        bool                   `protobuf:"varint,4,opt,name=unlisted,proto3" json:"unlisted,omitempty"`                             // this overlord refuses them; the list follows when the root's key is in reach
+	Tokens          []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                  // withdrawn
+	Requests        []string               `protobuf:"bytes,6,rep,name=requests,proto3" json:"requests,omitempty"`                              // rejected, by the fingerprints of their keys
+	Nodes           string                 `protobuf:"bytes,7,opt,name=nodes,proto3" json:"nodes,omitempty"`                                    // folded; they lose their approval
+	Jobs            []string               `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`                                      // open jobs that start nothing more of this operator, or on this machine
+	Streams         uint64                 `protobuf:"varint,9,opt,name=streams,proto3" json:"streams,omitempty"`                               // open requests of the operator, or the machine's terminals and tunnels
+	Machines        string                 `protobuf:"bytes,10,opt,name=machines,proto3" json:"machines,omitempty"`                             // folded; below the sub-overlord, as far as the map knows
+	OtherSerials    []string               `protobuf:"bytes,11,rep,name=other_serials,json=otherSerials,proto3" json:"other_serials,omitempty"` // certificates with other keys, which stay valid
+	SharedTokens    []*Token               `protobuf:"bytes,12,rep,name=shared_tokens,json=sharedTokens,proto3" json:"shared_tokens,omitempty"` // let the machine in, and still enrol other names
+	Groups          []string               `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`                                 // that lose the machine
+	Rules           []string               `protobuf:"bytes,14,rep,name=rules,proto3" json:"rules,omitempty"`                                   // groups whose rules the operator signed; these rules end
+	Unreached       []*Unreached           `protobuf:"bytes,15,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	Unrecorded      bool                   `protobuf:"varint,16,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"`                                                                                                             // a restored store knows no certificate of the name, and refuses any that appears
+	SameKey         []string               `protobuf:"bytes,20,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"`                                                                                                     // other identities that have a key of this one, and stay valid
+	Labels          map[string]string      `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                                            // that the machine loses
+	Schedules       []string               `protobuf:"bytes,22,rep,name=schedules,proto3" json:"schedules,omitempty"`                                                                                                                // that the operator signed; they end
+	SchedulesMayRun map[string]string      `protobuf:"bytes,23,rep,name=schedules_may_run,json=schedulesMayRun,proto3" json:"schedules_may_run,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by schedule: the folded machines that could not be told
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RevokeCertResponse) Reset() {
@@ -6663,6 +6665,20 @@ func (x *RevokeCertResponse) GetSameKey() []string {
 func (x *RevokeCertResponse) GetLabels() map[string]string {
 	if x != nil {
 		return x.Labels
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetSchedules() []string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetSchedulesMayRun() map[string]string {
+	if x != nil {
+		return x.SchedulesMayRun
 	}
 	return nil
 }
@@ -8247,7 +8263,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8259,7 +8275,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8835,7 +8851,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
 	"\fdry_run_name\x18\x05 \x01(\tR\n" +
 	"dryRunName\x12\x16\n" +
-	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xa1\x05\n" +
+	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xe5\x06\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -8857,8 +8873,13 @@ const file_apipb_api_proto_rawDesc = "" +
 	"unrecorded\x18\x10 \x01(\bR\n" +
 	"unrecorded\x12\x19\n" +
 	"\bsame_key\x18\x14 \x03(\tR\asameKey\x12C\n" +
-	"\x06labels\x18\x15 \x03(\v2+.dominion.v1.RevokeCertResponse.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x15 \x03(\v2+.dominion.v1.RevokeCertResponse.LabelsEntryR\x06labels\x12\x1c\n" +
+	"\tschedules\x18\x16 \x03(\tR\tschedules\x12`\n" +
+	"\x11schedules_may_run\x18\x17 \x03(\v24.dominion.v1.RevokeCertResponse.SchedulesMayRunEntryR\x0fschedulesMayRun\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
+	"\x14SchedulesMayRunEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
@@ -9055,7 +9076,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -9173,20 +9194,21 @@ var file_apipb_api_proto_goTypes = []any{
 	(*RedactResponse)(nil),               // 113: dominion.v1.RedactResponse
 	nil,                                  // 114: dominion.v1.Minion.LabelsEntry
 	nil,                                  // 115: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 116: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 117: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 118: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 119: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 120: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 121: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 122: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 123: dominion.v1.SteerResponse
+	nil,                                  // 116: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 117: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 118: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 119: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 120: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 121: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 122: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 123: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 124: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	9,   // 2: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	119, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	120, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	8,   // 4: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	8,   // 5: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	7,   // 6: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -9203,7 +9225,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	110, // 17: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	31,  // 18: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	25,  // 19: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	120, // 20: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	121, // 20: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	33,  // 21: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	35,  // 22: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	36,  // 23: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -9212,7 +9234,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	34,  // 26: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	25,  // 27: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	25,  // 28: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	121, // 29: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	122, // 29: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	25,  // 30: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	41,  // 31: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
 	43,  // 32: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
@@ -9235,114 +9257,115 @@ var file_apipb_api_proto_depIdxs = []int32{
 	90,  // 49: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
 	41,  // 50: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
 	115, // 51: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	116, // 52: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	90,  // 53: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	117, // 54: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	90,  // 55: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	93,  // 56: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	90,  // 57: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	81,  // 58: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	110, // 59: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	118, // 60: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 61: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 62: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	10,  // 63: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	13,  // 64: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	16,  // 65: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	18,  // 66: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	22,  // 67: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	26,  // 68: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	27,  // 69: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	122, // 70: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	28,  // 71: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	29,  // 72: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	39,  // 73: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	42,  // 74: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	46,  // 75: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	48,  // 76: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	50,  // 77: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	52,  // 78: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	58,  // 79: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	66,  // 80: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	62,  // 81: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	63,  // 82: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	64,  // 83: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	65,  // 84: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	70,  // 85: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	70,  // 86: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	71,  // 87: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	72,  // 88: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	73,  // 89: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	75,  // 90: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	77,  // 91: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	78,  // 92: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	82,  // 93: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	84,  // 94: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	86,  // 95: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	88,  // 96: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	91,  // 97: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	94,  // 98: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	96,  // 99: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	98,  // 100: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	100, // 101: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	102, // 102: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	104, // 103: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	106, // 104: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	108, // 105: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	111, // 106: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	112, // 107: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 108: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 109: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	11,  // 110: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	14,  // 111: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	17,  // 112: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	19,  // 113: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	23,  // 114: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	32,  // 115: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	32,  // 116: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	123, // 117: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	32,  // 118: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	30,  // 119: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	40,  // 120: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	44,  // 121: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	47,  // 122: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	49,  // 123: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	51,  // 124: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	53,  // 125: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	59,  // 126: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	67,  // 127: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	57,  // 128: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	57,  // 129: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	57,  // 130: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	57,  // 131: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	57,  // 132: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	57,  // 133: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	57,  // 134: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	57,  // 135: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	74,  // 136: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	76,  // 137: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	57,  // 138: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	79,  // 139: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	83,  // 140: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	85,  // 141: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	87,  // 142: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	89,  // 143: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	92,  // 144: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	95,  // 145: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	97,  // 146: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	99,  // 147: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	101, // 148: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	103, // 149: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	105, // 150: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	107, // 151: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	109, // 152: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	36,  // 153: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	113, // 154: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	108, // [108:155] is the sub-list for method output_type
-	61,  // [61:108] is the sub-list for method input_type
-	61,  // [61:61] is the sub-list for extension type_name
-	61,  // [61:61] is the sub-list for extension extendee
-	0,   // [0:61] is the sub-list for field type_name
+	116, // 52: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	117, // 53: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	90,  // 54: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	118, // 55: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	90,  // 56: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	93,  // 57: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	90,  // 58: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	81,  // 59: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	110, // 60: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	119, // 61: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 62: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 63: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	10,  // 64: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	13,  // 65: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	16,  // 66: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	18,  // 67: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	22,  // 68: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	26,  // 69: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	27,  // 70: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	123, // 71: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	28,  // 72: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	29,  // 73: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	39,  // 74: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	42,  // 75: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	46,  // 76: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	48,  // 77: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	50,  // 78: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	52,  // 79: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	58,  // 80: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	66,  // 81: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	62,  // 82: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	63,  // 83: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	64,  // 84: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	65,  // 85: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	70,  // 86: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	70,  // 87: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	71,  // 88: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	72,  // 89: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	73,  // 90: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	75,  // 91: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	77,  // 92: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	78,  // 93: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	82,  // 94: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	84,  // 95: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	86,  // 96: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	88,  // 97: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	91,  // 98: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	94,  // 99: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	96,  // 100: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	98,  // 101: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	100, // 102: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	102, // 103: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	104, // 104: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	106, // 105: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	108, // 106: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	111, // 107: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	112, // 108: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 109: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 110: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	11,  // 111: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	14,  // 112: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	17,  // 113: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	19,  // 114: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	23,  // 115: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	32,  // 116: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	32,  // 117: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	124, // 118: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	32,  // 119: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	30,  // 120: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	40,  // 121: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	44,  // 122: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	47,  // 123: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	49,  // 124: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	51,  // 125: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	53,  // 126: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	59,  // 127: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	67,  // 128: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	57,  // 129: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	57,  // 130: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	57,  // 131: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	57,  // 132: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	57,  // 133: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	57,  // 134: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	57,  // 135: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	57,  // 136: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	74,  // 137: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	76,  // 138: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	57,  // 139: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	79,  // 140: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	83,  // 141: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	85,  // 142: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	87,  // 143: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	89,  // 144: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	92,  // 145: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	95,  // 146: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	97,  // 147: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	99,  // 148: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	101, // 149: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	103, // 150: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	105, // 151: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	107, // 152: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	109, // 153: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	36,  // 154: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	113, // 155: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	109, // [109:156] is the sub-list for method output_type
+	62,  // [62:109] is the sub-list for method input_type
+	62,  // [62:62] is the sub-list for extension type_name
+	62,  // [62:62] is the sub-list for extension extendee
+	0,   // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -9368,7 +9391,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   117,
+			NumMessages:   118,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

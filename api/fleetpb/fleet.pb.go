@@ -710,6 +710,7 @@ type Delegate struct {
 	Comment           string                 `protobuf:"bytes,17,opt,name=comment,proto3" json:"comment,omitempty"`                                               // as in Call
 	Refused           []*Refusal             `protobuf:"bytes,18,rep,name=refused,proto3" json:"refused,omitempty"`                                               // machines of reach that may no longer run the order
 	DuringMaintenance bool                   `protobuf:"varint,19,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance at the receiver get the call too
+	Rights            []string               `protobuf:"bytes,20,rep,name=rights,proto3" json:"rights,omitempty"`                                                 // only in a store: the methods of steps, which outlast the arguments
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -875,6 +876,13 @@ func (x *Delegate) GetDuringMaintenance() bool {
 		return x.DuringMaintenance
 	}
 	return false
+}
+
+func (x *Delegate) GetRights() []string {
+	if x != nil {
+		return x.Rights
+	}
+	return nil
 }
 
 // Refusal says why some machines may no longer run an order.
@@ -1937,7 +1945,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xad\x04\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xc5\x04\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -1960,7 +1968,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\bstreamed\x18\x10 \x01(\bR\bstreamed\x12\x18\n" +
 	"\acomment\x18\x11 \x01(\tR\acomment\x124\n" +
 	"\arefused\x18\x12 \x03(\v2\x1a.dominion.fleet.v1.RefusalR\arefused\x12-\n" +
-	"\x12during_maintenance\x18\x13 \x01(\bR\x11duringMaintenance\"Q\n" +
+	"\x12during_maintenance\x18\x13 \x01(\bR\x11duringMaintenance\x12\x16\n" +
+	"\x06rights\x18\x14 \x03(\tR\x06rights\"Q\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +

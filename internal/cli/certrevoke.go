@@ -110,7 +110,7 @@ func (a *App) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse)
 			DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(), Tokens: tokenIDs(m.GetTokens()),
 			Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()), Streams: m.GetStreams(), Machines: m.GetMachines(),
 			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
-			SameKey: m.GetSameKey(), Labels: m.GetLabels(),
+			SameKey: m.GetSameKey(), Labels: m.GetLabels(), Schedules: m.GetSchedules(), SchedulesMayRun: m.GetSchedulesMayRun(),
 			MayRun: document.UnreachedOf(m.GetUnreached()), Unrecorded: m.GetUnrecorded(),
 		})
 	}
@@ -167,6 +167,12 @@ func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t ui.Table) {
 	}
 	for _, group := range m.GetRules() {
 		t = append(t, []string{verb, "rules for " + group + "; to keep them: dominion rule sign " + install.Quote(group)})
+	}
+	for _, name := range m.GetSchedules() {
+		t = append(t, []string{verb, "schedule " + name + "; to keep it: dominion schedule sign " + name})
+		if machines := m.GetSchedulesMayRun()[name]; machines != "" {
+			t = append(t, []string{"MAY RUN", "schedule " + name + " on " + machines + ", not reached, for up to 30 days"})
+		}
 	}
 	if m.GetStreams() > 0 {
 		t = append(t, []string{verb, phrase.Plural(int(m.GetStreams()), "open stream")})

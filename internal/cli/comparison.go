@@ -405,6 +405,7 @@ func (c *comparison) unordered() {
 				}
 			case c.excuses.lostOrder(job, t.rec):
 				c.explain(name, job, t.rec, "order")
+			case c.excuses.isScheduled(job, name, t.rec): // Its job comes when the other machines have reported.
 			case c.orderPruned(job, t.rec):
 				c.older++
 				c.compared--

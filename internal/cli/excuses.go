@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"bytes"
 	"crypto/x509"
+	"encoding/json"
 	"strings"
 	"time"
 
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/schedules"
 )
 
 // excuses collects the records of an overlord's log that explain why a machine's log differs from it: recoveries,
@@ -23,6 +26,8 @@ type excuses struct {
 
 	keys     map[string]*keyHistory // The keys are names of machines.
 	restored map[string]int64       // This is the index of each sub-overlord's last recovery.
+
+	schedules map[string]*schedules.Opened // The keys are their statements. An invalid one is nil.
 }
 
 // A gap is the time that a restore has cut out of the log.
@@ -39,6 +44,9 @@ type keyHistory struct {
 
 // addRecord reads the next record of the overlord's log.
 func (e *excuses) addRecord(index int64, r *audit.Record) {
+	if strings.HasPrefix(r.GetAction(), "schedule.") {
+		e.addSchedule(r.GetStatement())
+	}
 	switch action := r.GetAction(); {
 	case action == audit.ActionRestored && !e.marked:
 		e.next, e.marked = gap{index: index, from: e.newest}, true
@@ -147,4 +155,27 @@ func (e *excuses) beforeKey(l *minionLog, index int64, pruned bool) bool {
 func (e *excuses) beforeNewHost(l *minionLog, index int64, ordered time.Time) bool {
 	begun, some := l.since()
 	return index < e.restored[l.name] && (!some || ordered.Before(begun))
+}
+
+func (e *excuses) addSchedule(statement []byte) {
+	var signed schedules.Signed
+	if _, known := e.schedules[string(statement)]; known || e.root == nil || json.Unmarshal(statement, &signed) != nil {
+		return
+	}
+	if e.schedules == nil {
+		e.schedules = make(map[string]*schedules.Opened)
+	}
+	if trust, err := pki.NewTrust(e.root); err == nil {
+		e.schedules[string(statement)], _ = signed.Open(trust) // An invalid one excuses nothing.
+	}
+}
+
+// isScheduled reports whether a signed schedule on the log has that run for that machine.
+func (e *excuses) isScheduled(job call.JobID, machine string, r *audit.MinionRecord) bool {
+	for _, s := range e.schedules {
+		if s != nil && s.JobOf(job.Time()) == job {
+			return s.Has(job.Time()) && s.Names(machine) && bytes.Equal(s.ArgsDigest, r.GetArgsDigest())
+		}
+	}
+	return false
 }

@@ -213,6 +213,8 @@ func jobTable(i *client.JobInfo) ui.Table {
 	switch {
 	case !strings.Contains(d.Next, " rerun ") || i.Bare:
 		add("next", d.Next)
+	case i.Method == client.MethodSteps:
+		add("next", d.Next+" --steps FILE")
 	case strings.HasPrefix(i.Method, "command."):
 		add("next", d.Next+" -- COMMAND")
 	default:

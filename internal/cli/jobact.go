@@ -13,6 +13,7 @@ import (
 	"dominion/client"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/schedules"
 	"dominion/module"
 )
 
@@ -106,7 +107,7 @@ waits until the job is closed. A running call may still succeed; see dominion
 job results. A line with MAY RUN names the machines that could not be told.
 
 A closed job can be cancelled too, on machines whose session was lost while its
-command ran.`,
+command ran. Steps with always still run, unless you cancel the job again.`,
 		Example: `  # Stop a job and wait for its end
   dominion job cancel 0c52a1
   # Stop it and return at once
@@ -146,6 +147,9 @@ func (a *App) cancelJob(ctx context.Context, conn *client.Conn, v *JobView, info
 	if c.StaysOpen {
 		v.Tell("the job closes when the overlord carries out jobs again; see: dominion status")
 	} else if info.Open() && !noWait {
+		if info.Method == client.MethodSteps && info.Cancelled.IsZero() {
+			v.Tell("steps with always still run; to end them too, cancel the job again")
+		}
 		job, err := conn.Watch(ctx, info.ID, client.WatchOptions{Reconnect: a.Reconnect})
 		if err != nil {
 			return err
@@ -211,7 +215,7 @@ func (a *App) jobRerunCmd() *cobra.Command {
 	var (
 		how     orderFlags
 		timeout time.Duration
-		raw     string
+		r       = rerun{app: a}
 	)
 	cmd := &cobra.Command{
 		Use: "rerun ID [VALUE | name=value]... [-- COMMAND...]", Short: "Repeat a job where it did not succeed",
@@ -227,7 +231,9 @@ again if the job had one.`,
   # Repeat a call, and wait for machines that are away
   dominion job rerun 0c52a1 name=chronyd --wait-for 24h
   # Repeat a command
-  dominion job rerun 0c52a1 -- systemctl restart chronyd`,
+  dominion job rerun 0c52a1 -- systemctl restart chronyd
+  # Repeat steps, from the one that failed
+  dominion job rerun 0c52a1 --steps patch.yaml --from-failed`,
 		Args:              Args(1, -1, "a job's id"),
 		ValidArgsFunction: a.completeRerun,
 	}
@@ -239,23 +245,29 @@ again if the job had one.`,
 		if cmd.ArgsLenAtDash() == 0 {
 			return Usagef("give a job's id before --")
 		}
-		if raw != "" && len(words) > 1 {
+		if r.raw != "" && len(words) > 1 {
 			return Usagef("--args gives all arguments; leave out %q", words[1])
 		}
 		if timeout == 0 && cmd.Flags().Changed("timeout") {
 			opt.Timeout = -1
 		}
 		dash := cmd.ArgsLenAtDash()
-		r := rerun{app: a, words: words[1:], command: dash == 1, mixed: dash > 1, raw: raw}
+		r.words, r.command, r.mixed = words[1:], dash == 1, dash > 1
 		o := a.newOrdering(cmd.CommandPath(), &how, order.Request{Options: opt, Arguments: r.arguments})
 		return o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
+			if r.steps != "" {
+				o.request.Arguments = func(module.Schema) ([]byte, error) { return r.prepareSteps(ctx, &o.sender) }
+			}
 			out, err := o.sender.Rerun(ctx, words[0], o.request, r.check)
 			o.view.setMethod(out.Request.Method)
 			return out, err
 		})
 	})
-	cmd.Flags().DurationVarP(&timeout, "timeout", "t", 0, "stop the method after `DURATION`; 0: no limit (default: the job's timeout)")
-	cmd.Flags().StringVar(&raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
+	cmd.Flags().DurationVarP(&timeout, "timeout", "t", 0,
+		"stop the method after `DURATION`; 0: no limit (default: the job's; steps have their own)")
+	cmd.Flags().StringVar(&r.steps, "steps", "", "repeat a job of steps with this `FILE`")
+	cmd.Flags().BoolVar(&r.fromFailed, "from-failed", false, "with --steps: each machine begins at the step that failed")
+	cmd.Flags().StringVar(&r.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.register(cmd)
 	how.stages.register(cmd)
 	return cmd
@@ -268,12 +280,23 @@ type rerun struct {
 	command bool     // words came after --
 	mixed   bool     // only some of them did
 	raw     string   // --args
+
+	steps      string
+	fromFailed bool
+	job        *client.JobInfo // check sets it.
 }
 
 // check refuses a rerun whose arguments are missing.
 func (r *rerun) check(info *client.JobInfo) error {
 	shell := strings.HasPrefix(info.Method, "command.")
-	switch {
+	switch r.job = info; {
+	case schedules.IsRun(info.ID) && r.steps == "":
+		return Usagef("job %s is a run of a schedule; give --steps FILE, or order it with dominion run or call", info.ID)
+	case info.Method == client.MethodSteps && (r.steps == "" || len(r.words) > 0 || r.raw != ""):
+		return Usagef("the steps of a job are not kept; give only their file: dominion job rerun %s --steps FILE", info.ID)
+	case info.Method == client.MethodSteps:
+	case r.steps != "" || r.fromFailed:
+		return Usagef("job %s has no steps; leave out --steps and --from-failed", info.ID)
 	case len(r.words) == 0 && r.raw == "" && !info.Bare && shell:
 		return Usagef("the command of a job is not kept; give it again: dominion job rerun %s -- COMMAND", info.ID)
 	case len(r.words) == 0 && r.raw == "" && !info.Bare:

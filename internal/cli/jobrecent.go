@@ -15,7 +15,9 @@ import (
 func (v *JobView) wantRecent(now bool) bool {
 	text := v.App.Output == OutText
 	switch {
-	case !strings.HasPrefix(v.method, "command."), text && v.App.quiet:
+	case v.method == client.MethodSteps && !now:
+		return text && !v.App.quiet
+	case !strings.HasPrefix(v.method, "command.") && v.method != client.MethodSteps, text && v.App.quiet:
 	case now:
 		v.recent = make(map[string]*document.Recent)
 	case text: // Standard output has the results, as it has for a closed job.

@@ -44,6 +44,7 @@ type JobView struct {
 
 	folder     client.Folder
 	results    order.Results
+	steps      stepProgress
 	recent     map[string]*document.Recent // It has the output of awaited machines, or is nil if none is wanted.
 	seen       liveBytes                   // It counts the bytes that aside has shown.
 	rolling    *rollout.Progress           // It is the last state of a rollout that was shown.
@@ -135,6 +136,9 @@ func (v *JobView) BeginUpload(opt *client.SendOptions) {
 }
 
 func (v *JobView) event(job *client.Job, e client.Event) error {
+	if v.trackSteps(e) {
+		return nil
+	}
 	switch e := e.(type) {
 	case *client.Output:
 		return v.output(e)

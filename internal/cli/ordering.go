@@ -187,7 +187,7 @@ func (o *ordering) tellLimits(job *client.Job) {
 	switch limit := phrase.Duration(job.Timeout); {
 	case job.Timeout == 0:
 		v.Tell("the job has no time limit; stop it with: dominion job cancel %s", job.ID)
-	case opt.Timeout != 0:
+	case opt.Timeout != 0, o.request.Method == client.MethodSteps:
 		v.Tell("each machine stops the job after %s", limit)
 	default:
 		v.Tell("each machine stops the job after %s; longer work needs --timeout 2h, or --timeout 0 for no limit",

@@ -82,7 +82,8 @@ them.`,
 		return root
 	}
 	root.AddCommand(InGroup(groupOrders, a.callCmd(), a.runCmd(), a.scriptCmd(), a.copyCmd(), a.fetchCmd(), a.pingCmd(), a.checkCmd(), a.jobCmd())...)
-	root.AddCommand(InGroup(groupOrders, a.shellCmd(), a.connectCmd(), a.forwardCmd(), a.sshConfigCmd())...)
+	root.AddCommand(InGroup(groupOrders, a.shellCmd(), a.connectCmd(), a.forwardCmd(), a.sshConfigCmd(), a.stepsCmd(),
+		a.scheduleCmd())...)
 	root.AddCommand(InGroup(GroupFleet, a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.labelCmd(), a.mapCmd(), a.statusCmd(), a.consoleCmd())...)
 	root.AddCommand(InGroup(GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.configCmd(), a.storeCmd(), a.recoverCmd())...)

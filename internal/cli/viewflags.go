@@ -68,6 +68,9 @@ func withOutput(groups []*client.Group) []*client.Group {
 
 // folded shows all results at the end: as one table, as differences, or group by group.
 func (v *JobView) folded(all []*client.Group) error {
+	if v.method == client.MethodSteps {
+		return v.foldSteps(all)
+	}
 	if v.App.quiet {
 		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool { return g.Status == call.Answered })
 	}

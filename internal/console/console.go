@@ -159,6 +159,7 @@ func (c *Console) newRoutes() http.Handler {
 		"/jobs/{id}/output": c.showOutput, "/events": c.showEvents, "/map": c.showMap, "/audit": c.showAudit,
 		"/audit/{index}": c.showRecord, "/joining": c.showJoining, "/frame": showFrame, "/": showNotFound,
 		"/inventory": c.showInventory, "/changes": c.showInventory,
+		"/schedules": c.showSchedules, "/schedules/{name}": c.showSchedule,
 	} {
 		mux.Handle("GET "+pattern, c.servePage(show))
 	}
@@ -175,5 +176,6 @@ func (c *Console) listActions() map[string]action {
 		"/joining/sign": c.signRequest, "/joining/reject": c.rejectRequest, "/joining/approve": c.approveNode,
 		"/joining/line": c.makeInstallLine, "/audit/verify": c.startVerification,
 		"/labels": c.setLabel, "/maintenance": c.beginMaintenance, "/maintenance/end": c.endMaintenance,
+		"/schedules/{name}/stop": c.stopSchedule,
 	}
 }

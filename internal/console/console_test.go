@@ -235,7 +235,7 @@ func TestNoActionHappensUnconfirmed(t *testing.T) {
 		"/groups": {"group=g&picked=m01"}, "/joining/approve": {"name=n1"}, "/joining/line": {"name=*&uses=1&ttl=1h"},
 		"/joining/sign": {"name=n&role=minion&fingerprint=x"}, "/joining/reject": {"name=n&role=minion&fingerprint=x"},
 		"/audit/verify": nil, "/labels": {"target=m01&key=a&value=b", "target=m01&key=a"},
-		"/maintenance": {"target=m01&for=1h"}, "/maintenance/end": {"target=m01"},
+		"/maintenance": {"target=m01&for=1h"}, "/maintenance/end": {"target=m01"}, "/schedules/{name}/stop": {""},
 	}
 	refuse := func(context.Context, Question) error { return errors.New("the operator says no") }
 	for want, opt := range map[string]Options{"the operator says no": {Confirm: refuse}, "--read-only": {ReadOnly: true}} {

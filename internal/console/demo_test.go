@@ -45,7 +45,17 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		t.Error("the icon is broken")
 	}
 	job := evaluate[string](b, `document.querySelector('[href^="/jobs/"]').pathname`)
+	state := demo.awaitText(`DOMINION_STATE=(\S+)\s`, 1)
+	list := `[{run: [uname]}, {run: 'test $DOMINION_MACHINE != web02'},
+		{run: 'sleep 600', timeout: 1h, if: name == "web03"},
+		{call: test.ping, always: true}]`
+	if err := os.WriteFile(dir+"/steps.yaml", []byte(list), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	steps := strings.TrimSpace(runProgram(t, state, "steps", dir+"/steps.yaml", "web*", "--async", "-q"))
+	runProgram(t, state, "schedule", "set", "look", "web0[1-3]", "--every", "10s", "test.ping")
 	for _, p := range [][]string{
+		{"steps", "/jobs/" + steps, "1. command.run uname", "running", "not run", "skipped"},
 		{"machines", "/machines", "22 machines", "tokyo-app4", "away"},
 		{"machine", "/machines/web01", "kernel", "0 to 100.0%", "the demo's rule", "command.run"},
 		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app1", "highest"},
@@ -59,6 +69,8 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		{"map", "/map", "berlin", "1 away"},
 		{"audit", "/audit", "command.run"},
 		{"record", "/audit/3", "followed these hashes"},
+		{"schedule", "/schedules/look", "every 10s", "3 ok"},
+		{"schedules", "/schedules", "look", "active"},
 		{"joining", "/joining", "No request waits"},
 		{"error", "/machines/nosuch", "no machine is named"},
 	} {
@@ -71,7 +83,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		}
 		b.checkLooks(p[0])
 	}
-	state := demo.awaitText(`DOMINION_STATE=(\S+)\s`, 1)
+	runProgram(t, state, "job", "cancel", steps)
 	wait.Until(t, "the graphs' jobs have ended with their pages", func() bool {
 		return !strings.Contains(runProgram(t, state, "job", "list", "--open"), watchMethod)
 	})

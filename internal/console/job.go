@@ -67,6 +67,7 @@ type jobPage struct {
 	Running             [][2]string // Each has a machine and its last output.
 	Pager               pager
 	CanDiffer           bool
+	Steps               stepTable
 }
 
 type stageRow struct {
@@ -93,10 +94,13 @@ func (c *Console) showJob(ctx context.Context, r *request) (view, error) {
 	for _, g := range groups {
 		shown += len(g.Names)
 	}
-	d.chooseAnswers(groups)
 	if !info.Open() {
 		clear(recent)
 	}
+	if info.Method == client.MethodSteps {
+		d.Steps, recent = newStepTable(groups, recent), nil
+	}
+	d.chooseAnswers(groups)
 	for _, name := range slices.Sorted(maps.Keys(recent))[:min(len(recent), maxRunning)] {
 		d.Running = append(d.Running, [2]string{name, string(recent[name])})
 	}

@@ -101,7 +101,9 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	}
 	d, method := &draft{Form: form, Methods: all.Schemas}, form.Get("method")
 	d.Methods = slices.DeleteFunc(d.Methods, func(s module.Schema) bool { // These need a terminal, or a file.
-		return slices.Contains([]string{"terminal.open", "tunnel.connect", "copy.put", "copy.get"}, s.Name)
+		return slices.Contains([]string{
+			"terminal.open", "tunnel.connect", "copy.put", "copy.get", client.MethodSteps,
+		}, s.Name)
 	})
 	at := slices.IndexFunc(d.Methods, func(s module.Schema) bool { return s.Name == method })
 	if at < 0 {

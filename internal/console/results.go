@@ -42,6 +42,7 @@ func (j *jobResults) work(ctx context.Context) error {
 	caughtUp := sync.OnceFunc(func() { close(j.caughtUp) })
 	defer caughtUp()
 	recent := j.info.Open() && strings.HasPrefix(j.info.Method, "command.") && j.info.Counts.Targeted <= maxRecentJob
+	recent = recent || j.info.Open() && j.info.Method == client.MethodSteps
 	job, err := j.conn.Watch(ctx, j.info.ID, client.WatchOptions{Recent: recent, Reconnect: -1})
 	if err == nil {
 		defer job.Close()
@@ -72,7 +73,9 @@ func (j *jobResults) take(e client.Event) {
 		}
 		j.recent[e.Machine] = text
 	case *client.NoRecent:
-		j.recent[target.Readable(e.Machines)] = []byte("(" + e.Reason + ")")
+		if j.info.Method != client.MethodSteps { // A machine that reboots stays at its step.
+			j.recent[target.Readable(e.Machines)] = []byte("(" + e.Reason + ")")
+		}
 	case *client.Group:
 		g, digest := *e, sha256.Sum256(e.Output)
 		if !j.kept[digest] && j.bytes+len(g.Output) <= maxKeptOutput {

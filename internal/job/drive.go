@@ -304,7 +304,7 @@ func (d *driver) resend(i int, l *retryState) {
 // cancel tells every machine that has the call to stop it. Run.Cancel has ended the planned calls.
 func (d *driver) cancel() {
 	d.cancelled = time.Now()
-	d.confirm = d.cancelled.Add(confirmTime)
+	d.confirm = d.cancelled.Add(confirmTime + d.r.Plan.cleanupTime())
 	for i, name := range d.machines {
 		if d.r.callState(i) >= call.Finished || d.r.Routes.isDelegated(i) {
 			continue
@@ -409,7 +409,7 @@ func (d *driver) giveUp(detail string) {
 			continue
 		}
 		if mayExtend && d.r.endings.takeMark(name) {
-			d.deadline = time.Now().Add(endingTime)
+			d.deadline = time.Now().Add(endingTime + d.r.Plan.cleanupTime())
 			continue
 		}
 		res := call.Result{Machine: name, Code: call.NoAnswer, Detail: detail}

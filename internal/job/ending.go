@@ -51,7 +51,7 @@ func (b *batch) atDeadline(giveUp func()) (stop func()) {
 			giveUp()
 		}
 	})
-	last := time.AfterFunc(left+endingTime, giveUp)
+	last := time.AfterFunc(left+endingTime+b.r.Plan.cleanupTime(), giveUp)
 	return func() {
 		first.Stop()
 		last.Stop()

@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/steps"
 )
 
 // Request is a job as one overlord has it: the description, the machines, and the job's identity there.
@@ -42,6 +43,8 @@ type Traits struct {
 	Read bool
 	// Restarts is set if the method may take the agent down. The job then waits for it until Timeout.
 	Restarts bool
+	// Steps is nil unless the order has a list of steps.
+	Steps *steps.Plan
 	// MaskError removes secrets from the detail of a result, which a released agent does not. It may be nil.
 	MaskError func(string) string
 }
@@ -110,6 +113,22 @@ func NewPlan(r Request) (*Plan, error) {
 		}
 	}
 	return p, nil
+}
+
+// Rights returns the methods that the operator must be allowed to call.
+func (p *Plan) Rights() []string {
+	if p.Steps != nil {
+		return p.Steps.Methods()
+	}
+	return []string{p.Order.Method}
+}
+
+// cleanupTime returns how long steps may still run after a cancellation or the timeout.
+func (p *Plan) cleanupTime() time.Duration {
+	if p.Steps == nil {
+		return 0
+	}
+	return p.Steps.Cleanup
 }
 
 // unknownWhy explains why a name is in Unknown.

@@ -14,8 +14,11 @@ func Refused(why *call.Error) call.Result {
 	if why.Code == call.Cancelled {
 		return call.Result{Code: why.Code, Detail: detailNeverSent}
 	}
-	return call.Result{Code: why.Code, Detail: strings.TrimSuffix(why.Detail, neverStarted) + neverStarted}
+	return call.Result{Code: why.Code, Detail: ReasonOf(why.Detail) + neverStarted}
 }
+
+// ReasonOf returns the detail of a refusal without the claim that the call never started.
+func ReasonOf(detail string) string { return strings.TrimSuffix(detail, neverStarted) }
 
 // IsRefused reports whether Refused made a result. Such a result says nothing about the order, so a rollout does
 // not count it as a failure.

@@ -51,7 +51,7 @@ func (d *driver) ask(i int, l *retryState) {
 	case d.cancelled.IsZero():
 		l.end = time.Time{}
 	case l.away || l.end.IsZero(): // each reconnect extends the wait, up to a limit
-		d.endAt(l, earlier(l.heard.Add(confirmTime), d.cancelled.Add(2*returnGrace)))
+		d.endAt(l, earlier(l.heard.Add(confirmTime), d.cancelled.Add(2*returnGrace)).Add(d.r.Plan.cleanupTime()))
 	}
 	l.away = false
 	d.scheduleSilenceCheck()

@@ -182,7 +182,7 @@ func (b *batch) once(life context.Context) error {
 // confirmTime. If the order waits for machines or is being continued, it also gives disconnected machines
 // returnGrace. Repeated session losses do not extend the total.
 func (b *batch) cancelTimeout(goesOn bool, withdrawn time.Time) time.Duration {
-	hops := time.Duration(b.depth) * time.Second
+	hops := time.Duration(b.depth)*time.Second + b.r.Plan.cleanupTime()
 	if !goesOn && !b.r.Plan.Wait {
 		return confirmTime + hops
 	}

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/session"
+	"dominion/internal/steps"
 	"dominion/module"
 )
 
@@ -110,12 +111,14 @@ type Agent struct {
 	feed         Feed          // may be nil
 	upgrader     *upgrader     // may be nil
 
+	draining    chan struct{}      // Drain closes it.
 	inventory   *observer.Observer // It may be nil.
 	maintenance OwnMaintenance     // It is zero in an agent without a state directory.
 
 	// The daemon sets these before the first session.
 	schedule  *schedule                                 // nil: the overlord holds timed orders
 	shared    *sharedRules                              // nil: it takes no rules
+	timetable *timetable                                // It is nil if the agent takes no schedules.
 	ownChain  func(overlord string) []*x509.Certificate // may be nil
 	feedNamed sync.Map                                  // It is the set of overlords that this process has told the id of its feed.
 	features  []string
@@ -169,6 +172,7 @@ func New(opt Options) (*Agent, error) {
 		upgrader:     opt.upgrader,
 		forwardEvery: forwardEvery,
 		drainLimit:   cancelTime,
+		draining:     make(chan struct{}),
 	}
 	if a.states.disk = opt.Journal; opt.Journal != nil {
 		a.states.id = opt.Journal.ID()
@@ -198,7 +202,7 @@ func New(opt Options) (*Agent, error) {
 	if err := a.restore(opt.Saved); err != nil {
 		return nil, fmt.Errorf("make agent: %w", err)
 	}
-	a.recordLost()
+	a.recordLost(func(method string) bool { return method != steps.Method || a.upgrader == nil }) // See resumeSteps.
 	return a, nil
 }
 
@@ -278,7 +282,7 @@ func (a *Agent) Serve(ctx context.Context, conn *tls.Conn) error {
 // serve is Serve, and also reports whether HELLO was exchanged. onOpen may be nil.
 func (a *Agent) serve(ctx context.Context, conn *tls.Conn, onOpen func(overlord string)) (opened bool, err error) {
 	l := &link{agent: a, ctx: ctx, answers: make(chan struct{}, maxAnswers), records: make(chan struct{}, 1), events: make(chan struct{}, 1)}
-	l.onOpen = onOpen
+	l.onOpen, l.runs = onOpen, make(chan struct{}, 1)
 	opt := a.opt
 	opt.Hello, opt.Ready, opt.Handler = l.hello, l.ready, l
 	s, err := session.New(conn, &opt)
@@ -358,6 +362,9 @@ func (a *Agent) detach(l *link) {
 func (a *Agent) Drain(ctx context.Context) {
 	a.workers.stop(call.Errorf(call.Unavailable, "this machine's agent is shutting down"))
 	a.mu.Lock()
+	if !a.leaving {
+		close(a.draining)
+	}
 	a.leaving = true
 	a.mu.Unlock()
 	a.endStreams()

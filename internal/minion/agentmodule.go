@@ -18,6 +18,7 @@ import (
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
 	"dominion/internal/modules/tunnel"
+	"dominion/internal/steps"
 	"dominion/internal/stream"
 	"dominion/module"
 )
@@ -78,6 +79,7 @@ func modules(p parts) []module.Module {
 				p.daemon.rename, module.MethodOptions{}),
 			module.Func("move", "Learns new addresses of an overlord; see dominion move.", module.Change,
 				p.daemon.move, module.MethodOptions{Timeout: 5 * time.Minute}),
+			steps.Declare(),
 		}, p.upgrader.methods()...),
 	})
 }

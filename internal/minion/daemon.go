@@ -229,7 +229,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		return err
 	}
 	d.agent.features = append(d.agent.features,
-		session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop)
+		session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop, session.FeatureSchedules)
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
@@ -239,6 +239,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	if err := errors.Join(d.openSchedule(), d.openFace()); err != nil {
 		return err
 	}
+	d.openTimetable()
 	d.agent.opened = func() {
 		await.Notify(d.wake)
 		if d.agent.former != "" {
@@ -307,6 +308,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	g.Go(func() error { d.agent.inventory.Run(work); return nil })
 	g.Go(func() error { d.replica.Run(accept); return nil })
 	g.Go(func() error { d.reportMaintenance(accept); return nil })
+	g.Go(func() error { d.agent.timetable.run(accept); return nil })
 	g.Go(func() error { d.watchRules(accept); return nil })
 	g.Go(func() error { d.reloads(accept, reload); return nil })
 	g.Go(func() error {
@@ -368,6 +370,7 @@ func (d *daemon) readPolicy() (*policy.Policy, error) {
 func (d *daemon) startStates(ctx context.Context, g *errgroup.Group) {
 	g.Go(d.siteModules(ctx))
 	d.agent.schedule.load()
+	d.agent.resumeSteps(ctx)
 	g.Go(func() error { d.agent.schedule.run(ctx); return nil })
 	g.Go(func() error { d.recordings.Run(ctx); return nil })
 	d.reserveRoom()

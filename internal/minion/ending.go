@@ -6,8 +6,6 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/maintenance"
-	"dominion/module"
 )
 
 // work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
@@ -48,6 +46,9 @@ func (a *Agent) work(ctx context.Context, w *work) {
 
 // begin makes the last checks and records the start. After an error the method must not run.
 func (a *Agent) begin(ctx context.Context, w *work) error {
+	if w.isResumed() {
+		return nil
+	}
 	if err := a.own.ready(); err != nil {
 		return err
 	}
@@ -55,13 +56,8 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 	if late := a.now().Sub(o.Expiry); late > call.Tolerance {
 		return call.Errorf(call.Expired, "it waited here until the order expired at %s", stamp(o.Expiry))
 	}
-	if err := a.mayRunCall(w); err != nil {
+	if err := a.mayStart(w); err != nil {
 		return err
-	}
-	if maintenance.Stops(o.Method, w.verdict.method.Effect() == module.Read) {
-		if err := a.maintenance.check(a.now()); err != nil {
-			return err
-		}
 	}
 	if err := w.states.Start(o.Job); err != nil {
 		return err
@@ -78,6 +74,10 @@ func (a *Agent) turnAway(w *work, why error) {
 		a.schedule.putBack(w)
 		return
 	}
+	if w.link == nil { // A schedule has started it.
+		a.finish(w, failure(why))
+		return
+	}
 	w.states.Withdraw(w.verdict.order.Job)
 	w.link.forget(w.id)
 	r := failure(why)
@@ -92,6 +92,11 @@ func (a *Agent) finish(w *work, r *fleetpb.Result) {
 	a.schedule.discard(w)
 	if err := w.states.Finish(o.Job, r); err != nil {
 		a.log.Error("result not kept on disk", "job", o.Job, "error", err)
+	}
+	if s := w.verdict.steps; s != nil {
+		if s.trail.remove(); s.slot != nil {
+			return
+		}
 	}
 	w.link.forget(w.id)
 	a.log.Debug("call done", "job", o.Job, "method", o.Method, "code", codeText(r), "took_us", r.TookUs)

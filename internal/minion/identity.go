@@ -50,7 +50,7 @@ func resetIdentity(state string, revoked bool) (former string, err error) {
 	// The key goes last, so that a reset that was cut short can be repeated.
 	for _, name := range []string{
 		dirCerts, fileOverlords, dirTimed, "journal", "log", FileLater, FileEvents, fileRules, dirKeys,
-		fileInventory, fileRenamed, "minion.key",
+		fileInventory, fileRenamed, dirSteps, dirSchedules, dirRuns, "minion.key",
 	} {
 		if err == nil {
 			err = dir.Root().RemoveAll(name)

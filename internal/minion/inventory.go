@@ -48,6 +48,9 @@ func (a *Agent) beginChange(ctx context.Context, w *work) (end func()) {
 	if a.inventory == nil || w.verdict.method.Effect() == module.Read {
 		return func() {}
 	}
+	if s := w.verdict.steps; s != nil && (s.DryRun || s.Effect == module.Read) { // They must excuse no change.
+		return func() {}
+	}
 	o := w.verdict.order
 	job := inventory.Job{ID: o.Job.String(), Operator: w.verdict.operator, Method: o.Method}
 	return a.inventory.Begin(ctx, w.overlord, job)

@@ -6,12 +6,14 @@ import (
 	"slices"
 
 	"dominion/call"
+	"dominion/internal/maintenance"
 	"dominion/internal/stream"
+	"dominion/module"
 )
 
 // mayRun returns why an operator's work, which came by an overlord, may not run on this machine now, or nil. It is
 // asked before every start, and for all waiting work when one of its grounds changes. The error is a *call.Error.
-func (a *Agent) mayRun(overlord, operator string, signer *x509.Certificate, method string) error {
+func (a *Agent) mayRun(overlord, operator string, signer *x509.Certificate, methods ...string) error {
 	list := a.verifier.revocations()
 	if reason, revoked := list.Revoked(signer); revoked {
 		return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked while the call waited: %s",
@@ -30,11 +32,24 @@ func (a *Agent) mayRun(overlord, operator string, signer *x509.Certificate, meth
 			return call.Errorf(call.Revoked, "this machine or overlord/%s was revoked: %s", overlord, reason)
 		}
 	}
-	return a.verifier.allowed(operator, method)
+	return a.verifier.allowed(operator, methods...)
 }
 
 func (a *Agent) mayRunCall(w *work) error {
-	return a.mayRun(w.overlord, w.verdict.operator, w.verdict.cert, w.verdict.order.Method)
+	return a.mayRun(w.overlord, w.verdict.operator, w.verdict.cert, w.verdict.rights()...)
+}
+
+// mayStart is mayRunCall with the machine's own maintenance. A list asks it before each step.
+func (a *Agent) mayStart(w *work) error {
+	d := w.verdict
+	yields := maintenance.Stops(d.order.Method, d.method.Effect() == module.Read)
+	if d.steps != nil {
+		yields = d.steps.Yielding != ""
+	}
+	if err := a.mayRunCall(w); err != nil || !yields {
+		return err
+	}
+	return a.maintenance.check(a.now())
 }
 
 // dismiss drops the waiting work of an overlord that has revoked this machine, or was itself revoked. It holds until
@@ -53,6 +68,7 @@ func (a *Agent) dismiss(overlord, reason string) {
 // review ends the waiting calls, the streams and the rules that may no longer run.
 func (a *Agent) review() {
 	a.shared.review()
+	a.timetable.review()
 	timed := a.schedule.all() // Calls move from the schedule to the pool, so this order misses none.
 	queued, active := a.workers.all()
 	for _, w := range slices.Concat(timed, queued, active) {
@@ -65,17 +81,19 @@ func (a *Agent) review() {
 // refuse ends a call unless it is a command that has started. A stream ends even then, because it lets its operator
 // do new things. w may be nil.
 func (a *Agent) refuse(w *work, why error) {
-	if w != nil {
+	if w != nil && !a.stopSteps(w, why, true) {
 		a.drop(w, why, stream.Opens(w.verdict.order.Method))
 	}
 }
 
 // cancel ends a waiting or running call. w may be nil.
 func (a *Agent) cancel(w *work) {
-	if w != nil {
-		a.drop(w, call.Errorf(call.Cancelled, "withdrawn by the operator"), true)
+	if w != nil && !a.stopSteps(w, errWithdrawnCall, false) {
+		a.drop(w, errWithdrawnCall, true)
 	}
 }
+
+var errWithdrawnCall = call.Errorf(call.Cancelled, "withdrawn by the operator")
 
 // drop answers a waiting call before it returns. With started, it also tells a running one to end.
 func (a *Agent) drop(w *work, why error, started bool) {

@@ -41,6 +41,8 @@ type link struct {
 	records chan struct{}
 	// events has capacity 1 and signals new events.
 	events chan struct{}
+	// runs has room for one signal of news about schedules.
+	runs chan struct{}
 
 	gate     sync.Mutex // held while a call is accepted
 	doubted  bool       // birth was refused as implausible; guarded by gate after HELLO
@@ -133,6 +135,9 @@ func (l *link) ready(s *session.Session) {
 	}
 	if l.agent.feed != nil {
 		l.wg.Go(l.forwardEvents)
+	}
+	if l.agent.timetable != nil {
+		l.wg.Go(l.forwardRuns)
 	}
 	if l.agent.inventory != nil {
 		l.wg.Go(l.forwardInventory)
@@ -454,6 +459,8 @@ func (l *link) answer(id uint64, c *fleetpb.Call) (any, error) {
 			return nil, err
 		}
 		return l.cluster(in, millis(c.TimeoutMs)), nil
+	case session.MethodSchedules:
+		return l.answerSchedules(c.Args)
 	case session.MethodRules:
 		if a.shared != nil {
 			return struct{}{}, a.shared.take(l.peer, c.Args)

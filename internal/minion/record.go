@@ -51,6 +51,9 @@ func record(now time.Time, d verdict, overlord string, r *fleetpb.Result) *audit
 	m := &auditpb.MinionRecord{
 		TimeMs: now.UnixMilli(), Operator: d.operator, Code: r.Code, Detail: audit.MinionDetail(d.line, d.comment, r.Detail), Overlord: overlord,
 	}
+	if d.steps != nil && d.steps.slot != nil {
+		m.Overlord = d.steps.slot.Owner
+	}
 	if d.order != nil {
 		m.Job, m.Method, m.ArgsDigest = d.order.Job[:], d.order.Method, d.order.ArgsDigest[:]
 	}
@@ -74,13 +77,16 @@ func (a *Agent) label(w *work) {
 
 // recordLost records the jobs that were running when the machine, or its agent, went down. Their outcome
 // is unknown unless they left a note, but the log must show that they started. Each job is then concluded
-// in the journal, so that it is not recorded twice.
-func (a *Agent) recordLost() {
+// in the journal, so that it is not recorded twice. It takes only the jobs of the methods that wanted accepts.
+func (a *Agent) recordLost(wanted func(method string) bool) {
 	if a.states.disk == nil {
 		return
 	}
 	defer a.forgetNotes()
 	for _, lost := range a.states.disk.Lost() {
+		if !wanted(lost.Method) {
+			continue
+		}
 		m := &auditpb.MinionRecord{TimeMs: a.now().UnixMilli(), Job: lost.Job[:], Method: lost.Method, Overlord: lost.Overlord}
 		m.Operator, m.Detail, _ = strings.Cut(lost.Label, "\n")
 		r := a.resume(lost, m)

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/schedules"
 	"dominion/internal/session"
 	"dominion/internal/truncate"
 )
@@ -58,11 +59,12 @@ func (l *link) replace() {
 	l.replaced = true
 }
 
-// waitingOf returns the jobs of an overlord that have not started.
+// waitingOf returns the jobs of an overlord that have not started, or whose next step follows a restart.
 func (a *Agent) waitingOf(overlord string) (out []call.JobID) {
-	queued, _ := a.workers.all()
-	for _, w := range slices.Concat(a.schedule.all(), queued) {
-		if w.overlord == overlord {
+	queued, active := a.workers.all()
+	resumed := slices.DeleteFunc(active, func(w *work) bool { return !w.isResumed() })
+	for _, w := range slices.Concat(a.schedule.all(), queued, resumed) {
+		if w.overlord == overlord && !schedules.IsRun(w.verdict.order.Job) {
 			out = append(out, w.verdict.order.Job)
 		}
 	}
@@ -118,6 +120,9 @@ func (l *link) withdraw(args []byte) {
 	w := cmp.Or(l.agent.schedule.find(id), l.agent.workers.find(id))
 	switch {
 	case in.Cancel:
+		if w != nil && in.Refuse != nil {
+			l.agent.stopSteps(w, call.Errorf(call.Cancelled, "%s", truncate.Line(in.Refuse.Detail, maxDetail)), true)
+		}
 		l.agent.cancel(w)
 	case call.Code(in.Refuse.Code) == call.Revoked:
 		l.agent.refuse(w, &call.Error{Code: call.Revoked, Detail: truncate.Line(in.Refuse.Detail, maxDetail)})

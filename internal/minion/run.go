@@ -34,7 +34,7 @@ type work struct {
 	timed    bool   // it went through the schedule
 	id       uint64 // of the call on its session
 	verdict  verdict
-	states   callStates
+	states   workStates
 	args     []byte
 	timeout  time.Duration // zero: none
 	stream   bool
@@ -71,6 +71,13 @@ func (c *workerPool) add(ctx context.Context, w *work) error {
 		c.waiting = append(c.waiting, w)
 	}
 	return err
+}
+
+// resume runs a call at once that had its place before a restart.
+func (c *workerPool) resume(ctx context.Context, w *work) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.start(ctx, w)
 }
 
 // room returns the error that add would return for another call of an operator.
@@ -243,6 +250,9 @@ func (c *workerPool) cancelAll(cause error) []*work {
 // perform runs one method and returns its result, or nil if the result comes after a restart. The method
 // limits its own output; the frame's limits apply on top of that.
 func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
+	if w.verdict.steps != nil {
+		return a.performSteps(ctx, w)
+	}
 	o := w.verdict.order
 	if w.timeout > 0 {
 		var stop context.CancelFunc

@@ -58,8 +58,9 @@ func timedFile(job call.JobID) string { return dirTimed + "/" + job.String() }
 // claim claims the job of a call and returns its work. Even a read-only method uses the journal, because
 // its result may wait a long time for an overlord.
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*work, error) {
-	w := &work{overlord: overlord, timed: true, verdict: d, states: s.agent.states.of(module.Change), args: c.Args, timeout: millis(c.TimeoutMs)}
-	return w, w.states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
+	states := s.agent.states.of(module.Change)
+	w := &work{overlord: overlord, timed: true, verdict: d, states: states, args: c.Args, timeout: millis(c.TimeoutMs)}
+	return w, states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
 }
 
 // accept keeps a verified call until its time.

@@ -13,23 +13,23 @@ import (
 	"dominion/module"
 )
 
-// timetable is a station that keeps timed orders, with a session.
-type timetable struct {
+// timedStation is a station that keeps timed orders, with a session.
+type timedStation struct {
 	*station
 	ledger *ledger
 	peer   *peer
 	stop   context.CancelFunc
 }
 
-func withTimetable(t *testing.T, test func(t *testing.T, x *timetable)) {
+func withTimetable(t *testing.T, test func(t *testing.T, x *timedStation)) {
 	underFakeTime(t, func(t *testing.T, s *station) {
-		x := &timetable{station: s, ledger: newLedger()}
+		x := &timedStation{station: s, ledger: newLedger()}
 		x.up()
 		test(t, x)
 	})
 }
 
-func (x *timetable) up() {
+func (x *timedStation) up() {
 	x.agent.SetTable(must[*module.Table](x.t)(module.NewTable([]module.Module{x.ledger.module()})))
 	s := x.agent.schedule
 	s.load()
@@ -40,7 +40,7 @@ func (x *timetable) up() {
 }
 
 // reboot stops the agent, lets the time pass, and starts another.
-func (x *timetable) reboot(after time.Duration) {
+func (x *timedStation) reboot(after time.Duration) {
 	x.stop()
 	x.peer.s.Close(call.Unavailable, "the machine went down")
 	pass(after)
@@ -49,7 +49,7 @@ func (x *timetable) reboot(after time.Duration) {
 }
 
 // order signs an order that is to run after a delay.
-func (x *timetable) order(delay time.Duration) (call.JobID, *fleetpb.Call) {
+func (x *timedStation) order(delay time.Duration) (call.JobID, *fleetpb.Call) {
 	c := x.f.call(x.t, draft{method: "ledger.line"})
 	o := must[*call.Order](x.t)(call.ParseOrder(c.Order))
 	o.NotBefore = o.IssuedAt.Add(delay)
@@ -58,14 +58,14 @@ func (x *timetable) order(delay time.Duration) (call.JobID, *fleetpb.Call) {
 	return o.Job, c
 }
 
-func (x *timetable) send(delay time.Duration) (call.JobID, *pending) {
+func (x *timedStation) send(delay time.Duration) (call.JobID, *pending) {
 	job, c := x.order(delay)
 	answer := x.peer.start(c)
 	pass(0)
 	return job, answer
 }
 
-func (x *timetable) want(job call.JobID, runs int, file bool) {
+func (x *timedStation) want(job call.JobID, runs int, file bool) {
 	x.t.Helper()
 	if n, kept := x.ledger.count(job), exists(x.path(timedFile(job))); n != runs || kept != file {
 		x.t.Errorf("it ran %d times, and has a file: %t; want %d and %t:\n%s", n, kept, runs, file, x.book)
@@ -74,7 +74,7 @@ func (x *timetable) want(job call.JobID, runs int, file bool) {
 
 func TestTimedOrderRunsAtItsTime(t *testing.T) {
 	t.Parallel()
-	withTimetable(t, func(t *testing.T, x *timetable) {
+	withTimetable(t, func(t *testing.T, x *timedStation) {
 		job, answer := x.send(10 * time.Minute)
 		pass(10*time.Minute - time.Millisecond)
 		x.want(job, 0, true)
@@ -87,7 +87,7 @@ func TestTimedOrderRunsAtItsTime(t *testing.T) {
 
 func TestOverdueOrderSurvivesARestartAndWaitsForAnOverlord(t *testing.T) {
 	t.Parallel()
-	withTimetable(t, func(t *testing.T, x *timetable) {
+	withTimetable(t, func(t *testing.T, x *timedStation) {
 		runs, _ := x.send(time.Minute)
 		stopped, _ := x.send(time.Minute)
 		x.reboot(2 * time.Minute)
@@ -108,7 +108,7 @@ func TestOverdueOrderSurvivesARestartAndWaitsForAnOverlord(t *testing.T) {
 
 func TestTimedOrderIsVerifiedAgainAfterARestart(t *testing.T) {
 	t.Parallel()
-	withTimetable(t, func(t *testing.T, x *timetable) {
+	withTimetable(t, func(t *testing.T, x *timedStation) {
 		seal := func(job call.JobID, body string) {
 			file := timedFile(job)
 			putFile(t, x.path(file), string(x.agent.schedule.key.Seal([]byte(file), []byte("dc1\n"+body))))
@@ -137,7 +137,7 @@ func TestTimedOrderIsVerifiedAgainAfterARestart(t *testing.T) {
 
 func TestTimedOrderThatCannotBeKeptMayComeAgain(t *testing.T) {
 	t.Parallel()
-	withTimetable(t, func(t *testing.T, x *timetable) {
+	withTimetable(t, func(t *testing.T, x *timedStation) {
 		putFile(t, x.path(dirTimed), "")
 		x.reboot(0)
 		x.book.want(t, "timed orders not read", 1)
@@ -161,7 +161,7 @@ func TestTimedOrderThatCannotBeKeptMayComeAgain(t *testing.T) {
 
 func TestTimedOrdersOfOneOperatorAreBounded(t *testing.T) {
 	t.Parallel()
-	withTimetable(t, func(t *testing.T, x *timetable) {
+	withTimetable(t, func(t *testing.T, x *timedStation) {
 		job, _ := x.send(time.Minute)
 		s := x.agent.schedule
 		s.mu.Lock()
@@ -177,7 +177,7 @@ func TestTimedOrdersOfOneOperatorAreBounded(t *testing.T) {
 func TestTimedOrderWaitsUntilItCanBeRecorded(t *testing.T) {
 	t.Parallel()
 	underFakeTime(t, func(t *testing.T, s *station) {
-		x, disk := &timetable{station: s, ledger: newLedger()}, new(fullDisk)
+		x, disk := &timedStation{station: s, ledger: newLedger()}, new(fullDisk)
 		s.agent.own.log = disk
 		x.up()
 		job, answer := x.send(time.Second)
@@ -192,7 +192,7 @@ func TestTimedOrderWaitsUntilItCanBeRecorded(t *testing.T) {
 func TestTimedOrderThatIsWithdrawnAsItStartsDoesNotWaitAgain(t *testing.T) {
 	t.Parallel()
 	underFakeTime(t, func(t *testing.T, s *station) {
-		x := &timetable{station: s, ledger: newLedger()}
+		x := &timedStation{station: s, ledger: newLedger()}
 		s.agent.own.log = new(fullDisk)
 		x.up()
 		job, answer := x.send(time.Minute)
@@ -209,7 +209,7 @@ func TestTimedOrderThatIsWithdrawnAsItStartsDoesNotWaitAgain(t *testing.T) {
 
 func TestTimedOrderEndsWhenItMayNoLongerRun(t *testing.T) {
 	t.Parallel()
-	withTimetable(t, func(t *testing.T, x *timetable) {
+	withTimetable(t, func(t *testing.T, x *timedStation) {
 		refuse := func(code call.Code) func(call.JobID) {
 			return func(job call.JobID) {
 				in := session.JobArgs{Job: job.String(), Refuse: &session.Refusal{Code: uint32(code)}}

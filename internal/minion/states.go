@@ -39,6 +39,12 @@ type runner interface {
 	Finish(job call.JobID, r *fleetpb.Result) error
 }
 
+// workStates is what an accepted call needs of callStates.
+type workStates interface {
+	runner
+	Withdraw(job call.JobID)
+}
+
 // A keeper keeps results for overlords that ask again.
 type keeper interface {
 	// Owner returns the overlord that sent a job; false when the job is not known.

@@ -12,6 +12,8 @@ import (
 	"dominion/internal/mask"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/private"
+	"dominion/internal/steps"
 	"dominion/internal/truncate"
 	"dominion/module"
 )
@@ -66,6 +68,7 @@ type verdict struct {
 	method        module.Method     // set when all checks passed
 	line, comment string            // describe the order for people; set when signature and arguments are valid
 	salt          []byte            // it marks a private order
+	steps         *stepList         // It is nil unless the order has steps.
 }
 
 // verify runs every check. The error is a *call.Error.
@@ -99,6 +102,12 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if known {
 		d.line, d.comment = m.Line(c.Salt, c.Args), truncate.Line(mask.Text(string(c.Comment)), call.MaxComment)
 	}
+	if known && o.Method == steps.Method {
+		if d.steps, err = v.planSteps(c); err != nil {
+			return d, private.Error(c.Salt, err)
+		}
+		d.line = d.steps.Line(c.Salt)
+	}
 	times := *o
 	if v.keepsTime && o.Timed() {
 		times.NotBefore = o.IssuedAt
@@ -112,13 +121,16 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if s.audit != nil {
 		return d, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is not accepted: %v", s.peer, s.audit)
 	}
-	if err := v.allowed(op.name, o.Method); err != nil {
+	if err := v.allowed(op.name, d.rights()...); err != nil {
 		return d, err
 	}
 	if !known {
 		return d, call.Errorf(call.NotFound, "this machine has no method %s", o.Method)
 	}
-	if err := hideArguments(m, c.Salt, c.Args, m.Validate(c.Args)); err != nil {
+	if err = hideArguments(m, c.Salt, c.Args, m.Validate(c.Args)); err == nil && d.steps != nil {
+		err = private.Error(c.Salt, d.steps.Check())
+	}
+	if err != nil {
 		return d, err
 	}
 	if err := v.checkIssuedAfterBirth(m, o); err != nil {
@@ -145,11 +157,13 @@ func (v *verifier) checkIssuedAfterBirth(m module.Method, o *call.Order) error {
 }
 
 // allowed checks this machine's policy.
-func (v *verifier) allowed(operator, method string) error {
-	if v.currentPolicy().Allow(operator, method, v.name) {
-		return nil
+func (v *verifier) allowed(operator string, methods ...string) error {
+	for _, method := range methods {
+		if !v.currentPolicy().Allow(operator, method, v.name) {
+			return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s", operator, method)
+		}
 	}
-	return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s", operator, method)
+	return nil
 }
 
 // checkEncoding parses the order and refuses a call that does not match it.

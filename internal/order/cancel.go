@@ -117,7 +117,8 @@ func findUnknownEnds(ctx context.Context, conn *client.Conn, info *client.JobInf
 
 // MayStillRun returns the machines on which a rerun of a closed job's command may meet the first run.
 func MayStillRun(ctx context.Context, conn *client.Conn, info *client.JobInfo) ([]string, error) {
-	if info.Open() || info.Counts.Unreachable == 0 || !strings.HasPrefix(info.Method, "command.") {
+	isLong := strings.HasPrefix(info.Method, "command.") || info.Method == client.MethodSteps
+	if info.Open() || info.Counts.Unreachable == 0 || !isLong {
 		return nil, nil
 	}
 	return findUnknownEnds(ctx, conn, info)

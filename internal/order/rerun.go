@@ -7,6 +7,7 @@ import (
 
 	"dominion/client"
 	"dominion/internal/phrase"
+	"dominion/internal/steps"
 	"dominion/target"
 )
 
@@ -40,8 +41,11 @@ func (s *Sender) Rerun(
 		return Outcome{}, nil
 	}
 	r.Target, r.Method = target.Fold(names), info.Method
-	r.Options.Private = r.Options.Private || info.Line == info.Method+" (private)"
-	r.Options.Timeout = cmp.Or(r.Options.Timeout, info.Timeout, -1) // A job without a timeout had no limit.
+	_, line := steps.CutContinued(info.Line)
+	r.Options.Private = r.Options.Private || line == info.Method+" (private)"
+	if info.Method != client.MethodSteps { // The file of steps has their timeouts.
+		r.Options.Timeout = cmp.Or(r.Options.Timeout, info.Timeout, -1) // A job without a timeout had no limit.
+	}
 	if r.Way == WayUndecided {
 		if r.Options.Delegate, r.Way = info.Delegate, WayDirect; info.Delegate {
 			r.Way = WayByMap

@@ -23,6 +23,7 @@ func (o *Overlord) notices() []*apipb.Notice {
 		o.hosts.MoveNotices(),
 		o.routes.Notices(),
 		o.rules.Notices(),
+		o.schedules.Notices(),
 		backups.Notices(o.Core),
 	)
 }

@@ -30,6 +30,7 @@ import (
 	"dominion/internal/overlord/recovery"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
@@ -47,23 +48,24 @@ type Overlord struct {
 	sessions sessions
 	reloads  *reloads
 
-	access   *access.Control
-	targets  *targets.Resolver
-	routes   *routes.Router
-	events   *events.Keeper
-	alerts   *alerts.Service
-	rules    *rules.Keeper
-	files    *files.Service
-	jobs     *jobs.Manager
-	machines *machines.Service
-	streams  *streams.Service
-	presence *presence.Watcher
-	cluster  *cluster.Keeper
-	nodes    *nodes.Service
-	hosts    *hosts.Host
-	certs    *certs.Manager
-	tree     *tree.Link
-	recovery *recovery.Service
+	access    *access.Control
+	targets   *targets.Resolver
+	routes    *routes.Router
+	events    *events.Keeper
+	alerts    *alerts.Service
+	rules     *rules.Keeper
+	schedules *scheduler.Keeper
+	files     *files.Service
+	jobs      *jobs.Manager
+	machines  *machines.Service
+	streams   *streams.Service
+	presence  *presence.Watcher
+	cluster   *cluster.Keeper
+	nodes     *nodes.Service
+	hosts     *hosts.Host
+	certs     *certs.Manager
+	tree      *tree.Link
+	recovery  *recovery.Service
 }
 
 // newOverlord creates the parts in dependency order.
@@ -78,6 +80,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.events = events.New(co, o.targets)
 	o.alerts = alerts.New(co, o.access, o.targets, o.events)
 	o.rules = rules.New(co, o.access, o.targets)
+	o.schedules = scheduler.New(co, scheduler.Parts{Access: o.access, Events: o.events, Methods: m, Routes: o.routes})
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
 	o.machines = machines.New(co, o.access, o.routes, o.jobs)
@@ -86,8 +89,14 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.cluster = cluster.New(co, o.access)
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events)
 	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
-	o.certs = certs.New(co, certs.Parts{Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})
-	o.tree = tree.New(co, tree.Parts{Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules, Streams: o.streams})
+	o.certs = certs.New(co, certs.Parts{
+		Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
+		Routes: o.routes, Rules: o.rules, Schedules: o.schedules,
+	})
+	o.tree = tree.New(co, tree.Parts{
+		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
+		Rules: o.rules, Schedules: o.schedules, Streams: o.streams,
+	})
 	o.recovery = recovery.New(co, recovery.Parts{Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Presence: o.presence, Tree: o.tree})
 
 	// The only calls from a part to a later one.

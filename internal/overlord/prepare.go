@@ -52,7 +52,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.routes.LoadStoredMap(ctx); err != nil {
 		o.Log.Warn("going on with this host's own map", "error", err, "next", "dominion map build")
 	}
-	if err := o.files.Open(); err != nil {
+	if err := errors.Join(o.schedules.Load(ctx), o.files.Open()); err != nil {
 		return err
 	}
 	if err := o.nodes.ReportBrokenCycles(ctx); err != nil {

@@ -51,6 +51,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 	}
 	o.Fleet.CloneRenamed(s.PeerHello().FormerName)
 	o.rules.Resend()
+	o.schedules.Resend()
 	o.recovery.Arrived(s)
 	if st, ok := o.Fleet.State(peer.Name); ok && st.Refusal.NeedsRecheck() {
 		o.presence.AskAgain(s)
@@ -136,6 +137,8 @@ func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *
 		return struct{}{}, o.Storage.PutFacts(ctx, s.Peer().Name, c.Args)
 	case session.MethodInventory:
 		return o.receiveInventory(ctx, s.Peer().Name, c.Args)
+	case session.MethodRuns:
+		return struct{}{}, o.schedules.Receive(ctx, s.Peer(), c.Args)
 	case session.MethodRename:
 		return o.certs.Rename(ctx, s, c.Args)
 	case session.MethodRecords:

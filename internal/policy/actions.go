@@ -34,6 +34,7 @@ var (
 	AlertsSet           = Action{"overlord.alerts", "", nil, "redirects alerts; the overlord posts to any host"}
 	Maintenance         = Action{"overlord.maintenance", "on a machine", nil, "keeps changes and alerts from it, and drops its waiting orders"}
 	Move                = Action{"overlord.move", "", nil, "makes logins and new machines try any address too"}
+	Schedules           = Action{"overlord.schedules", "for another operator's schedule", nil, "stops or replaces it, and reads its arguments"}
 	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did and printed; its method, its digest and the removal stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
@@ -62,6 +63,6 @@ func Actions() []Action {
 		MinionSet, GroupsSet, LabelsSet, GroupsDelete, JobCancel, JobPause, JobResume, RulesSet, AuditRedact, MapBuild,
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
-		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance, Move,
+		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance, Move, Schedules,
 	}
 }

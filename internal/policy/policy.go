@@ -34,7 +34,7 @@ var guarded = []string{"audit.redact", "cert", "cluster.key", "operator", "overl
 
 // spelledOut lists the actions that came after policies with their guarded prefix were written. Such a policy must
 // not gain them, so the prefix is not enough.
-var spelledOut = []string{AlertsSet.Name, Maintenance.Name}
+var spelledOut = []string{AlertsSet.Name, Maintenance.Name, Schedules.Name}
 
 // Policy is a checked policy file. A nil *Policy stands for a missing file and allows everything. A Policy
 // is immutable and safe for concurrent use.
@@ -124,6 +124,16 @@ func (p *Policy) AllowAll(operator, method string, machines []string) (denied []
 		}
 	}
 	return denied
+}
+
+// AllowEach is AllowAll for several methods. It stops at the first that is denied anywhere.
+func (p *Policy) AllowEach(operator string, methods, machines []string) (method string, denied []string) {
+	for _, method := range methods {
+		if denied := p.AllowAll(operator, method, machines); len(denied) > 0 {
+			return method, denied
+		}
+	}
+	return "", nil
 }
 
 // among returns the machines that e names. It returns none if e names any unknown group.

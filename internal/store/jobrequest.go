@@ -32,6 +32,9 @@ func NewJob(p *job.Plan) (Job, error) {
 	if d.Reach, d.Via = p.Reach, p.Via; p.Part {
 		d.Names = p.Folded()
 	}
+	if p.Steps != nil {
+		d.Rights = p.Rights()
+	}
 	if proto.Size(d) == 0 {
 		return j, nil
 	}

@@ -17,6 +17,7 @@ type model struct {
 	subCut    bool // The network between the overlord and its sub-overlord is cut.
 	// These have signed the rules of the group web, now and in the top's backup. Nil means that there are none.
 	rulesBy, backedUpRulesBy *modelOperator
+	scheduleBy               *modelOperator // It has signed the schedule. Nil means that there is none.
 }
 
 type modelMachine struct {
@@ -25,6 +26,7 @@ type modelMachine struct {
 	off, cut, removed, inWeb bool
 	narrow                   bool // It runs one call at a time, and so takes no terminals or tunnels.
 	busy                     bool // It is narrow, and a command of root's has its only place.
+	scheduled                bool // The schedule names it.
 	// missedRecovery is set while it may refuse orders, because it was away when a hold ended.
 	missedRecovery bool
 }
@@ -82,6 +84,11 @@ func (w *model) whyNot(by *modelOperator, m *modelMachine) string {
 // hasRules reports whether a machine that the top reaches must have the rules, or must not.
 func (w *model) hasRules(m *modelMachine) bool {
 	return w.rulesBy != nil && !w.rulesBy.revoked && w.rulesBy.targets != "" && m.inWeb
+}
+
+// hasSchedule is hasRules for the schedule.
+func (w *model) hasSchedule(m *modelMachine) bool {
+	return w.scheduleBy != nil && m.scheduled && w.whyNot(w.scheduleBy, m) == ""
 }
 
 // waitingCalls returns the calls that are allowed and cannot have started.

@@ -46,6 +46,7 @@ type debianFleet struct {
 	t        *testing.T
 	network  *box.Network
 	server   *box.Box
+	unit     string           // It starts the agent.
 	machines []*box.Box       // m1, m2, …
 	upgrades map[*box.Box]int // of the slow packages, which begin at version 1
 }
@@ -54,7 +55,7 @@ func newDebianFleet(t *testing.T, suite string, n int) *debianFleet {
 	f := &debianFleet{t: t, network: box.NewNetwork(t, suite), upgrades: map[*box.Box]int{}}
 	f.server = f.network.Add("server")
 	f.server.Copy(program.Today(t), "dominion")
-	f.server.Do("systemd-run", "/srv/dominion", "overlord", "--name", "server", "--autosign", "m*")
+	f.startOverlord()
 	var status struct{ Pin string }
 	wait.Until(t, "the overlord answers", func() bool {
 		out, _ := f.server.Command(t.Context(), "env", "-C/", "HOME=/root", "/srv/dominion", "status", "-o", "json").Output()
@@ -65,16 +66,21 @@ func newDebianFleet(t *testing.T, suite string, n int) *debianFleet {
 		t.Fatal(err)
 	}
 	unit = regexp.MustCompile(`ExecStart=.*`).ReplaceAllLiteral(unit, []byte("ExecStart=/srv/dominion minion --overlord 192.0.2.1 --pin "+status.Pin))
+	f.unit = string(unit)
 	for i := range n {
 		b := f.network.Add(fmt.Sprint("m", i+1))
 		b.Copy(program.Today(t), "dominion")
 		inBox(b, `printf %s "$0" >/etc/systemd/system/dominion-minion.service; printf %s "$1" >/srv/publish; chmod +x /srv/publish
 systemctl enable --now dominion-minion; rm -f /var/lib/apt/lists/*_*
-/srv/publish main 1 : slow-a slow-b kernel; dpkg -i /srv/mirror/main/slow*.deb`, string(unit), publishScript)
+/srv/publish main 1 : slow-a slow-b kernel; dpkg -i /srv/mirror/main/slow*.deb`, f.unit, publishScript)
 		f.machines = append(f.machines, b)
 	}
 	f.awaitAll()
 	return f
+}
+
+func (f *debianFleet) startOverlord() {
+	inBox(f.server, "systemd-run --collect --unit overlord /srv/dominion overlord --name server --autosign 'm*'")
 }
 
 func (f *debianFleet) awaitAll() {
@@ -85,15 +91,21 @@ func (f *debianFleet) awaitAll() {
 
 // start begins a call on the server. The function waits for its end, and returns the output.
 func (f *debianFleet) start(args ...string) func() string {
+	return f.startCommand(append([]string{"call"}, args...)...)
+}
+
+func (f *debianFleet) startCommand(args ...string) func() string {
 	var out bytes.Buffer
-	cmd := f.server.Command(f.t.Context(), append([]string{"env", "-C/", "HOME=/root", "sh", "-c", `echo $$ >/srv/pid; exec /srv/dominion call "$@"`, "sh"}, args...)...)
+	cmd := f.server.Command(f.t.Context(),
+		append([]string{"env", "-C/", "HOME=/root", "sh", "-c", `echo $$ >/srv/pid; exec /srv/dominion "$@"`, "sh"},
+			args...)...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
 		f.t.Fatal(err)
 	}
 	return func() string {
 		_ = cmd.Wait()
-		f.t.Logf("dominion call %s\n%s", strings.Join(args, " "), &out)
+		f.t.Logf("dominion %s\n%s", strings.Join(args, " "), &out)
 		return fmt.Sprintf("%sexit status %d", &out, cmd.ProcessState.ExitCode())
 	}
 }
@@ -137,12 +149,17 @@ func (f *debianFleet) whole(b *box.Box) {
 
 func (f *debianFleet) bootAgain(b *box.Box) {
 	f.t.Helper()
+	f.awaitDown(b)
+	f.network.Boot(b)
+}
+
+func (f *debianFleet) awaitDown(b *box.Box) {
+	f.t.Helper()
 	select {
 	case <-b.Ended():
 	case <-time.After(wait.Patience):
 		f.t.Fatal("the machine does not go down")
 	}
-	f.network.Boot(b)
 }
 
 func TestFleetPatchDay(t *testing.T) {

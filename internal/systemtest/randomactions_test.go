@@ -24,6 +24,7 @@ var lifeActions = []struct {
 	{2, (*life).queueOrder},
 	{1, (*life).freeMachine},
 	{2, (*life).setRules},
+	{3, (*life).changeSchedule},
 	{1, (*life).addOperator},
 	{2, (*life).revokeOperator},
 	{3, (*life).removeMachine},
@@ -116,7 +117,7 @@ func (l *life) order(by *modelOperator, on []*modelMachine, kind string) {
 	o := &modelOrder{tag: fmt.Sprint("o", len(l.story)), kind: kind, by: by, timed: strings.HasPrefix(kind, "timed")}
 	o.staged = strings.HasSuffix(kind, "stages")
 	o.waits = kind != "plain" && !o.staged
-	flags, due := "--async --shell --delegate", l.hour
+	flags, due := "--async --delegate", l.hour
 	if o.timed {
 		hours := 1 + l.rand.IntN(2)
 		flags, due = fmt.Sprintf("%s --at +%dh", flags, hours), due+hours
@@ -136,8 +137,14 @@ func (l *life) order(by *modelOperator, on []*modelMachine, kind string) {
 			refused = why
 		}
 	}
-	c := l.users[by].run(append(strings.Fields("run "+flags+" "+names+" --"),
-		"echo "+o.tag+"@$DOMINION_MACHINE >>"+l.ran.path)...)
+	script := "echo " + o.tag + "@$DOMINION_MACHINE >>" + l.ran.path
+	words := append(strings.Fields("run --shell "+flags+" "+names+" --"), script)
+	if l.rand.IntN(3) == 0 {
+		l.tell("%s has steps", o.tag)
+		words = strings.Fields("steps " + flags + " " + l.write("steps.yaml", "- call: test.ping\n- run: "+script) + " " +
+			names)
+	}
+	c := l.users[by].run(words...)
 	if refused == "" {
 		o.job = c.exits(0).word()
 	} else if c.cmd.ProcessState.Success() {
@@ -211,6 +218,27 @@ func (l *life) setRules() bool {
 		l.users[by].do("rule sign web")
 	}
 	l.rulesBy = by
+	return true
+}
+
+func (l *life) changeSchedule() bool {
+	by := pick(l, l.operators, func(o *modelOperator) bool { return !o.revoked && o.targets != "" })
+	if by == nil {
+		return false
+	}
+	if l.scheduleBy != nil && l.rand.IntN(3) == 0 {
+		l.tell("%s stops the schedule", by.name)
+		l.users[by].do("schedule stop hourly")
+		l.scheduleBy = nil
+		return true
+	}
+	names := l.namesOf(func(m *modelMachine) bool {
+		m.scheduled = l.whyNot(by, m) == ""
+		return m.scheduled
+	})
+	l.tell("%s signs the schedule for %s", by.name, names)
+	l.users[by].do("schedule set hourly " + names + " --every 1h -- true")
+	l.scheduleBy = by
 	return true
 }
 
@@ -415,7 +443,7 @@ func (l *life) restoreOverlord(s *site, name string) bool {
 	if s == l.site {
 		l.applyRights()
 		l.tryRevoked()
-		l.rulesBy = l.backedUpRulesBy
+		l.rulesBy, l.scheduleBy = l.backedUpRulesBy, nil
 	}
 	for _, c := range l.allCalls {
 		c.must = c.must && s == l.low && !c.on.below

@@ -184,6 +184,9 @@ func (l *life) settle() {
 			l.until(fmt.Sprintf("%s has rules: %t", m.name, want), func() bool {
 				return l.siteOf(m).keepsRules(m.name) == want
 			})
+			l.until(fmt.Sprintf("%s has the schedule: %t", m.name, l.hasSchedule(m)), func() bool {
+				return l.siteOf(m).keepsSchedule(m.name) == l.hasSchedule(m)
+			})
 		}
 	}
 	l.checkLedger()
@@ -258,7 +261,7 @@ func (l *life) policy() string {
 	for _, o := range l.operators {
 		if o.targets != "" {
 			text += fmt.Sprintf("- {operators: %s, methods: '*', targets: '%s'}\n", o.name, o.targets)
-			text += fmt.Sprintf("- {operators: %s, methods: rules.set, targets: '*'}\n", o.name)
+			text += fmt.Sprintf("- {operators: %s, methods: 'rules.set,overlord.schedules', targets: '*'}\n", o.name)
 		}
 	}
 	return text

@@ -113,7 +113,9 @@ var changes = []change{
 	},
 	{
 		title: "job cancelled", ground: judge.Cancellation, code: "cancelled", cancels: true,
-		hits: func(k judge.Kind, m *member) bool { return k != judge.Rule && (!m.streams || !m.bystander) },
+		hits: func(k judge.Kind, m *member) bool {
+			return k != judge.Rule && k != judge.Schedule && (!m.streams || !m.bystander)
+		},
 		apply: func(f *waitingFleet) (given []*command) {
 			for _, j := range f.openJobs("bob") {
 				if !strings.HasSuffix(j.Target, "bytty") {
@@ -153,7 +155,7 @@ type work struct {
 	jobs   map[*member]string // jobs holds those of the streams.
 }
 
-func takesOrders(m *member) bool  { return !m.streams && !m.released }
+func takesOrders(m *member) bool  { return !m.streams && !m.released && !m.steps }
 func takesStreams(m *member) bool { return m.streams }
 
 // order gives a command of bob's that writes to a ledger of its own.
@@ -239,6 +241,22 @@ var works = []struct {
 		}
 		return w
 	}},
+	{kind: judge.LaterStep, begin: func(f *waitingFleet) *work {
+		w := &work{on: f.where(func(m *member) bool { return m.steps }), ran: f.ledger("second"), held: true}
+		first := f.ledger("first")
+		file := f.write("steps.yaml", "- {timeout: 1h, run: '"+first.held()+"'}\n- run: "+w.ran.command(0))
+		w.job = f.bob.do("steps --delegate --async --wait-for 2h " + file + " " + listOf(w.on)).word()
+		f.until("the first steps run", func() bool { return len(first.lines()) == len(w.on) })
+		return w
+	}},
+	{kind: judge.Schedule, begin: func(f *waitingFleet) *work {
+		w := &work{on: f.where(takesOrders), goesOn: func(m *member) bool { return m.at.keepsSchedule(m.name) }}
+		f.bob.do("schedule set rare " + listOf(w.on) + " --every 300d -- true")
+		for _, m := range w.on {
+			f.until(m.name+" has the schedule", func() bool { return w.goesOn(m) })
+		}
+		return w
+	}},
 	{kind: judge.WaitingCall, away: true, begin: func(f *waitingFleet) *work {
 		return f.order(f.where(func(m *member) bool { return takesOrders(m) && m.place != connected }), "--wait-for 1h")
 	}},
@@ -249,7 +267,9 @@ func (c change) outcome(k judge.Kind) string {
 	switch {
 	case !c.hits(k, &member{}):
 		return "goes on"
-	case k == judge.Rule, k.Interactive() && (c.code == "revoked" || c.restarts):
+	case k == judge.Schedule && c.code == "denied":
+		return "rests"
+	case k == judge.Rule, k == judge.Schedule, k.Interactive() && (c.code == "revoked" || c.restarts):
 		return "ends"
 	}
 	return "`" + c.code + "`"
@@ -281,23 +301,25 @@ func TestFleetWaitingTableIsWhole(t *testing.T) {
 	for _, w := range works {
 		begun[w.kind] = true
 	}
-	table, rule := "| change |", "|---|"
-	for _, k := range judge.Kinds() {
-		if table, rule = table+" "+string(k)+" |", rule+"---|"; !begun[k] {
-			t.Errorf("the kind %q has no row", k)
-		}
-	}
-	table += "\n" + rule + "\n"
-	for _, c := range changes {
-		table += "| " + c.title + " |"
-		for _, k := range judge.Kinds() {
-			table += " " + c.outcome(k) + " |"
-		}
-		table += "\n"
-	}
 	page, err := os.ReadFile("../../docs/waiting.md")
-	if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
-		t.Errorf("docs/waiting.md (%v) lacks this table:\n%s", err, table)
+	for kinds := range slices.Chunk(judge.Kinds(), 7) { // A page has no room for more.
+		table, rule := "| change |", "|---|"
+		for _, k := range kinds {
+			if table, rule = table+" "+string(k)+" |", rule+"---|"; !begun[k] {
+				t.Errorf("the kind %q has no row", k)
+			}
+		}
+		table += "\n" + rule + "\n"
+		for _, c := range changes {
+			table += "| " + c.title + " |"
+			for _, k := range kinds {
+				table += " " + c.outcome(k) + " |"
+			}
+			table += "\n"
+		}
+		if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
+			t.Errorf("docs/waiting.md (%v) lacks this table:\n%s", err, table)
+		}
 	}
 }
 
@@ -395,6 +417,7 @@ func (x *trial) bringBack() {
 	x.awaitDropped(cutOff)
 	x.awaitDropped(subCutOff)
 	x.ledger("busy").release()
+	x.ledger("first").release()
 	x.clock.Wrong(timedIn)
 	for _, m := range x.where(func(m *member) bool { return m.place == switchedOff }) {
 		x.switchOn(m)
@@ -440,7 +463,7 @@ func (x *trial) checkOutcomes() {
 		for _, m := range w.on {
 			if w.goesOn != nil && x.hits(w.kind, m) {
 				x.until("the "+string(w.kind)+" ends on "+m.name, func() bool { return !w.goesOn(m) })
-				if code := x.outcome(w.kind); code != "ends" {
+				if code := x.outcome(w.kind); code != "ends" && code != "rests" {
 					x.checkReason(w.kind, m, x.resultsOf(w.jobs[m])[m.name])
 				}
 			}

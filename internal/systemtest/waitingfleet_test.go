@@ -61,6 +61,7 @@ type member struct {
 	bystander bool // No change aims at it.
 	streams   bool // It has the terminals and tunnels. The other machines run one call at a time.
 	released  bool
+	steps     bool // It runs the list of steps, and no other order.
 	agent     *daemon
 	pids      []string // pids has those of all its agents, as a ledger shows them.
 }
@@ -102,6 +103,10 @@ func newWaitingFleet(t *testing.T) *waitingFleet {
 	}
 	f.join(&member{name: "far-on", at: f.far, place: subCutOff})
 	f.join(&member{name: "far-by", at: f.far, place: subCutOff, bystander: true})
+	f.join(&member{name: "a-step", at: f.site, place: connected, steps: true})
+	f.join(&member{name: "a-stepby", at: f.site, place: cutOff, steps: true, bystander: true})
+	f.join(&member{name: "low-step", at: f.low, place: cutOff, steps: true})
+	f.join(&member{name: "far-step", at: f.far, place: subCutOff, steps: true})
 	f.join(&member{name: "a-oldby", at: f.site, place: connected, released: true, bystander: true})
 	f.join(&member{name: "a-oldon", at: f.site, place: connected, released: true})
 	f.join(&member{name: "a-oldcut", at: f.site, place: cutOff, released: true})
@@ -220,7 +225,9 @@ func (m *member) runs(l *ledger) int {
 }
 
 // dropped reports whether a machine's agent has given up a job that waited there.
-func (m *member) dropped(job string) bool { return m.agent.saidOf("order dropped", job) }
+func (m *member) dropped(job string) bool {
+	return m.agent.saidOf("order dropped", job) || m.agent.saidOf("steps told to stop", job)
+}
 
 // saidOf reports whether a daemon has logged a message about a job.
 func (d *daemon) saidOf(message, job string) bool {
@@ -238,4 +245,11 @@ func (m *member) hasRules() bool {
 func (s *site) keepsRules(machine string) bool {
 	kept, _ := os.ReadFile(filepath.Join(s.dir, machine, "rules"))
 	return strings.Contains(string(kept), `"body"`)
+}
+
+// keepsSchedule reports whether an agent of the site has a schedule on its disk, and no maintenance for it.
+func (s *site) keepsSchedule(machine string) bool {
+	documents, _ := filepath.Glob(filepath.Join(s.dir, machine, "schedules", "[0-9a-f]*"))
+	state, _ := os.ReadFile(filepath.Join(s.dir, machine, "schedules", "state"))
+	return len(documents) > 0 && len(state) > 0 && !strings.Contains(string(state), "rest_until")
 }

@@ -10,6 +10,7 @@ import (
 
 	"dominion/internal/document"
 	"dominion/internal/lazyregexp"
+	"dominion/internal/steps"
 )
 
 // runResult is the answer of command.run and command.shell.
@@ -98,6 +99,9 @@ func (r *runResult) streams() []KeptStream {
 func LinesOf(method string) func([]byte) []string {
 	if strings.HasPrefix(method, "command.") {
 		return RunLines
+	}
+	if method == steps.Method {
+		return listLines
 	}
 	return ResultLines
 }

@@ -39,7 +39,7 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 	if what, ok := strings.CutPrefix(msg, "undeclared reference to '"); ok && !strings.Contains(text, what[:max(strings.IndexByte(what, '\''), 0)]+"(") {
 		what, _, _ = strings.Cut(what, "'")
 		msg = fmt.Sprintf("there is no %q; there are %s, and a text needs quotes", what, l.words.all)
-		if l.words.noun != "metric" && (what == "state" || what == "connected") {
+		if l.words.noun == "fact" && (what == "state" || what == "connected") {
 			msg += "; for machines that are away: dominion minions --away, or --state lost"
 		}
 	}
@@ -50,6 +50,9 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 func (m missing) words(noun string) string {
 	in := strings.TrimPrefix(m.in.path+".", ".") // figures have no prefix
 	path := in + m.name
+	if len(m.in.order) == 0 {
+		return fmt.Sprintf("there is no %s %s, and no other in its place", noun, path)
+	}
 	near := input.Nearest(m.name, m.in.order)
 	for i, n := range near {
 		near[i] = in + n

@@ -43,12 +43,20 @@ func NewFigures(fields []module.Field) *Figures {
 	return f
 }
 
+// NewFields is NewFigures for a document that has no metrics.
+func NewFields(fields []module.Field) *Figures {
+	f := NewFigures(fields)
+	f.language.words.noun = "field"
+	return f
+}
+
 // Condition is a compiled expression of Figures. It is safe for concurrent use.
 type Condition struct {
 	text  string
 	top   *object
 	prog  cel.Program
 	names []string
+	paths []string
 	parts []part
 }
 
@@ -71,7 +79,7 @@ func (f *Figures) Compile(text string) (*Condition, error) {
 			continue
 		}
 		name, whole := accessChain(n)
-		c.names = append(c.names, name)
+		c.names, c.paths = append(c.names, name), append(c.paths, selectedPath(n))
 		if whole == nil {
 			continue
 		}
@@ -111,6 +119,18 @@ func accessChain(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
 		whole = above
 	}
 }
+
+// selectedPath follows a variable through selections alone.
+func selectedPath(n ast.NavigableExpr) string {
+	path := n.AsIdent()
+	for above, ok := n.Parent(); ok && above.Kind() == ast.SelectKind; above, ok = above.Parent() {
+		path += "." + above.AsSelect().FieldName()
+	}
+	return path
+}
+
+// Paths returns the parts of the document that the expression reads, such as cpu.user.
+func (c *Condition) Paths() []string { return c.paths }
 
 // String returns the expression's text.
 func (c *Condition) String() string { return c.text }

@@ -5,15 +5,19 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import os
+import re
 import subprocess
 import tempfile
 import warnings
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, Literal, Union
 
 from dominion import program
 from dominion.errors import Error, Incomplete, NoMatch
+
+Steps = Union[str, "os.PathLike[str]", Sequence[Mapping[str, object]]]  # a file, or the list that it would have
 
 _WARNINGS = ("left out", "no machine has the label ", "no machine is known ", "version ", "not enrolled: ", "unknown: ")
 
@@ -70,7 +74,8 @@ class Client:
         overlord: str | None = None,
         delegate: bool | None = None,
     ) -> None:
-        self._flags = program.flags(context=context, state=state, overlord=overlord, delegate=delegate)
+        self._endpoint = program.flags(context=context, state=state, overlord=overlord)
+        self._flags = self._endpoint + program.flags(delegate=delegate)
 
     def call(
         self,
@@ -97,6 +102,62 @@ class Client:
             flags.append("--during-maintenance")
         words = ["call", "--output=jsonl", "--args=-", *self._flags, *flags, "--", target, method]
         return Answers(_follow(words, json.dumps(dict(args or {}), default=_encode).encode()))
+
+    def steps(
+        self,
+        target: str,
+        steps: Steps,
+        *,
+        exclude: str | None = None,
+        where: str | None = None,
+        canary: str | None = None,
+        batch: str | None = None,
+        max_failures: int | None = None,
+        yes_count: int | None = None,
+        dry_run: bool = False,
+    ) -> Answers:
+        """Run steps as call runs a method. A result has "changed", and under "steps" the outcome of each."""
+        flags = program.flags(exclude=exclude, where=where, yes_count=yes_count, dry_run=dry_run)
+        flags += program.flags(canary=canary, batch=batch, max_failures=max_failures)
+        file, text = _read_steps(steps)
+        return Answers(_follow(["steps", "--output=jsonl", *self._flags, *flags, "--", file, target], text))
+
+    def set_schedule(
+        self,
+        name: str,
+        target: str,
+        steps: Steps,
+        *,
+        exclude: str | None = None,
+        where: str | None = None,
+        private: bool = False,
+        cron: str | None = None,
+        zone: str | None = None,
+        every: float | None = None,
+        spread: float | None = None,
+        within: float | None = None,
+        until: str | None = None,
+        yes_count: int | None = None,
+        dry_run: bool = False,
+    ) -> dict[str, Any]:
+        """Add or replace a schedule, and return it with its "machines" and those that are "unable"."""
+        file, text = _read_steps(steps)
+        flags = program.flags(steps=file, cron=cron, zone=zone, until=until, yes_count=yes_count, dry_run=dry_run)
+        flags += program.flags(every=_duration(every), spread=_duration(spread), within=_duration(within))
+        flags += program.flags(exclude=exclude, where=where, private=private)
+        return dict(self._ask(["schedule", "set", *flags], name, target, given=text))
+
+    def schedules(self) -> list[dict[str, Any]]:
+        """Return the schedules, each with its "next" time and its last "runs"."""
+        return list(self._ask(["schedule", "list"])["schedules"])
+
+    def sign_schedule(self, name: str, *, until: str | None = None, yes_count: int | None = None) -> dict[str, Any]:
+        """Take over a schedule, or give it a new end."""
+        return dict(self._ask(["schedule", "sign", *program.flags(until=until, yes_count=yes_count)], name))
+
+    def stop_schedule(self, name: str) -> dict[str, Any]:
+        """End a schedule. The result's "may_run" names the machines that could not be told."""
+        return dict(self._ask(["schedule", "stop"], name))
 
     def machines(self, target: str = "*", *, where: str | None = None) -> dict[str, dict[str, Any]]:
         """Return what the overlord knows of each machine, such as "connected", "labels", "facts" and "maintenance"."""
@@ -134,9 +195,10 @@ class Client:
         command = ["changes", *program.flags(since=since, limit=limit)]
         return dict(self._ask(command, target, section, pattern, partly=True))
 
-    def _ask(self, command: list[str], *words: str, partly: bool = False) -> Any:
-        argv = [program.find(), *command, "--output=json", *self._flags, "--", *words]
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    def _ask(self, command: list[str], *words: str, partly: bool = False, given: bytes = b"") -> Any:
+        flags = self._endpoint if command[0] == "schedule" else self._flags  # schedules always cover the whole tree
+        argv = [program.find(), *command, "--output=json", *flags, "--", *words]
+        done = subprocess.run(argv, input=given, capture_output=True, check=False)
         _check(done.returncode, done.stderr, (program.DONE, program.INCOMPLETE) if partly else (program.DONE,))
         return json.loads(done.stdout)
 
@@ -149,6 +211,14 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
     for line in text.splitlines():
         if line.partition(": ")[2].startswith(_WARNINGS):
             warnings.warn(line, stacklevel=4)
+
+
+def _read_steps(steps: Steps) -> tuple[str, bytes]:
+    """Return the file to name, and the program's standard input. YAML has no escapes for surrogate pairs."""
+    if isinstance(steps, (str, os.PathLike)):
+        return os.fspath(steps), b""
+    text = json.dumps([dict(step) for step in steps], ensure_ascii=False, indent=1)
+    return "-", re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text).encode()
 
 
 def _duration(seconds: float | None) -> str | None:

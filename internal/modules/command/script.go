@@ -1,6 +1,8 @@
 package command
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -9,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"dominion/blob"
@@ -84,4 +87,32 @@ func (in ScriptIn) read(ctx context.Context, env *module.Env) ([]byte, error) {
 		return nil, call.Errorf(call.Failed, "the script is not the one that the order names; nothing was run")
 	}
 	return content, nil
+}
+
+// PrepareScript returns the arguments for a local file. interpreter may be empty. The error completes a sentence about
+// the file.
+func PrepareScript(file string, content []byte, interpreter string) (*ScriptIn, error) {
+	first, _, _ := bytes.Cut(content, []byte("\n"))
+	switch {
+	case len(content) == 0:
+		return nil, errors.New("is empty")
+	case bytes.IndexByte(first, 0) >= 0:
+		return nil, errors.New("is not text; for a program use dominion copy, then dominion run")
+	case bytes.HasSuffix(first, []byte("\r")):
+		content = bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
+	}
+	s := &ScriptIn{
+		Name: strings.ToValidUTF8(filepath.Base(file), "_"), Interpreter: strings.Fields(interpreter),
+		Digest: blob.Digest(sha256.Sum256(content)).String(), Size: int64(len(content)), Content: content,
+	}
+	if line, ok := strings.CutPrefix(string(first), "#!"); ok && len(s.Interpreter) == 0 {
+		if s.Interpreter = strings.Fields(line); len(s.Interpreter) > 2 { // as in Linux, the rest is one argument
+			s.Interpreter = []string{s.Interpreter[0], strings.Join(s.Interpreter[1:], " ")}
+		}
+	}
+	if len(s.Interpreter) == 0 {
+		usual := map[string]string{".py": "python3", ".pl": "perl", ".rb": "ruby", ".bash": "bash"}
+		s.Interpreter = []string{cmp.Or(usual[strings.ToLower(filepath.Ext(file))], "/bin/sh")}
+	}
+	return s, nil
 }

@@ -27,3 +27,9 @@ func Fetch(ctx context.Context, env *module.Env, manifest string, manifestSize i
 	}
 	return call.Errorf(call.Invalid, "the manifest does not list %s", file)
 }
+
+// Pull is Fetch for a file whose size is known.
+func Pull(ctx context.Context, env *module.Env, file blob.Digest, size int64, w io.Writer) error {
+	p := &putter{ctx: ctx, env: env, buf: make([]byte, min(size, 128<<10))}
+	return p.pull(file, size, 0, w)
+}

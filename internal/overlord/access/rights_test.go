@@ -3,6 +3,7 @@ package access_test
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -71,6 +72,8 @@ func attempts(job string) []attempt {
 		{policy.Move, "MoveService/AnnounceAddress", &apipb.AnnounceAddressRequest{Address: "127.0.0.1:1", DryRun: true}},
 		{policy.Maintenance, "MaintenanceService/BeginMaintenance", &apipb.BeginMaintenanceRequest{Machines: "m01"}},
 		{policy.Maintenance, "MaintenanceService/EndMaintenance", &apipb.EndMaintenanceRequest{Machines: "m01"}},
+		{policy.Schedules, "ScheduleService/StopSchedule", &apipb.StopScheduleRequest{Name: "roots"}},
+		{policy.Schedules, "ScheduleService/ListSchedules", &apipb.ListSchedulesRequest{Name: "roots", Steps: true}},
 		{policy.AuditRedact, "HistoryService/Redact", &apipb.RedactRequest{}},
 		{policy.ClusterSet, "ClusterService/SetMaster", &apipb.ClusterSetMasterRequest{Node: "m01"}},
 		{policy.ClusterSet, "ClusterService/SetCandidates", &apipb.ClusterSetCandidatesRequest{Nodes: []string{"m01"}}},
@@ -107,7 +110,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
 	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
 	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
-	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes`
+	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {
@@ -177,7 +180,7 @@ func TestEveryActionHasARow(t *testing.T) {
 	}
 }
 
-// rightsScene has a machine that is away and is a node, two requests, and a job that waits.
+// rightsScene has a machine that is away and is a node, two requests, a schedule, and a job that waits.
 func rightsScene(t *testing.T, lines string) (s *overlordtest.Site, job string) {
 	t.Helper()
 	s = policed(t, lines+allow("alice", "test.ping"))
@@ -185,6 +188,14 @@ func rightsScene(t *testing.T, lines string) (s *overlordtest.Site, job string) 
 		enrols(s, pki.Minion, name, "")
 	}
 	overlordtest.Do(t, s.Conn.Nodes.AddNode, &apipb.AddNodeRequest{Name: "m01", Hwaddr: overlordtest.MAC1})
+	list, err := s.Conn.OneStep(t.Context(), "test.ping", struct{}{}, 0)
+	c, badTarget := s.Conn.Target("none*", client.Options{})
+	if err = errors.Join(err, badTarget); err == nil {
+		_, err = c.SetSchedule(t.Context(), "roots", client.ScheduleTimes{Cron: "@monthly"}, list)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	return s, overlordtest.Order{Method: "test.ping", Args: "{}", Machines: []string{"m01"}, Wait: true}.Start(t, s.Fleet)
 }
 
@@ -249,7 +260,11 @@ func builtinMethods(t *testing.T) []module.Schema {
 // orderAs signs an order without arguments for one machine, and returns the code of its refusal.
 func orderAs(t *testing.T, fleet apipbconnect.FleetServiceClient, cert *tls.Certificate, method, machine string) call.Code {
 	t.Helper()
-	_, req := overlordtest.Order{Method: method, Args: "{}", Machines: []string{machine}, Confirmed: 1}.SignedBy(t, cert)
+	args := "{}"
+	if method == client.MethodSteps { // A list needs the rights of its steps.
+		args = `{"steps":[{"call":"agent.steps"}]}`
+	}
+	_, req := overlordtest.Order{Method: method, Args: args, Machines: []string{machine}, Confirmed: 1}.SignedBy(t, cert)
 	stream, err := fleet.Call(t.Context(), connect.NewRequest(req))
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
 	"dominion/internal/session"
 )
 
@@ -36,14 +37,15 @@ type Manager struct {
 
 // Parts are the parts of the overlord that a grant or a revocation affects. All are required.
 type Parts struct {
-	Access  *access.Control
-	Cluster *cluster.Keeper
-	Events  *events.Keeper
-	Hosts   *hosts.Host
-	Jobs    *jobs.Manager
-	Methods *methods.Catalogue
-	Routes  *routes.Router
-	Rules   *rules.Keeper
+	Access    *access.Control
+	Cluster   *cluster.Keeper
+	Events    *events.Keeper
+	Hosts     *hosts.Host
+	Jobs      *jobs.Manager
+	Methods   *methods.Catalogue
+	Routes    *routes.Router
+	Rules     *rules.Keeper
+	Schedules *scheduler.Keeper
 }
 
 // New returns a Manager.

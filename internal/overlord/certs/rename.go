@@ -112,8 +112,8 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename) error {
 		return call.Errorf(call.Conflict, "other orders are bound to the name %s; let them end, or cancel them: %s",
 			r.Old, strings.Join(others[:min(len(others), 5)], ", "))
 	}
-	if !r.Above {
-		return nil
+	if err := cm.Schedules.CheckRename(r.Old, r.New); err != nil || !r.Above {
+		return err
 	}
 	return cm.Parent.Agent.Ask(ctx, session.MethodRename, session.RenameArgs{Job: r.Job}, new(struct{}))
 }

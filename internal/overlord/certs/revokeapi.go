@@ -66,7 +66,7 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 		}
 	}
 	if role == pki.Operator {
-		out.Rules = cm.Rules.SignedBy(name, v)
+		out.Rules, out.Schedules = cm.Rules.SignedBy(name, v), cm.Schedules.SignedBy(name, v)
 	} else if gone {
 		out.Groups, out.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
 	}
@@ -74,12 +74,15 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 		if v, err = cm.Registrar.Revoke(ctx, c.Actor(), id, serial, mask.Text(r.Msg.Reason)); err != nil {
 			return nil, err
 		}
+		if r.Msg.Forget {
+			cm.Schedules.Halt(id)
+		}
 		// The revocation stands even if this cleanup fails.
 		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
 			cm.Log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
 			out.Groups, out.Labels, out.Rules = nil, nil, nil
 		}
-		out.Unreached = cm.Jobs.UnreachedOf(ctx, id)
+		out.Unreached, out.SchedulesMayRun = cm.Jobs.UnreachedOf(ctx, id), cm.Schedules.Revoke(ctx, out.Schedules)
 	}
 	describeRevocation(out, v)
 	return connect.NewResponse(out), nil
@@ -218,7 +221,8 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 			return nil, err
 		}
 		out.Rules = cm.Rules.SignedBy(id.Name, enrol.Revocation{})
-		known = known || len(out.Jobs) > 0
+		out.Schedules = cm.Schedules.SignedBy(id.Name, enrol.Revocation{})
+		known = known || len(out.Jobs)+len(out.Schedules) > 0
 	} else {
 		out.Groups, out.Labels = cm.groupsToLeave(ctx, id.Name), cm.Storage.Labels.Of(id.Name)
 		_, err := cm.db().Minion(ctx, id.Name)
@@ -229,8 +233,9 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 		return nil, notFound
 	}
 	if !dry {
+		cm.Schedules.Halt(id)
 		err = errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, id.Name, out, id.Role != pki.Operator))
-		out.Unreached = cm.Jobs.UnreachedOf(ctx, id)
+		out.Unreached, out.SchedulesMayRun = cm.Jobs.UnreachedOf(ctx, id), cm.Schedules.Revoke(ctx, out.Schedules)
 	}
 	return connect.NewResponse(out), err
 }

@@ -30,6 +30,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/pki"
@@ -67,6 +68,7 @@ func newSite(t *testing.T) *site {
 	cm := New(co, Parts{
 		Access: ac, Cluster: cluster.New(co, ac), Events: events.New(co, tr), Hosts: hosts.New(co, ac, m, rt, nil),
 		Jobs: jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Methods: m, Routes: rt, Rules: rules.New(co, ac, tr),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
 	})
 	co.Registrar, err = enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),

@@ -51,6 +51,31 @@ type listedFile struct {
 // Begin pins the files that a job's machines will read, until Copy.End. It returns nil if there are none.
 func (sv *Service) Begin(p *job.Plan) *Copy {
 	digest, size := blobOf(p)
+	return sv.pin(p, digest, size)
+}
+
+// Copies are all sets of files of one job.
+type Copies []*Copy
+
+// BeginAll is Begin, and also pins the files of steps.
+func (sv *Service) BeginAll(p *job.Plan) Copies {
+	all := Copies{sv.Begin(p)}
+	if p.Steps != nil {
+		for _, remote := range p.Steps.Remotes() {
+			all = append(all, sv.pin(p, remote.Digest, remote.Size))
+		}
+	}
+	return slices.DeleteFunc(all, func(c *Copy) bool { return c == nil })
+}
+
+// End calls Copy.End for each.
+func (all Copies) End() {
+	for _, c := range all {
+		c.End()
+	}
+}
+
+func (sv *Service) pin(p *job.Plan, digest string, size int64) *Copy {
 	if digest == "" {
 		return nil
 	}
@@ -115,15 +140,15 @@ func (c *Copy) End() {
 
 // openCopied opens a file that an open order lets a peer read.
 func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Digest, text string) (io.ReadSeekCloser, int64, error) {
-	denied := call.Errorf(call.Denied, "%s may not read %s now: no open order names it", peer, d)
+	var denied error = call.Errorf(call.Denied, "%s may not read %s now: no open order names it", peer, d)
 	id, err := call.ParseJobID(text)
 	if err != nil {
 		return nil, 0, call.Errorf(call.Invalid, "%v", err)
 	}
 	for _, c := range sv.Readable(id, peer) {
 		listed, ok, err := c.findFile(ctx, d, text)
-		if err != nil {
-			return nil, 0, err
+		if err != nil && blob.Lasting(denied) {
+			denied = err // The next copy may still have the file: the script of a step is no manifest.
 		}
 		if !ok {
 			continue

@@ -11,6 +11,7 @@ import (
 	"dominion/blob"
 	"dominion/internal/modules/command"
 	"dominion/internal/modules/copy"
+	"dominion/internal/steps"
 	"dominion/internal/upgrade"
 )
 
@@ -21,7 +22,7 @@ const (
 
 // SendsFiles reports whether the orders of a method may have files in the cache.
 func SendsFiles(method string) bool {
-	return method == copy.MethodPut || method == upgrade.MethodUpgrade || method == command.MethodScript
+	return slices.Contains([]string{copy.MethodPut, upgrade.MethodUpgrade, command.MethodScript, steps.Method}, method)
 }
 
 // DropFilesOf removes the files of a job that closed at a time, and returns their number. Nothing remembers which they

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/serving"
+	"dominion/internal/schedules"
 	"dominion/internal/store"
 	"dominion/internal/stream"
 	"dominion/rollout"
@@ -78,6 +79,9 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 	}
 	if err := watcher.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}}); err != nil {
 		return err
+	}
+	if p.Steps != nil {
+		return streamWithRecent(ctx, run, StreamOptions{live: live}, watcher)
 	}
 	return Stream(ctx, run, StreamOptions{live: live}, watcher)
 }
@@ -419,6 +423,10 @@ func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 
 // noJob returns the error for a job that is not in the store.
 func (jm *Manager) noJob(id call.JobID) error {
+	if schedules.IsRun(id) && time.Since(id.Time()) < call.MaxLife {
+		return call.Errorf(call.NotFound, "no job %s yet; a run gets its job when its machines have reported, "+
+			"or their time is over; see: dominion schedule list", id)
+	}
 	if kept := jm.Config.Retention.ResultsFor(); kept > 0 && time.Since(id.Time()) > kept {
 		return call.Errorf(call.NotFound, "no job %s; jobs and their results are kept for %s (retention in overlord.yaml)", id, kept)
 	}

@@ -46,7 +46,7 @@ type Running struct {
 	redactedBy atomic.Pointer[redactor] // This is set if audit redact met the job open.
 
 	live     chan<- *apipb.Output // to the one watcher of live output
-	copied   *files.Copy          // files that its machines may read; nil: none
+	copied   files.Copies         // files that its machines may read; nil: none
 	gone     chan struct{}        // closed when the watcher leaves; output is dropped from then on
 	leaving  sync.Once            // closes gone
 	forwards sync.WaitGroup       // goroutines that forward live output
@@ -278,12 +278,19 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
 	}
-	if denied := jm.access.Policy().AllowAll(c.Name, p.Order.Method, p.Tree.All()); !c.Local && len(denied) > 0 {
-		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), "policy, for "+target.Fold(denied))
-		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s%s", c.Name, p.Order.Method, target.Fold(denied),
-			jm.access.Policy().Explain(c.Name, p.Order.Method))
+	if right, denied := jm.access.Policy().AllowEach(c.Name, p.Rights(), p.Tree.All()); !c.Local && len(denied) > 0 {
+		jm.access.AuditDenied(ctx, c, right, p.Order.Job.String(), "policy, for "+target.Fold(denied))
+		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s%s", c.Name, right, target.Fold(denied),
+			jm.access.Policy().Explain(c.Name, right))
 	}
-	if err := jm.checkConfirmed(m.Effect(), p.Order); err != nil {
+	effect := m.Effect()
+	if p.Steps != nil {
+		if err := p.Steps.Check(); err != nil {
+			return nil, private.Error(req.Salt, err)
+		}
+		effect = p.Steps.Effect
+	}
+	if err := jm.checkConfirmed(effect, p.Order); err != nil {
 		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Detail)
 		return nil, err
 	}
@@ -336,7 +343,10 @@ func (jm *Manager) newRunning(ctx context.Context, p *job.Plan, live chan<- *api
 	if err != nil { // expired, or damaged in the store; machines refuse such an order
 		signer, _ = x509.ParseCertificate(p.Signed.Cert)
 	}
-	r := &Running{jm: jm, Signer: signer, Run: job.NewRun(p, &jm.budget, jm.Log), id: jm.CallID.Add(1), live: live, copied: jm.files.Begin(p), gone: make(chan struct{})}
+	r := &Running{
+		jm: jm, Signer: signer, Run: job.NewRun(p, &jm.budget, jm.Log), id: jm.CallID.Add(1), live: live,
+		copied: jm.files.BeginAll(p), gone: make(chan struct{}),
+	}
 	r.work = r.describeWork(ctx)
 	return r
 }
@@ -377,7 +387,7 @@ func (r *Running) busy() bool {
 func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Copy) {
 	for _, r := range jm.Table.Of(order) {
 		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Routes.HasHop(peer.Name)) {
-			out = append(out, r.copied)
+			out = append(out, r.copied...)
 		}
 	}
 	return out

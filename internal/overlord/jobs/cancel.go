@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/judge"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/store"
@@ -80,8 +81,11 @@ func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error
 	if call.CodeOf(err) == call.NotFound {
 		return nil, nil, err
 	}
+	again := r.Run.Cancelled()
 	running, skipped = r.Run.Cancel()
-	r.review()
+	if r.review(); again && r.Run.Plan.Steps != nil {
+		r.refuse(judge.Refusal{Machines: r.work.Machines, Why: judge.ErrHalted})
+	}
 	if err == nil {
 		running = slices.Concat(running, r.stopGivenUp())
 		slices.Sort(running)

@@ -24,7 +24,13 @@ import (
 // RefuseUnstarted ends the calls that have not started, because the parent has given up on the job.
 func (r *Running) RefuseUnstarted(parent string) {
 	why := call.Errorf(call.Denied, "overlord/%s has given up on the order", parent)
-	r.refuse(judge.Refusal{Machines: r.Run.Plan.Machines(), Why: why})
+	machines := r.Run.Plan.Machines()
+	if p := r.Run.Plan; p.Steps != nil && !p.Order.Early(time.Now()) { // A refusal would end a list in its middle.
+		machines = slices.DeleteFunc(slices.Clone(machines), func(m string) bool {
+			return r.Run.Awaits(m) && !r.unsent.has(r.Run.NextHop(m))
+		})
+	}
+	r.refuse(judge.Refusal{Machines: machines, Why: why})
 	r.jm.keepStops()
 }
 

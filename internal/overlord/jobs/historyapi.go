@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/policy"
+	"dominion/internal/schedules"
 	"dominion/internal/store"
 )
 
@@ -44,6 +45,9 @@ func (jm *Manager) Redact(ctx context.Context, r *connect.Request[apipb.RedactRe
 		},
 	}
 	out.NotReached = slices.Concat(out.NotReached, cache, jm.describeReplaced())
+	if schedules.IsRun(done.Job) {
+		out.NotReached = append(out.NotReached, "the schedule and its other runs; set it again, with --private")
+	}
 	if run := jm.Table.job(done.Job); run != nil {
 		run.redactedBy.Store(by)
 		out.NotReached = append(out.NotReached, "results in the overlord's memory and those to come, until the job ends")

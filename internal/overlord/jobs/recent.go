@@ -72,6 +72,9 @@ func streamWithRecent(ctx context.Context, r *Running, w StreamOptions, out even
 	})
 	wg.Go(func() {
 		pause := func() error { return await.Sleep(ctx, recentEvery) }
+		if w.live != nil && pause() != nil { // The order has only just left.
+			return
+		}
 		for most := recentFirst; reader.readRound(ctx, r.listPrinters(), most, pause) == nil && pause() == nil; {
 			most = session.MaxRecent
 		}
@@ -82,7 +85,7 @@ func streamWithRecent(ctx context.Context, r *Running, w StreamOptions, out even
 
 // listPrinters returns the machines on which a command of the job may be running.
 func (r *Running) listPrinters() (names []string) {
-	if o := r.Run.Plan.Order; !strings.HasPrefix(o.Method, "command.") || o.Early(time.Now()) {
+	if p := r.Run.Plan; !strings.HasPrefix(p.Order.Method, "command.") && p.Steps == nil || p.Order.Early(time.Now()) {
 		return nil
 	}
 	for _, name := range r.Run.Plan.Machines() {

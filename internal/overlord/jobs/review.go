@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
+	"dominion/internal/steps"
 	"dominion/internal/store"
 	"dominion/internal/stream"
 	"dominion/internal/truncate"
@@ -34,28 +35,31 @@ func kindOf(o *call.Order, staged, waits bool) judge.Kind {
 		return judge.LaterStage
 	case o.Timed():
 		return judge.TimedOrder
+	case o.Method == steps.Method:
+		return judge.LaterStep
 	case waits:
 		return judge.WaitingCall
 	}
 	return judge.QueuedCall
 }
 
-// rightOf returns the right that an order needs. Root on this host needs none, since it could edit the policy.
-func rightOf(o *call.Order, operator string, fromParent bool) string {
+// rightsOf returns the rights that an order needs. Root on this host needs none, since it could edit the policy.
+func rightsOf(methods []string, operator string, fromParent bool) []string {
 	if operator == caller.Root && !fromParent {
-		return ""
+		return nil
 	}
-	return o.Method
+	return methods
 }
 
 // describeWork returns the job as the judge sees it.
 func (r *Running) describeWork(ctx context.Context) *judge.Work {
 	p := r.Run.Plan
+	reads := p.Read || p.Steps != nil && p.Steps.Yielding == ""
 	return &judge.Work{
-		Kind: kindOf(p.Order, p.Rollout != nil, p.Wait), Operator: p.Operator, Signer: r.Signer,
-		Right: rightOf(p.Order, p.Operator, p.Part), Machines: p.Machines(),
+		Kind: kindOf(p.Order, p.Rollout != nil, p.Wait), Operator: p.Operator, Signer: r.Signer, HasSteps: p.Steps != nil,
+		Rights: rightsOf(p.Rights(), p.Operator, p.Part), Machines: p.Machines(),
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
-		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, p.Read), Starts: startOf(p.Order),
+		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, reads), Starts: startOf(p.Order),
 	}
 }
 
@@ -110,7 +114,7 @@ func (r *Running) refuseAgain() {
 	by := make(map[call.Error][]string)
 	r.jm.stops.with(r.Run.Plan.ID, func(st *stop) {
 		for m, why := range st.why {
-			if why.Code != call.Cancelled {
+			if why.Code != call.Cancelled || why == *judge.ErrHalted {
 				by[why] = append(by[why], m)
 			}
 		}
@@ -191,8 +195,13 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 	fromParent := IsFromParent(nil, j)
 	spec, _ := j.Routes() // A damaged one overrides no maintenance.
 	m, known := jm.Methods.Lookup(o.Method)
+	rights := spec.Rights
+	if len(rights) == 0 {
+		rights = []string{o.Method}
+	}
 	w := &judge.Work{
-		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer, Right: rightOf(o, j.Operator, fromParent),
+		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer,
+		Rights:   rightsOf(rights, j.Operator, fromParent),
 		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() }, Starts: startOf(o),
 		Yields: !spec.DuringMaintenance && maintenance.Stops(o.Method, known && m.Effect() == module.Read),
 	}
@@ -212,10 +221,10 @@ func (r *Running) Inherit(refusals []*fleetpb.Refusal) {
 	for _, f := range refusals {
 		at, _, err := r.Run.Plan.Find(f.Machines)
 		code := call.Code(f.Code)
-		if err != nil || code == call.Cancelled {
+		if err != nil || code == call.Cancelled && f.Detail != judge.ErrHalted.Detail {
 			continue
 		}
-		if code != call.Revoked {
+		if code != call.Revoked && code != call.Cancelled {
 			code = call.Denied
 		}
 		machines := make([]string, len(at))

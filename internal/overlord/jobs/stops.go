@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/session"
+	"dominion/internal/steps"
 	"dominion/internal/store"
 	"dominion/target"
 )
@@ -89,10 +90,17 @@ func (t *stopTable) add(head stopHead, why *call.Error, machines []string, holde
 	}
 	news, now, cancel := stopNews{st, make(map[string][]string)}, time.Now(), why.Code == call.Cancelled
 	for _, m := range machines {
-		if old, known := st.why[m]; known && (!cancel || old.Code == call.Cancelled) {
+		old, known := st.why[m]
+		next := *why
+		if known && head.Method == steps.Method && (cancel != (old.Code == call.Cancelled) || next == *judge.ErrHalted) {
+			next = *judge.ErrHalted // A cancellation alone would let the last steps run.
+		} else if known && (!cancel || old.Code == call.Cancelled) {
 			continue
 		}
-		st.why[m], st.dirty = *why, true
+		if known && next == old {
+			continue
+		}
+		st.why[m], st.dirty = next, true
 		if peer, holds := holders[m]; holds {
 			st.open[m], st.since = peer, now
 			news.peers[peer] = append(news.peers[peer], m)

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/judge"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/steps"
 	"dominion/target"
 )
 
@@ -78,6 +79,8 @@ func isCancellation(own call.Error, below []session.Refusal) bool {
 func (jm *Manager) stopOnMachine(ctx context.Context, s *session.Session, h stopHead, why *call.Error, waits bool) bool {
 	args := session.JobArgs{Job: h.Order}
 	switch {
+	case *why == *judge.ErrHalted && s.PeerHas(session.FeatureStop):
+		args.Cancel, args.Refuse = true, &session.Refusal{Code: uint32(why.Code), Detail: why.Detail}
 	case why.Code != call.Cancelled && s.PeerHas(session.FeatureStop):
 		args.Refuse = refusalOf(h.Kind, why)
 	case why.Code == call.Cancelled, waits, h.Kind.Interactive(), time.Now().Before(h.Starts):
@@ -101,7 +104,7 @@ func (jm *Manager) stopOnMachine(ctx context.Context, s *session.Session, h stop
 // countsAsStarted reports whether a call that an older program has may go on without a warning. It nearly always runs
 // already, and the beginning of a maintenance must not raise an alert for that.
 func (h stopHead) countsAsStarted(reason string) bool {
-	return reason == judge.ErrMaintenance.Detail && h.Starts.IsZero()
+	return reason == judge.ErrMaintenance.Detail && h.Starts.IsZero() && h.Method != steps.Method
 }
 
 func refusalOf(kind judge.Kind, why *call.Error) *session.Refusal {
@@ -144,7 +147,7 @@ func (jm *Manager) stopBelow(ctx context.Context, s *session.Session, h stopHead
 			return machines
 		}
 		for _, c := range calls {
-			if c.r.Run.Plan.Wait || h.Kind.Interactive() {
+			if c.r.Run.Plan.Wait || h.Kind.Interactive() || h.Method == steps.Method {
 				c.giveWay()
 			}
 		}

@@ -2,6 +2,7 @@ package judge
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -48,6 +49,7 @@ var (
 	ErrMachineRevoked  = call.Errorf(call.Revoked, "the machine was revoked")
 	ErrOverlordRevoked = call.Errorf(call.Revoked, "the sub-overlord that leads to this machine was revoked")
 	ErrCancelled       = call.Errorf(call.Cancelled, "the job was cancelled")
+	ErrHalted          = call.Errorf(call.Cancelled, "the job was stopped twice, so no step follows")
 	ErrMaintenance     = call.Errorf(call.Denied, "the machine is in maintenance (see: dominion minions --delegate)")
 )
 
@@ -95,15 +97,22 @@ func (j *Judge) refuseRevokedOperator(w *Work, machines []string) Refusal {
 
 func (j *Judge) refuseDenied(w *Work, machines []string) Refusal {
 	now, groups := j.access.Policy(), j.Storage.Groups.Version()
-	if now == nil || w.Right == "" {
+	if now == nil || len(w.Rights) == 0 {
 		return Refusal{}
 	}
 	d := w.denied.Load()
 	if d == nil || d.policy != now || d.groups != groups {
-		d = &denial{now, groups, now.AllowAll(w.Operator, w.Right, w.Machines)}
-		if w.Machines == nil && !now.Allow(w.Operator, w.Right, Anywhere) {
-			d.machines = []string{Anywhere}
+		d = &denial{policy: now, groups: groups}
+		for _, right := range w.Rights {
+			denied := now.AllowAll(w.Operator, right, w.Machines)
+			if w.Machines == nil && !now.Allow(w.Operator, right, Anywhere) {
+				denied = []string{Anywhere}
+			}
+			if len(denied) > 0 {
+				d.machines, d.rights = append(d.machines, denied...), append(d.rights, right)
+			}
 		}
+		slices.Sort(d.machines)
 		w.denied.Store(d)
 	}
 	if len(d.machines) == 0 {
@@ -111,7 +120,7 @@ func (j *Judge) refuseDenied(w *Work, machines []string) Refusal {
 	}
 	denied := filter(machines, func(m string) bool { return contains(d.machines, m) })
 	const text = "the policy no longer lets operator %q call %s on this machine"
-	return Refusal{Machines: denied, Why: call.Errorf(call.Denied, text, w.Operator, w.Right)}
+	return Refusal{Machines: denied, Why: call.Errorf(call.Denied, text, w.Operator, strings.Join(d.rights, " or "))}
 }
 
 // refuseMaintained spares an order that starts only after the maintenance.

@@ -26,11 +26,13 @@ const (
 	Terminal    Kind = "terminal"
 	Tunnel      Kind = "tunnel"
 	Rule        Kind = "rule"
+	LaterStep   Kind = "later step" // It waits on its machine for the steps before it.
+	Schedule    Kind = "schedule"
 )
 
 // Kinds lists all kinds of work. TestFleetWaitingWork needs a row for each.
 func Kinds() []Kind {
-	return []Kind{WaitingCall, QueuedCall, TimedOrder, LaterStage, Terminal, Tunnel, Rule}
+	return []Kind{WaitingCall, QueuedCall, TimedOrder, LaterStage, Terminal, Tunnel, Rule, LaterStep, Schedule}
 }
 
 // Interactive reports whether the work lets its operator do new things after its start. Such work is ended even
@@ -42,14 +44,16 @@ type Work struct {
 	Kind     Kind
 	Operator string
 	Signer   *x509.Certificate // Signer is nil if the certificate cannot be parsed.
-	// Right is the method or action that the policy must allow. It is empty if the policy does not apply.
-	Right string
+	// Rights are the methods or actions that the policy must allow. There are none if the policy does not apply.
+	Rights []string
 	// Machines holds all machines of the work, sorted. Rules have none: see Anywhere.
 	Machines []string
 	// Yields reports whether the work gives way to a maintenance that lasts beyond Starts.
 	Yields bool
 	Starts time.Time // Starts is zero unless the order is timed.
 
+	// HasSteps says that steps may follow a cancellation, so that the later grounds still count then.
+	HasSteps bool
 	// Cancelled reports whether the work was cancelled. It may be nil.
 	Cancelled func() bool
 	// Peers holds the machines and sub-overlords that were members of the fleet when the work was ordered.
@@ -86,7 +90,9 @@ func (j *Judge) Refusals(w *Work, machines []string) (out []Refusal) {
 			continue
 		}
 		out = append(out, r)
-		machines = filter(machines, func(m string) bool { return !contains(r.Machines, m) })
+		if g.name != Cancellation || !w.HasSteps {
+			machines = filter(machines, func(m string) bool { return !contains(r.Machines, m) })
+		}
 	}
 	return out
 }
@@ -108,6 +114,7 @@ type denial struct {
 	policy   *policy.Policy
 	groups   uint64
 	machines []string // machines is sorted.
+	rights   []string // Each of these is denied somewhere.
 }
 
 // departure caches the peers that are missing from one list of the fleet's members.

@@ -19,7 +19,7 @@ func scene(t *testing.T) (*Judge, *Work) {
 	co := coretest.Open(t)
 	co.Fleet.Load([]string{"low", "web1", "web2"}, nil)
 	return New(co, access.New(co, nil)), &Work{
-		Operator: "alice", Signer: co.Keys.Operator.Load(), Right: "test.ping",
+		Operator: "alice", Signer: co.Keys.Operator.Load(), Rights: []string{"test.ping"},
 		Machines: []string{"far1", "web1", "web2"}, Peers: []string{"web2", "web1", "low"},
 		PeerOf: func(m string) string { return cmp.Or(map[string]string{"far1": "low"}[m], m) },
 	}
@@ -95,7 +95,7 @@ func TestVerdictFollowsThePolicyAndItsGroups(t *testing.T) {
 func TestRuleNeedsItsRightOnTheWholeFleet(t *testing.T) {
 	t.Parallel()
 	j, _ := scene(t)
-	w := &Work{Kind: Rule, Operator: "alice", Right: "rules.set"}
+	w := &Work{Kind: Rule, Operator: "alice", Rights: []string{"rules.set"}}
 	allow(t, j, "rules.set", "*")
 	if why := j.Why(w, Anywhere); why != nil {
 		t.Errorf("with the right: %v", why)

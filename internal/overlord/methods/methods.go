@@ -11,6 +11,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/job"
+	"dominion/internal/private"
+	"dominion/internal/steps"
 	"dominion/internal/upgrade"
 	"dominion/module"
 )
@@ -121,6 +123,15 @@ func (c *Catalogue) NewPlan(req job.Request) (*job.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if p.Order.Method == steps.Method { // Every agent that runs steps masks their errors itself.
+		list, err := steps.Parse(p.Args)
+		if err != nil {
+			return nil, private.Error(p.Salt, err)
+		}
+		p.Steps = steps.NewPlan(list, c.Versions)
+		p.Restarts = p.Steps.Restarts
+		return p, nil
+	}
 	p.MaskError = c.errorMaskOf(p)
 	if m, ok := c.Lookup(p.Order.Method); ok {
 		p.Read = m.Effect() == module.Read
@@ -131,6 +142,9 @@ func (c *Catalogue) NewPlan(req job.Request) (*job.Plan, error) {
 
 // LineOf returns the readable line of an order. It masks a field that is secret in any version.
 func (c *Catalogue) LineOf(p *job.Plan) string {
+	if p.Steps != nil {
+		return p.Steps.Line(p.Salt)
+	}
 	if m, ok := c.Table.Lookup(p.Order.Method); ok {
 		return m.Line(p.Salt, p.Args)
 	}
@@ -148,20 +162,19 @@ func (c *Catalogue) errorMaskOf(p *job.Plan) func(string) string {
 	return func(detail string) string { return mask()(detail) }
 }
 
-// maskingSchema returns a schema of a site method in which a field is secret if it is so in any version.
-func (c *Catalogue) maskingSchema(method string) module.Schema {
-	m, known := c.Lookup(method)
-	all := module.Schema{Name: method}
-	if known {
+// Versions returns the schemas of a method, or none. It is a steps.Catalogue.
+func (c *Catalogue) Versions(method string) (versions []module.Schema) {
+	switch m, known := c.Lookup(method); {
+	case m.site != nil:
 		for _, v := range m.site.versions {
-			for _, f := range v.schema.Fields {
-				if i := slices.IndexFunc(all.Fields, func(x module.Field) bool { return x.Name == f.Name }); i < 0 {
-					all.Fields = append(all.Fields, f)
-				} else if f.Secret {
-					all.Fields[i] = f
-				}
-			}
+			versions = append(versions, v.schema)
 		}
+	case known:
+		versions = append(versions, m.builtin.Schema())
 	}
-	return all
+	return versions
+}
+
+func (c *Catalogue) maskingSchema(method string) module.Schema {
+	return steps.MaskingSchema(method, c.Versions(method))
 }

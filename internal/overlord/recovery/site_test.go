@@ -33,6 +33,7 @@ import (
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/overlord/tree"
@@ -69,7 +70,8 @@ func newSite(t *testing.T) *site {
 	ek, hs, jm := events.New(co, tr), hosts.New(co, ac, m, rt, nil), jobs.New(co, ac, m, tr, rt, files.New(co, ac))
 	cm := certs.New(co, certs.Parts{
 		Access: ac, Cluster: cluster.New(co, ac), Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,
-		Rules: rules.New(co, ac, tr),
+		Rules:     rules.New(co, ac, tr),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
 	})
 	sv := New(co, Parts{
 		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm),

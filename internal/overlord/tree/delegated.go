@@ -138,13 +138,13 @@ func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.De
 // checkPolicy refuses a new order unless the policy allows it on all its machines. Once the job has begun, the judge
 // decides for each machine, and the parent gets the results even if it has to ask again.
 func (l *Link) checkPolicy(ctx context.Context, parent string, p *job.Plan) error {
-	denied := l.Access.Policy().AllowAll(p.Operator, p.Order.Method, jobs.NotRefused(p))
+	right, denied := l.Access.Policy().AllowEach(p.Operator, p.Rights(), jobs.NotRefused(p))
 	if len(denied) == 0 {
 		return nil
 	}
 	err := call.Errorf(call.Denied, "the policy of overlord/%s does not let operator/%s call %s on %s%s",
-		l.Config.Name, p.Operator, p.Order.Method, truncate.Bytes(target.Fold(denied), 300),
-		l.Access.Policy().Explain(p.Operator, p.Order.Method))
+		l.Config.Name, p.Operator, right, truncate.Bytes(target.Fold(denied), 300),
+		l.Access.Policy().Explain(p.Operator, right))
 	above := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}
 	l.Access.AuditDenied(ctx, above, session.MethodDelegate, p.Order.Job.String(), err.Detail)
 	return err

@@ -33,6 +33,8 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 		return h.l.Jobs.StopForParent(ctx, h.l.Parent.Name, args)
 	case session.MethodRules:
 		return struct{}{}, h.l.Rules.Inherit(ctx, args)
+	case session.MethodSchedules:
+		return h.l.Schedules.Inherit(ctx, args)
 	case session.MethodEnrolment:
 		return h.l.Streams.EnrolmentForParent(ctx, args)
 	case session.MethodGroups:

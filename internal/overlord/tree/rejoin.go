@@ -34,6 +34,7 @@ func (l *Link) KeepEnrolled(ctx context.Context) {
 		if errors.Is(err, enrol.ErrRejected) { // It was revoked while it was away, so it has no list that says so.
 			l.Jobs.StopInherited()
 			l.Parent.Agent.Dismiss(err.Error())
+			_, _ = l.Schedules.Inherit(ctx, []byte("{}")) // An empty offer is valid.
 			if err := l.Rules.Inherit(ctx, []byte("[]")); err != nil {
 				l.Log.Error("the parent's rules are not removed from the store", "error", err)
 			}

@@ -35,6 +35,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
@@ -281,11 +282,12 @@ func newSub(t *testing.T) *sub {
 	rt := routes.New(co, ac, tr)
 	p := Parts{
 		Access: ac, Methods: m, Routes: rt, Events: events.New(co, tr), Rules: rules.New(co, ac, tr),
-		Jobs: jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Hosts: hosts.New(co, ac, m, rt, nil),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
+		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Hosts: hosts.New(co, ac, m, rt, nil),
 	}
 	p.Certs = certs.New(co, certs.Parts{
 		Access: ac, Cluster: cluster.New(co, ac), Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
-		Routes: rt, Rules: p.Rules,
+		Routes: rt, Rules: p.Rules, Schedules: p.Schedules,
 	})
 	s.Link = New(co, p)
 

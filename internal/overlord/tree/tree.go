@@ -15,6 +15,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/streams"
 )
 
@@ -34,15 +35,16 @@ type Link struct {
 
 // Parts are the components that serve a parent's requests. All are required.
 type Parts struct {
-	Access  *access.Control
-	Certs   *certs.Manager
-	Events  *events.Keeper
-	Hosts   *hosts.Host
-	Jobs    *jobs.Manager
-	Methods *methods.Catalogue
-	Routes  *routes.Router
-	Rules   *rules.Keeper
-	Streams *streams.Service
+	Access    *access.Control
+	Certs     *certs.Manager
+	Events    *events.Keeper
+	Hosts     *hosts.Host
+	Jobs      *jobs.Manager
+	Methods   *methods.Catalogue
+	Routes    *routes.Router
+	Rules     *rules.Keeper
+	Schedules *scheduler.Keeper
+	Streams   *streams.Service
 }
 
 // New returns a Link. An overlord without a parent needs one too.

@@ -1,0 +1,225 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/pki"
+	"dominion/internal/schedules"
+	"dominion/internal/steps"
+	"dominion/module"
+	"dominion/target"
+)
+
+// ScheduleTimes say when a schedule runs; see docs/schedules.md. SetSchedule sets From, and takes a zero Until for one
+// year.
+type ScheduleTimes = schedules.Times
+
+// Schedule is a schedule as the overlord keeps it. Its names are folded.
+type Schedule struct {
+	Name, Signer, Comment string
+	State                 string // It is active, lapsed, revoked, restored, ended or stopped.
+	Target, Exclude       string
+	ScheduleTimes
+	When     string   // It has the times as text.
+	Lines    []string // They describe the steps, with secrets masked.
+	DryRun   bool
+	Machines string            // These run it.
+	Unable   map[string]string // It has the machines that do not, by the reason.
+	MayRun   string            // These must not run it, and have not confirmed that.
+	Next     time.Time         // It is zero if no run follows.
+	LeaseEnd time.Time
+	Missed   int           // It counts the runs that some machine has missed.
+	Runs     []ScheduleRun // These are the last 20, the newest first.
+
+	serial uint64
+	signed schedules.Signed
+}
+
+// ScheduleRun sums up one run of a schedule.
+type ScheduleRun struct {
+	Slot    time.Time
+	Job     call.JobID  // It is zero while results are awaited.
+	Counts  call.Counts // Unreachable machines have missed it.
+	Changed int
+}
+
+// scheduleOf verifies the document, so that an overlord cannot slip in steps for SignSchedule.
+func (c *Conn) scheduleOf(m *apipb.Schedule) (Schedule, error) {
+	root, err := c.Root()
+	if err != nil {
+		return Schedule{}, err
+	}
+	var signed schedules.Signed
+	trust, err := pki.NewTrust(root)
+	if err = cmp.Or(err, json.Unmarshal(m.GetDocument(), &signed)); err != nil {
+		return Schedule{}, err
+	}
+	doc, err := signed.Open(trust)
+	if err != nil {
+		return Schedule{}, err
+	}
+	s := Schedule{
+		Name: doc.Name, Signer: doc.Operator(), Comment: m.GetComment(), State: m.GetState(), Target: doc.Target,
+		Exclude: doc.Exclude, ScheduleTimes: doc.Times, When: doc.DescribeTimes(), Lines: m.GetLines(),
+		DryRun: m.GetDryRun(), Machines: m.GetMachines(), Unable: m.GetUnable(), MayRun: m.GetMayRun(),
+		Next: timeOf(m.GetNextMs()), LeaseEnd: timeOf(m.GetLeaseMs()), Missed: int(m.GetMissed()),
+		serial: doc.Serial, signed: signed,
+	}
+	for _, r := range m.GetRuns() {
+		job, _ := call.ParseJobID(r.GetJob()) // An open run has none.
+		s.Runs = append(s.Runs, ScheduleRun{timeOf(r.GetSlotMs()), job, countsOf(r.GetCounts()), int(r.GetChanged())})
+	}
+	return s, nil
+}
+
+// Schedules lists the schedules by name.
+func (c *Conn) Schedules(ctx context.Context) ([]Schedule, error) {
+	return c.listSchedules(ctx, new(apipb.ListSchedulesRequest))
+}
+
+func (c *Conn) listSchedules(ctx context.Context, req *apipb.ListSchedulesRequest) ([]Schedule, error) {
+	if err := c.needsLevel(ctx, 3, "schedules"); err != nil {
+		return nil, err
+	}
+	resp, err := c.scheduler.ListSchedules(ctx, connect.NewRequest(req))
+	if err != nil {
+		return nil, err
+	}
+	list := make([]Schedule, len(resp.Msg.GetSchedules()))
+	for i, m := range resp.Msg.GetSchedules() {
+		if list[i], err = c.scheduleOf(m); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// Schedule returns one schedule, also for some weeks after it was stopped. Otherwise the error has the code NotFound.
+func (c *Conn) Schedule(ctx context.Context, name string) (Schedule, error) {
+	return c.findSchedule(ctx, name, false)
+}
+
+func (c *Conn) findSchedule(ctx context.Context, name string, withSteps bool) (Schedule, error) {
+	if err := schedules.CheckName(name); err != nil {
+		return Schedule{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	list, err := c.listSchedules(ctx, &apipb.ListSchedulesRequest{Name: name, Steps: withSteps})
+	if err != nil || len(list) != 1 || list[0].Name != name {
+		return Schedule{}, cmp.Or(err, error(call.Errorf(call.Internal, "the overlord sent another schedule than %s", name)))
+	}
+	return list[0], nil
+}
+
+// StopSchedule ends a schedule, and cancels its runs. The result's MayRun names the machines that could not be told.
+func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) {
+	if err := c.needsLevel(ctx, 3, "schedules"); err != nil {
+		return Schedule{}, err
+	}
+	resp, err := c.scheduler.StopSchedule(ctx, connect.NewRequest(&apipb.StopScheduleRequest{Name: name}))
+	if err != nil {
+		return Schedule{}, err
+	}
+	return c.scheduleOf(resp.Msg)
+}
+
+// SignSchedule signs a schedule anew, with the same target and steps. A zero until keeps its end. Of opt, only the
+// confirmation counts.
+func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, opt Options) (Schedule, error) {
+	old, err := c.findSchedule(ctx, name, true)
+	if err != nil {
+		return old, err
+	} else if old.signed.Args == nil {
+		return old, call.Errorf(call.NotFound, "%s was stopped, and its steps are gone; see: dominion schedule set", name)
+	}
+	cl, err := c.Target(old.Target, Options{
+		Exclude: old.Exclude, Comment: old.Comment, Private: call.Private(old.signed.Salt),
+		Confirm: opt.Confirm, Confirmed: opt.Confirmed,
+	})
+	if err != nil {
+		return old, err
+	}
+	if old.Until = cmp.Or(until, old.Until); until.IsZero() && old.Until.Before(time.Now()) {
+		return old, call.Errorf(call.Invalid, "%s has reached its end; give a new one with --until", name)
+	}
+	return cl.setSchedule(ctx, name, old.ScheduleTimes, old.signed.Args)
+}
+
+// SetSchedule adds or replaces a schedule for the target, in the whole tree. A pattern also covers machines that join
+// later. With a group or a filter, the schedule names the machines of today.
+func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTimes, s *Steps) (Schedule, error) {
+	s.file.DryRun = s.DryRun
+	return c.setSchedule(ctx, name, times, s.file.Encode())
+}
+
+func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTimes, args []byte) (Schedule, error) {
+	old, err := c.conn.Schedule(ctx, name)
+	if err != nil && call.CodeOf(err) != call.NotFound {
+		return old, err
+	}
+	times.From, times.Until = time.Now(), cmp.Or(times.Until, time.Now().AddDate(1, 0, 0)).UTC().Truncate(time.Second)
+	if _, err := times.Compile(); err != nil {
+		return old, call.Errorf(call.Invalid, "%v", err)
+	}
+	doc := schedules.Document{Name: name, Times: times, Serial: max(old.serial+1, uint64(time.Now().UnixMilli()))}
+	plan, err := c.conn.planSteps(ctx, args)
+	if err == nil {
+		err = doc.CheckSteps(plan)
+	}
+	if err == nil {
+		err = c.chooseMachines(ctx, &doc, plan)
+	}
+	if err != nil {
+		return old, err
+	}
+	status, err := c.conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	key, cert, noKey := c.conn.Signer()
+	if err = cmp.Or(err, noKey); err != nil {
+		return old, err
+	}
+	doc.Overlord, doc.From = status.Msg.GetName(), time.Now().UTC().Truncate(time.Second)
+	if old.hasSlotsOf(doc) { // Machines whose delay has not passed must still find the last slot.
+		doc.From = doc.From.Add(-min(doc.Spread, doc.From.Sub(old.From)))
+	}
+	signed, err := schedules.Sign(doc, call.NewSalt(c.opt.Private), args, key, cert)
+	text, invalid := json.Marshal(signed)
+	if err = cmp.Or(err, invalid); err != nil {
+		return old, err
+	}
+	req := &apipb.SetScheduleRequest{Document: text, Comment: c.opt.Comment}
+	resp, err := c.conn.scheduler.SetSchedule(ctx, connect.NewRequest(req))
+	if err != nil {
+		return old, err
+	}
+	return c.conn.scheduleOf(resp.Msg)
+}
+
+// hasSlotsOf reports whether a schedule is in force with the machines and times of a new version.
+func (s Schedule) hasSlotsOf(doc schedules.Document) bool {
+	s.From, s.Until, s.Within = doc.From, doc.Until, doc.Within
+	return s.State == "active" && s.ScheduleTimes == doc.Times && s.Target == doc.Target && s.Exclude == doc.Exclude
+}
+
+// chooseMachines sets the document's target, and has today's machines confirmed as for an order.
+func (c *Client) chooseMachines(ctx context.Context, doc *schedules.Document, plan *steps.Plan) error {
+	isPattern := !c.usesGroups() && !c.opt.Narrow && c.opt.Rerun == "" && !c.opt.Sample.on()
+	r, err := c.WithDelegate(true).ResolveTree(ctx)
+	if err != nil && (!isPattern || call.CodeOf(err) != call.NoMatch) {
+		return err
+	}
+	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {
+		doc.Target, doc.Exclude = target.Fold(slices.Concat(r.Names, r.Unknown)), ""
+	}
+	if plan.DryRun || len(r.Names) == 0 {
+		return nil
+	}
+	_, err = c.confirm(ctx, module.Schema{Name: "schedule " + doc.Name, Effect: plan.Effect}, r)
+	return err
+}

@@ -1,0 +1,164 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/steps"
+	"dominion/module"
+)
+
+// MethodSteps is the method of a job with steps.
+const MethodSteps = steps.Method
+
+// Steps is a checked list of steps; see docs/steps.md. Pass it to Client.RunSteps or Client.SetSchedule.
+type Steps struct {
+	// DryRun makes each step show what it would change, as far as its method can.
+	DryRun bool
+
+	file *steps.File
+}
+
+// StepsResult is one machine's output for a list of steps.
+type StepsResult = steps.Result
+
+// StepOutcome is what became of one step.
+type StepOutcome = steps.Outcome
+
+// ParseStepsResult reads the output of a job with steps. It has no steps if the machine has run none.
+func ParseStepsResult(output []byte) StepsResult { return steps.ParseResult(output) }
+
+// ReadSteps reads and checks a file of steps. A mistake is an error with the code Invalid that names its line.
+func (c *Conn) ReadSteps(ctx context.Context, path string) (*Steps, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	defer f.Close()
+	return c.ParseSteps(ctx, path, f)
+}
+
+// ParseSteps is ReadSteps for YAML or JSON from a reader. Errors name path, and local files are relative to it.
+func (c *Conn) ParseSteps(ctx context.Context, path string, text io.Reader) (*Steps, error) {
+	methods, err := c.listVersions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f, err := steps.ReadFile(path, text, methods)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	return &Steps{file: f}, nil
+}
+
+// OneStep returns the list that calls one method. args are those of Client.Call. A zero timeout is the method's.
+func (c *Conn) OneStep(ctx context.Context, method string, args any, timeout time.Duration) (*Steps, error) {
+	raw, err := encodeArgs(args)
+	if err == nil {
+		raw, err = c.plainArgs(ctx, method, raw)
+	}
+	if err != nil {
+		return nil, err
+	}
+	list := steps.List{Steps: []steps.Step{{Call: method, With: raw, TimeoutMs: timeout.Milliseconds()}}}
+	plan, err := c.planSteps(ctx, list.Encode())
+	if err != nil {
+		return nil, err
+	}
+	return &Steps{file: &steps.File{Plan: plan}}, nil
+}
+
+// listVersions returns every version of every method.
+func (c *Conn) listVersions(ctx context.Context) (map[string][]module.Schema, error) {
+	schemas, err := c.Schemas(ctx)
+	methods := make(map[string][]module.Schema, len(schemas))
+	for i := 0; err == nil && i < len(schemas); i++ {
+		methods[schemas[i].Name], err = c.Versions(ctx, schemas[i].Name)
+	}
+	if err == nil && methods[MethodSteps] == nil {
+		err = call.Errorf(call.Unavailable, "the overlord's program is too old for steps and schedules; upgrade it first")
+	}
+	return methods, err
+}
+
+func (c *Conn) planSteps(ctx context.Context, args []byte) (*steps.Plan, error) {
+	list, err := steps.Parse(args)
+	if err != nil {
+		return nil, err
+	}
+	methods, err := c.listVersions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	plan := steps.NewPlan(list, func(method string) []module.Schema { return methods[method] })
+	return plan, plan.Check()
+}
+
+// describeCall returns the schema of one call, and the method by which a maintenance judges it. For steps, both
+// depend on the arguments.
+func (c *Conn) describeCall(
+	ctx context.Context, s module.Schema, args []byte,
+) (_ module.Schema, judged string, _ error) {
+	if s.Name != MethodSteps {
+		return s, s.Name, nil
+	}
+	plan, err := c.planSteps(ctx, args)
+	if err != nil {
+		return s, "", err
+	}
+	s.Effect, s.Timeout = plan.Effect, plan.Timeout.String()
+	return s, plan.Yielding, nil
+}
+
+// StartAtFailure lets the machines of a group begin at the step that failed there, and returns that step's number.
+// It compares the steps before it, so large files must have been sent.
+func (s *Steps) StartAtFailure(job call.JobID, earlier *Group) (int, error) {
+	s.file.Continues = job.String()
+	index, err := s.file.StartAtFailure(earlier.Names, earlier.Output)
+	return index + 1, err
+}
+
+// SendSteps uploads the large files of a list, and returns the arguments of MethodSteps.
+func (c *Conn) SendSteps(ctx context.Context, s *Steps, opt SendOptions) (json.RawMessage, error) {
+	opt.Defer = false
+	for _, u := range s.file.Uploads {
+		if u.Script != nil {
+			if err := c.SendContent(ctx, u.Script); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		sent, err := c.Send(ctx, u.Path, opt)
+		if err != nil {
+			return nil, err
+		}
+		if len(sent.LeftOut) > 0 {
+			return nil, fmt.Errorf("%s is neither a file, a directory nor a link", sent.LeftOut[0])
+		}
+		s.file.SetManifest(u.Step, sent.Manifest, sent.ManifestSize)
+	}
+	s.file.DryRun = s.DryRun
+	return s.file.Encode(), nil
+}
+
+// SendContent uploads bytes that an order names by their digest, such as a large script.
+func (c *Conn) SendContent(ctx context.Context, content []byte) error {
+	s := &sender{c: c, opt: SendOptions{Reconnect: DefaultReconnect}, out: new(Sent), all: int64(len(content))}
+	_, err := s.content(ctx, &source{at: bytes.NewReader(content), size: s.all})
+	return err
+}
+
+// RunSteps is Call for a list of steps. While a machine works, a Recent event names each step that it begins.
+func (c *Client) RunSteps(ctx context.Context, s *Steps) (*Job, error) {
+	args, err := c.conn.SendSteps(ctx, s, SendOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return c.Call(ctx, MethodSteps, args)
+}

@@ -1,0 +1,16 @@
+"""Steps come from a list or a file, and schedules take them too."""
+
+import pathlib
+
+import dominion
+
+fleet = dominion.Client(delegate=True)
+steps = [{"id": "sum", "call": "test.add", "with": {"a": 1, "b": 2}}, {"run": ["echo", "\N{GRINNING FACE}"]}]
+for machine, result in fleet.steps("top-1,low-1", steps, batch="1").results().items():
+    print(machine, [step["status"] for step in result["steps"]], ascii(result["steps"][1]["result"]["stdout"]))
+file = pathlib.Path("steps.yaml")
+file.write_text("- run: exit 3\n")
+print([(a.status, a.reason) for a in fleet.steps("low-1", file)])
+print(fleet.set_schedule("sum", "top-*", steps, cron="0 3 * * *", zone="Asia/Tokyo")["machines"])
+print([(s["name"], s["when"]) for s in fleet.schedules()])
+print(fleet.sign_schedule("sum", until="2y")["state"], fleet.stop_schedule("sum")["state"])

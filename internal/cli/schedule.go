@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/document"
+	"dominion/internal/phrase"
+	"dominion/internal/ui"
+)
+
+func (a *App) scheduleCmd() *cobra.Command {
+	return ParentCommand("schedule", "Run a command, a method or steps again and again",
+		`You sign a schedule once, and each machine runs it by its own clock, also while
+the overlord is away. Each run becomes a job. A machine that fails or misses a
+run has an event until its next good one.
+
+A schedule ends if you are revoked, and rests where the policy denies a step.`,
+		`  # Trim the disks each Sunday night
+  dominion schedule set trim 'db*' --cron '0 3 * * 0' -- fstrim -a
+  # See the next and the last runs
+  dominion schedule list`,
+		a.scheduleSetCmd(), a.scheduleListCmd(), a.scheduleShowCmd(), a.scheduleStopCmd(), a.scheduleSignCmd())
+}
+
+func (a *App) completeSchedule(cmd *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(words) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return a.Ask(cmd, func(ctx context.Context, conn *client.Conn) (names []string, _ error) {
+		list, err := conn.Schedules(ctx)
+		for _, s := range list {
+			names = append(names, s.Name)
+		}
+		return names, err
+	})
+}
+
+func (a *App) scheduleListCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the schedules with their next and last runs",
+		Long: "MISSED counts the runs since the last signing that some machine has missed.",
+		Example: `  # List all schedules
+  dominion schedule list`,
+		Args: Args(0, 0, "nothing"),
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+			list, err := conn.Schedules(ctx)
+			if err != nil {
+				return err
+			}
+			rows := make([]document.Schedule, len(list))
+			for i, s := range list {
+				rows[i] = document.ScheduleOf(s)
+			}
+			return List(a, "schedules", rows, []string{"NAME", "STATE", "SIGNER", "TARGET", "NEXT", "MISSED", "LAST RUN"},
+				func(d document.Schedule) []string {
+					last := ""
+					if len(d.Runs) > 0 {
+						last = phrase.StampOf(d.Runs[0].Slot) + ": " + d.DescribeRun(d.Runs[0])
+					}
+					return []string{
+						d.Name, d.State, d.Signer, ShortTarget(describeTargetOf(d)), phrase.StampOf(d.Next), strconv.Itoa(d.Missed), last,
+					}
+				})
+		}),
+	}
+}
+
+func (a *App) scheduleShowCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "show NAME", Short: "Show a schedule's steps, machines and last runs",
+		Example: `  # Find the job of last night's run
+  dominion schedule show trim`,
+		Args: Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			s, err := conn.Schedule(ctx, words[0])
+			if err != nil {
+				return err
+			}
+			return a.showSchedule(s)
+		}),
+	}
+}
+
+func (a *App) scheduleStopCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "stop NAME", Short: "End a schedule, and cancel its runs",
+		Long: `A line with MAY RUN names the machines that could not be told. Another
+operator's schedule needs the right overlord.schedules.`,
+		Example: `  # End a schedule
+  dominion schedule stop trim`,
+		Args: Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			s, err := conn.StopSchedule(ctx, words[0])
+			switch {
+			case err != nil:
+				return err
+			case a.Output != OutText:
+				return a.Document(document.ScheduleOf(s))
+			case s.MayRun != "":
+				return a.Text("stopped %s\nMAY RUN on %s, not reached, until %s\n", s.Name, s.MayRun, phrase.LocalStamp(s.LeaseEnd))
+			}
+			return a.Text("stopped %s\n", s.Name)
+		}),
+	}
+}
+
+func describeTargetOf(d document.Schedule) string {
+	return strings.TrimSuffix(d.Target+" -x "+d.Exclude, " -x ")
+}
+
+func (a *App) showSchedule(s client.Schedule) error {
+	d := document.ScheduleOf(s)
+	if a.Output != OutText {
+		return a.Document(d)
+	}
+	var t ui.Table
+	add := func(shown bool, name, value string) {
+		if shown && value != "" {
+			t = append(t, []string{name, value})
+		}
+	}
+	add(true, "schedule", d.Name+", "+d.State+", signed by "+d.Signer)
+	add(true, "comment", d.Comment)
+	add(true, "target", describeTargetOf(d))
+	add(d.State == "active", "machines", cmp.Or(phrase.CountedNames(d.Machines), "none at present"))
+	for _, u := range d.Unable {
+		add(true, "unable", u.Machines+": "+u.Reason)
+	}
+	add(d.MayRun != "", "MAY RUN", "as it was before on "+d.MayRun+", not reached")
+	add(true, "when", d.When)
+	add(s.Spread > 0, "spread", phrase.Duration(s.Spread))
+	add(s.Within > 0, "within", phrase.Duration(s.Within))
+	add(d.Next != nil, "next", phrase.LocalStamp(s.Next))
+	add(true, "until", phrase.LocalStamp(s.Until))
+	add(d.DryRun, "dry run", "a machine has an event while a step would change something")
+	for i, line := range d.Steps {
+		add(true, fmt.Sprint("step ", i+1), line)
+	}
+	for _, r := range d.Runs {
+		outcome := strings.TrimSuffix(d.DescribeRun(r)+"; job "+ui.ShortJobID(r.Job), "; job ")
+		add(true, "run", phrase.LocalStamp(*r.Slot)+": "+outcome)
+	}
+	return a.Write([]byte(a.FormatPairs(t)))
+}

@@ -1,0 +1,286 @@
+package scheduler
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/mask"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/phrase"
+	"dominion/internal/policy"
+	"dominion/internal/private"
+	"dominion/internal/schedules"
+	"dominion/internal/steps"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// maxVersions limits the entries, with those that have ended.
+const maxVersions = 10 * schedules.Max
+
+func (k *Keeper) newEntry(signed schedules.Signed) (*entry, *steps.Plan, error) {
+	doc, err := signed.Open(k.Trust)
+	if err != nil {
+		return nil, nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	list, err := steps.Parse(signed.Args)
+	if err != nil {
+		return nil, nil, err
+	}
+	p, now := steps.NewPlan(list, k.Methods.Versions), time.Now()
+	e := &entry{Opened: doc, signed: signed, state: state{
+		State: active, Since: now, Cursor: now.Add(confirmTime), Restore: k.Storage.Restore().Ended,
+		Line: p.Line(signed.Salt), Rights: p.Methods(), Timeout: p.Timeout, DryRun: p.DryRun,
+	}}
+	for i := range p.Steps {
+		e.Lines = append(e.Lines, p.StepLine(i, signed.Salt))
+	}
+	return e, p, nil
+}
+
+// describeSetting has no arguments, since audit redact reaches only the records of runs.
+func (e *entry) describeSetting(actor string) *auditpb.Record {
+	detail := fmt.Sprintf("%.1000s on %.1000s, %s, until %s; signed by %s; id %.12s", strings.Join(e.Rights, ", "),
+		e.DescribeTarget(), e.DescribeTimes(), phrase.StampOf(&e.Until), e.Signer.Identity, e.ID)
+	return &auditpb.Record{
+		Actor: actor, Action: "schedule.set", Subject: "schedule/" + e.Name, Detail: detail,
+		Statement: []byte(encode(e.signed.WithoutSteps())),
+	}
+}
+
+// SetSchedule implements ScheduleServiceHandler.
+func (k *Keeper) SetSchedule(
+	ctx context.Context, r *connect.Request[apipb.SetScheduleRequest],
+) (*connect.Response[apipb.Schedule], error) {
+	e, err := k.readRequest(ctx, r.Msg)
+	if err != nil {
+		return nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	old := k.findLocked(e.Name)
+	if err := k.admitLocked(ctx, e, old); err != nil {
+		return nil, err
+	}
+	rows := []store.Schedule{e.row()}
+	if old != nil && old.State != stopped {
+		gone := *old
+		gone.setEnd(replaced)
+		rows = append(rows, gone.row())
+	}
+	// Memory must learn the outcome.
+	sure, record := context.WithoutCancel(ctx), e.describeSetting(caller.From(ctx).Actor())
+	if err := k.db().Update(sure, func(tx *store.Tx) error {
+		_, err := tx.Audit(record)
+		for _, row := range rows {
+			err = errors.Join(err, tx.PutSchedule(sure, row))
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	if len(rows) > 1 {
+		old.setEnd(replaced)
+	}
+	k.addLocked(e)
+	k.awaitPeersLocked(ctx, confirmTime)
+	return connect.NewResponse(k.describeLocked(e)), nil
+}
+
+// readRequest makes the checks that need no other schedule.
+func (k *Keeper) readRequest(ctx context.Context, r *apipb.SetScheduleRequest) (*entry, error) {
+	if err := cmp.Or(k.checkIsTop(), k.Storage.CheckNotHeld()); err != nil {
+		return nil, err
+	}
+	if k.Keys.Root == nil {
+		return nil, call.Errorf(call.Unavailable, "a schedule needs the root key, which this standby host lacks")
+	}
+	var signed schedules.Signed
+	if err := json.Unmarshal(r.Document, &signed); err != nil {
+		return nil, call.Errorf(call.Invalid, "document: %v", err)
+	}
+	e, plan, err := k.newEntry(signed)
+	switch c, now := caller.From(ctx), time.Now(); {
+	case err != nil:
+		return nil, err
+	case e.Signer.Identity != c.Identity || now.After(e.Signer.Leaf.NotAfter):
+		return nil, call.Errorf(call.Denied, "the schedule is not signed with a valid certificate of %s", c.Identity)
+	case e.Overlord != k.Config.Name:
+		return nil, call.Errorf(call.Invalid, "the schedule is for another overlord, %.80q", e.Overlord)
+	case now.Sub(e.From).Abs() > call.Tolerance+e.Spread || e.Serial > 1<<53:
+		return nil, call.Errorf(call.ClockSkew, "it was signed at %s, and the overlord's clock shows %s",
+			phrase.StampOf(&e.From), phrase.StampOf(&now))
+	}
+	e.Comment = truncate.Line(mask.Text(r.Comment), call.MaxComment)
+	e.Lease, err = schedules.SignLease(k.Keys.Root, e.ID, time.Now())
+	return e, cmp.Or(err, k.Access.NotRevoked(e.Signer), private.Error(signed.Salt, e.CheckSteps(plan)))
+}
+
+func (k *Keeper) checkIsTop() error {
+	if k.Parent != nil {
+		return call.Errorf(call.Invalid, "the top overlord keeps all schedules, also for the machines of this one")
+	}
+	return nil
+}
+
+// admitLocked checks the rights and the limits. old may be nil.
+func (k *Keeper) admitLocked(ctx context.Context, e, old *entry) error {
+	c, rights := caller.From(ctx), k.Access.Policy()
+	known := without(k.Fleet.Names(), slices.Sorted(slices.Values(k.Fleet.Subs())))
+	for _, sub := range k.Fleet.Subs() {
+		known = slices.Concat(known, k.below[sub], k.Routes.MachinesBelow(sub))
+	}
+	slices.Sort(known)
+	machines := e.Among(slices.Compact(known))
+	for _, right := range e.Rights {
+		denied := rights.AllowAll(c.Name, right, machines)
+		if !c.Local && (denied != nil || !rights.Somewhere(c.Name, right)) {
+			where := cmp.Or(target.Fold(denied), "any machine")
+			k.Access.AuditDenied(ctx, c, right, "schedule/"+e.Name, "policy, for "+where)
+			return call.Errorf(call.Denied, "operator %q may not call %s on %s%s", c.Name, right, where,
+				rights.Explain(c.Name, right))
+		}
+	}
+	if old != nil && old.State != stopped {
+		if err := k.admitOwner(ctx, old); err != nil {
+			return err
+		}
+	}
+	if old != nil && e.Serial <= old.Serial {
+		return call.Errorf(call.Conflict, "somebody has just changed the schedule %s; try again", e.Name)
+	}
+	return k.makeRoomLocked(ctx, old)
+}
+
+func (k *Keeper) makeRoomLocked(ctx context.Context, replacing *entry) error {
+	var oldest *entry
+	count := 0
+	for _, e := range k.entries {
+		switch {
+		case e == replacing:
+		case e.isLive() || e.awaitsSigner():
+			count++
+		case len(e.Open) == 0 && (oldest == nil || e.Since.Before(oldest.Since)):
+			oldest = e
+		}
+	}
+	switch full := len(k.entries) >= maxVersions; {
+	case count >= schedules.Max, full && oldest == nil:
+		return call.Errorf(call.TooMany, "the overlord keeps at most %d schedules; see: dominion schedule stop",
+			schedules.Max)
+	case full:
+		return k.removeLocked(ctx, oldest)
+	}
+	return nil
+}
+
+// admitOwner returns nil if the caller has signed a schedule, or has the right to those of others.
+func (k *Keeper) admitOwner(ctx context.Context, e *entry) (err error) {
+	if caller.From(ctx).Name != e.Operator() {
+		_, err = k.Access.Admit(ctx, policy.Schedules, "schedule/"+e.Name)
+	}
+	return err
+}
+
+func errNoSchedule(name string) error {
+	return call.Errorf(call.NotFound, "there is no schedule %.60q; see: dominion schedule list", name)
+}
+
+// StopSchedule implements ScheduleServiceHandler.
+func (k *Keeper) StopSchedule(
+	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
+) (*connect.Response[apipb.Schedule], error) {
+	if err := k.checkIsTop(); err != nil {
+		return nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	e := k.findLocked(r.Msg.Name)
+	if e == nil {
+		return nil, errNoSchedule(r.Msg.Name)
+	}
+	if err := k.admitOwner(ctx, e); err != nil {
+		return nil, err
+	}
+	err := k.endLocked(ctx, e, stopped, caller.From(ctx).Actor())
+	if k.awaitPeersLocked(ctx, confirmTime); err != nil {
+		return nil, call.Errorf(call.Unavailable, "%s is stopped, but only until the overlord restarts: %s; "+
+			"repeat the command when that is mended", e.Name, call.DetailOf(err))
+	}
+	return connect.NewResponse(k.describeLocked(e)), nil
+}
+
+// ListSchedules implements ScheduleServiceHandler.
+func (k *Keeper) ListSchedules(
+	ctx context.Context, r *connect.Request[apipb.ListSchedulesRequest],
+) (*connect.Response[apipb.ListSchedulesResponse], error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	out := new(apipb.ListSchedulesResponse)
+	if r.Msg.Name == "" {
+		for _, e := range k.entries {
+			if k.findLocked(e.Name) == e && (e.signed.Args != nil || k.listMayRunLocked(e.Name) != "") {
+				out.Schedules = append(out.Schedules, k.describeLocked(e))
+			}
+		}
+		return connect.NewResponse(out), nil
+	}
+	e := k.findLocked(r.Msg.Name)
+	if e == nil {
+		return nil, errNoSchedule(r.Msg.Name)
+	}
+	if out.Schedules = append(out.Schedules, k.describeLocked(e)); r.Msg.Steps {
+		if err := cmp.Or(k.checkIsTop(), k.admitOwner(ctx, e)); err != nil {
+			return nil, err
+		}
+		out.Schedules[0].Document = []byte(encode(e.signed))
+	}
+	return connect.NewResponse(out), nil
+}
+
+// describeLocked includes the runs of earlier versions.
+func (k *Keeper) describeLocked(e *entry) *apipb.Schedule {
+	out := &apipb.Schedule{
+		Document: []byte(encode(e.signed.WithoutSteps())), State: e.State, Comment: e.Comment, Lines: e.Lines,
+		DryRun: e.DryRun, Machines: e.Machines, Unable: make(map[string]string), MayRun: k.listMayRunLocked(e.Name),
+		LeaseMs: apipb.Millis(e.lease.End()), Missed: uint64(max(e.Missed, 0)),
+	}
+	if e.State == active {
+		out.NextMs = apipb.Millis(e.Next(time.Now()))
+	}
+	for why, machines := range e.unable {
+		out.Unable[why] = fold(machines)
+	}
+	add := func(s summary, job string) {
+		out.Runs = append(out.Runs, &apipb.ScheduleRun{
+			SlotMs: apipb.Millis(s.Slot), Job: job, Counts: jobs.CountsPB(s.Counts), Changed: uint64(s.Changed),
+		})
+	}
+	for _, version := range k.entries {
+		if version.Name != e.Name {
+			continue
+		}
+		for _, s := range version.Closed {
+			add(s, version.JobOf(s.Slot).String())
+		}
+		for _, r := range version.Open {
+			add(r.summary, "")
+		}
+	}
+	slices.SortFunc(out.Runs, func(a, b *apipb.ScheduleRun) int { return cmp.Compare(b.SlotMs, a.SlotMs) })
+	out.Runs = out.Runs[:min(len(out.Runs), maxShown)]
+	return out
+}

@@ -1,0 +1,256 @@
+// Package scheduler keeps the schedules that operators sign, offers them to the machines, and makes jobs of their
+// results. It starts no run. internal/steps/DESIGN.md has the invariants.
+package scheduler
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/schedules"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+// The states of a schedule. Only an active one is offered.
+const (
+	active    = "active"
+	lapsed    = "lapsed" // Its lease has ended. It is active again with a new one.
+	revoked   = "revoked"
+	restored  = "restored"
+	ended     = "ended"
+	stopped   = "stopped"
+	replaced  = "replaced"
+	withdrawn = "withdrawn" // The parent offers it no more.
+)
+
+const metaTree = "schedule_tree" // Its value is a tree in JSON.
+
+// Keeper serves dominion.v1.ScheduleService.
+type Keeper struct {
+	*core.Core
+	Parts
+	judge *judge.Judge
+
+	arrived atomic.Bool  // The store may have unseen runs.
+	waiting atomic.Int64 // It estimates the bytes of the runs in the store.
+	resend  atomic.Bool  // Some peer may need an offer.
+	notices atomic.Pointer[[]*apipb.Notice]
+
+	mu         sync.Mutex
+	entries    []*entry // They are sorted by name, and then by serial.
+	unreadable int      // So many stored schedules could not be loaded.
+	tree       tree
+	treeDirty  bool
+	grounds    grounds             // The last plan was made on these.
+	version    int                 // It grows with each plan.
+	via        map[string]string   // It has the peer of each machine.
+	below      map[string][]string // It has the sorted machines of each sub-overlord.
+	// These sorted machines may have schedules: the parent has judged them, if there is one.
+	judged      []string
+	peers       map[string]*peer
+	offering    int                   // So many peers have an offer under way.
+	problems    map[problemKey]string // It has the value of each open event.
+	toldParent  schedules.Receipt
+	toldVersion int // That receipt holds for this plan.
+
+	nextReport time.Time // The caller of Forward owns it.
+}
+
+// Parts are the components that a Keeper needs. All are required.
+type Parts struct {
+	Access  *access.Control
+	Events  *events.Keeper
+	Methods *methods.Catalogue
+	Routes  *routes.Router
+}
+
+// tree holds the last words of the neighbours, which count while they are away.
+type tree struct {
+	Receipts map[string]schedules.Receipt `json:"receipts"` // Empty ones are left out.
+	Offer    schedules.Offer              `json:"offer"`    // It is the parent's.
+}
+
+// entry is one version of a schedule.
+type entry struct {
+	*schedules.Opened
+	state
+	signed schedules.Signed
+	dirty  bool // The state has changed since it was stored.
+
+	lease           schedules.Lease
+	strayedAt       time.Time           // A machine was last added to MayRun then.
+	renewAt         time.Time           // The next attempt to renew the lease is due then.
+	allowed, denied []string            // They are sorted, and together all machines of the target.
+	unable          map[string][]string // It has the machines that do not run the schedule, by the reason.
+	newest          map[string]int64    // It has the Unix time of the slot that decides each machine's event.
+}
+
+// state is the stored part of an entry. Its names are folded.
+type state struct {
+	State   string        `json:"state"`
+	Since   time.Time     `json:"since"`
+	Restore time.Time     `json:"restore,omitzero"` // The last restore before its signing ended then.
+	Lease   []byte        `json:"lease"`
+	Comment string        `json:"comment,omitempty"`
+	Line    string        `json:"line"`
+	Lines   []string      `json:"lines"`
+	Rights  []string      `json:"rights"`
+	Timeout time.Duration `json:"timeout_ns"`
+	DryRun  bool          `json:"dry_run,omitempty"`
+	Halted  bool          `json:"halted,omitempty"` // Its signer was removed.
+
+	Machines    string    `json:"machines,omitempty"` // These run it.
+	MayRun      string    `json:"may_run,omitempty"`  // These did, and have not confirmed the end.
+	MayRunUntil time.Time `json:"may_run_until,omitzero"`
+
+	Cursor  time.Time `json:"cursor"` // Each slot up to this time has a run.
+	Open    []*run    `json:"open,omitempty"`
+	Closed  []summary `json:"closed,omitempty"`  // The newest is last.
+	Missing string    `json:"missing,omitempty"` // These have missed the last run.
+	Missed  int       `json:"missed,omitempty"`
+}
+
+// New returns a Keeper. Load reads its state.
+func New(co *core.Core, parts Parts) *Keeper {
+	return &Keeper{
+		Core: co, Parts: parts, judge: judge.New(co, parts.Access), peers: make(map[string]*peer),
+		tree: tree{Receipts: make(map[string]schedules.Receipt)},
+	}
+}
+
+// Load reads the stored schedules. It needs the fleet and the map.
+func (k *Keeper) Load(ctx context.Context) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	rows, err := k.db().Schedules(ctx)
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
+		e := new(entry)
+		err := errors.Join(json.Unmarshal(row.Document, &e.signed), json.Unmarshal([]byte(row.State), &e.state))
+		if err == nil {
+			e.Opened, err = e.signed.Open(k.Trust)
+		}
+		if err != nil {
+			k.unreadable++
+			k.Log.Error("stored schedule not used", "id", row.ID, "error", err)
+			continue
+		}
+		k.addLocked(e)
+	}
+	if text, err := k.db().Meta(ctx, metaTree); err == nil {
+		_ = json.Unmarshal([]byte(text), &k.tree) // The neighbours say it again.
+	}
+	k.arrived.Store(true)
+	k.planLocked()
+	return errors.Join(k.loadProblemsLocked(ctx), k.loadOpenRunsLocked(ctx))
+}
+
+func (k *Keeper) addLocked(e *entry) {
+	e.lease = schedules.OpenLease(k.Trust.Root(), e.ID, e.Lease)
+	k.entries, e.newest = append(k.entries, e), make(map[string]int64)
+	slices.SortFunc(k.entries, func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Serial, b.Serial))
+	})
+	k.replanLocked()
+}
+
+// findLocked returns the newest entry that has a word as its name or id, or nil.
+func (k *Keeper) findLocked(word string) *entry {
+	for _, e := range slices.Backward(k.entries) {
+		if e.Name == word || e.ID == word {
+			return e
+		}
+	}
+	return nil
+}
+
+// Tend does the work of one second.
+func (k *Keeper) Tend(ctx context.Context) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.Storage.Held() { // The schedules are the backup's, so machines keep their own until root has decided.
+		return nil
+	}
+	err := k.reviewLocked(ctx)
+	if k.distributeLocked(); k.Parent == nil {
+		err = errors.Join(err, k.settleRunsLocked(ctx), k.closeVoidProblemsLocked(ctx))
+	}
+	k.publishNoticesLocked()
+	return errors.Join(err, k.saveLocked(ctx))
+}
+
+func (k *Keeper) saveLocked(ctx context.Context) error {
+	dirty := slices.DeleteFunc(slices.Clone(k.entries), func(e *entry) bool { return !e.dirty })
+	if len(dirty) == 0 && !k.treeDirty {
+		return nil
+	}
+	rows, neighbours := make(map[string]string), ""
+	for _, e := range dirty {
+		rows[e.ID] = encode(e.state)
+	}
+	if k.treeDirty {
+		neighbours = encode(k.tree)
+	}
+	err := k.db().Update(ctx, func(tx *store.Tx) (err error) {
+		for id, text := range rows {
+			err = errors.Join(err, tx.SetScheduleState(ctx, id, text))
+		}
+		if neighbours != "" {
+			err = errors.Join(err, tx.SetMeta(ctx, metaTree, neighbours))
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, e := range dirty {
+		e.dirty = false
+	}
+	k.treeDirty = false
+	return nil
+}
+
+func (e *entry) row() store.Schedule {
+	return store.Schedule{ID: e.ID, Document: []byte(encode(e.signed)), State: encode(e.state)}
+}
+
+func encode(v any) string {
+	text, _ := json.Marshal(v) // The values hold only texts, numbers and times that JSON has brought.
+	return string(text)
+}
+
+// unfold returns sorted names, and none for a text that a peer has garbled.
+func unfold(folded string) []string {
+	names, _ := target.Unfold(folded)
+	slices.Sort(names)
+	return names
+}
+
+func contains(sorted []string, name string) bool {
+	_, found := slices.BinarySearch(sorted, name)
+	return found
+}
+
+func filter(names []string, keep func(string) bool) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !keep(name) })
+}
+
+// without returns the names that a sorted list lacks.
+func without(names, sorted []string) []string {
+	return filter(names, func(name string) bool { return !contains(sorted, name) })
+}

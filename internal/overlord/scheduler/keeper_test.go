@@ -1,0 +1,164 @@
+package scheduler
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/pki"
+	"dominion/internal/schedules"
+)
+
+// site is a Keeper with a real store, two machines without sessions, and ann's daily schedule ping.
+type site struct {
+	*Keeper
+	t *testing.T
+}
+
+func (s *site) must(err error) {
+	if s.t.Helper(); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func withSite(t *testing.T, test func(*testing.T, *site)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		co, s := coretest.Open(t), &site{t: t}
+		co.Fleet.Load([]string{"m1", "m2"}, nil)
+		m, err := methods.New(co)
+		s.must(err)
+		ac := access.New(co, m)
+		tr := targets.New(co, ac)
+		s.Keeper = New(co, Parts{Access: ac, Events: events.New(co, tr), Methods: m, Routes: routes.New(co, ac, tr)})
+		s.restart()
+		s.must(s.set("ping", 365*day))
+		test(t, s)
+	})
+}
+
+func (s *site) restart() {
+	s.Keeper = New(s.Core, s.Parts)
+	s.must(s.Load(s.t.Context()))
+}
+
+// set signs with a certificate that the store does not know, so no lease is renewed.
+func (s *site) set(name string, life time.Duration) error {
+	ann, now := pki.Identity{Role: pki.Operator, Name: "ann"}, time.Now()
+	key, err := pki.NewKey()
+	s.must(err)
+	cert, err := s.Keys.Root.Sign(pki.Template{Identity: ann, PublicKey: key.Public()}, now)
+	s.must(err)
+	signed, err := schedules.Sign(schedules.Document{
+		Overlord: s.Config.Name, Name: name, Serial: uint64(now.Unix()), Target: "m*",
+		Times: schedules.Times{Every: day, From: now, Until: now.Add(life)},
+	}, call.NewSalt(false), []byte(`{"steps":[{"call":"test.ping"}]}`), key, cert.Raw)
+	s.must(err)
+	_, err = s.SetSchedule(caller.With(context.Background(), caller.Caller{Identity: ann}),
+		connect.NewRequest(&apipb.SetScheduleRequest{Document: []byte(encode(signed))}))
+	return err
+}
+
+func (s *site) pass(d time.Duration) {
+	time.Sleep(d)
+	s.must(s.Tend(s.t.Context()))
+}
+
+func (s *site) report(from, machine string, code call.Code) {
+	run := schedules.Run{Schedule: s.findLocked("ping").ID, Slot: time.Now().Truncate(day), Machine: machine, Code: code}
+	report := encode(schedules.Report{Runs: []schedules.Run{run}})
+	s.must(s.Receive(s.t.Context(), pki.Identity{Role: pki.Minion, Name: from}, []byte(report)))
+	s.pass(time.Second)
+}
+
+func (s *site) want(text string) {
+	s.t.Helper()
+	d := s.describeLocked(s.findLocked("ping"))
+	c := d.Runs[0].Counts
+	if got := fmt.Sprintf("%d ok, %d failed, %d missed, %v", c.Answered, c.Failed, d.Missed, s.problems); got != text {
+		s.t.Errorf("%s; want %s", got, text)
+	}
+}
+
+func TestResultCountsOnceAndOnlyFromItsMachine(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		s.pass(day)
+		s.report("m1", "m1", call.Failed)
+		s.restart()
+		s.report("m1", "m1", call.OK)
+		s.report("m1", "m2", call.OK)
+		s.want("0 ok, 1 failed, 0 missed, map[{ping m1}:failed]")
+	})
+}
+
+func TestLateResultClosesTheEvent(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		s.pass(day)
+		s.report("m1", "m1", call.OK)
+		s.pass(time.Hour)
+		s.want("1 ok, 0 failed, 1 missed, map[{ping m2}:missed]")
+		for range 2 {
+			s.report("m2", "m2", call.OK)
+			s.want("2 ok, 0 failed, 0 missed, map[]")
+		}
+	})
+}
+
+func TestScheduleLapsesWithoutItsSignerAfterAWarning(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		for _, want := range []string{"active false", "active true", "lapsed true"} {
+			s.pass(11 * day)
+			if got := fmt.Sprint(s.findLocked("ping").State, " ", len(s.Notices()) > 0); got != want {
+				t.Errorf("state and warning are %s; want %s: %v", got, want, s.Notices())
+			}
+		}
+	})
+}
+
+func TestFullOverlordStillReplacesASchedule(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		for i := range schedules.Max - 1 {
+			s.must(s.set(fmt.Sprint("s", i), day))
+		}
+		more, replayed := s.set("more", day), s.set("ping", day)
+		if call.CodeOf(more) != call.TooMany || call.CodeOf(replayed) != call.Conflict {
+			t.Error(more, replayed)
+		}
+		s.pass(time.Second)
+		s.must(s.set("ping", day))
+	})
+}
+
+func TestScheduleWarnsBeforeItsEnd(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.must(s.set("short", 10*day))
+		if s.pass(9*day + time.Hour); !strings.Contains(fmt.Sprint(s.Notices()), "short ends at") {
+			t.Error(s.Notices())
+		}
+		if s.pass(day); s.findLocked("short").State != ended || len(s.Notices()) > 0 {
+			t.Error(s.findLocked("short").State, s.Notices())
+		}
+	})
+}
+
+func TestNewestSlotDecidesTheEvent(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		time.Sleep(2 * day)
+		s.report("m1", "m1", call.OK)
+		s.want("1 ok, 0 failed, 1 missed, map[{ping m2}:missed]")
+	})
+}

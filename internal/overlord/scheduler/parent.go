@@ -1,0 +1,146 @@
+package scheduler
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/schedules"
+	"dominion/internal/session"
+	"dominion/internal/store"
+)
+
+const (
+	belowTime   = time.Second        // A sub-overlord waits so long for its machines, and reports the others later.
+	reportEvery = 2 * fleet.AskEvery // The other half of its requests is for events and certificates.
+)
+
+// Inherit answers session.schedules on a sub-overlord.
+func (k *Keeper) Inherit(ctx context.Context, raw []byte) (schedules.Receipt, error) {
+	var offer schedules.Offer
+	if json.Unmarshal(raw, &offer) != nil || len(offer.Grants) > schedules.Max ||
+		len(offer.Documents) > len(offer.Grants) {
+		return schedules.Receipt{}, call.Errorf(call.Invalid, "the offer cannot be read, or has too many schedules")
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var err error
+	for _, signed := range offer.Documents {
+		err = errors.Join(err, k.adoptLocked(ctx, signed))
+	}
+	offer.Documents = nil
+	k.tree.Offer, k.treeDirty = offer, true
+	k.replanLocked()
+	var lacks []string
+	granted := make(map[string]bool)
+	for _, g := range offer.Grants {
+		e := k.findLocked(g.ID)
+		if granted[g.ID] = true; e == nil || e.State == withdrawn {
+			lacks = append(lacks, g.ID)
+		} else if !slices.Equal(e.Lease, g.Lease) {
+			k.setLeaseLocked(e, g.Lease)
+		}
+	}
+	for _, e := range k.entries {
+		awaitsSuccessor := len(lacks) > 0 && slices.Contains(offer.Finish, e.ID)
+		if !granted[e.ID] && !awaitsSuccessor && e.State != withdrawn {
+			err = errors.Join(err, k.endLocked(ctx, e, withdrawn, "overlord/"+k.Parent.Name))
+		}
+	}
+	if err = errors.Join(err, k.saveLocked(store.Urgent(ctx))); err != nil {
+		k.Log.Warn("schedules of the parent not all stored", "error", err)
+	}
+	k.awaitPeersLocked(ctx, belowTime)
+	receipt := k.makeReceiptLocked()
+	k.toldParent, receipt.Lacks = receipt, lacks
+	return receipt, nil
+}
+
+func (k *Keeper) adoptLocked(ctx context.Context, signed schedules.Signed) error {
+	e, _, err := k.newEntry(signed)
+	if err != nil {
+		return err
+	}
+	old := k.findLocked(e.ID)
+	if old != nil && old.State != withdrawn || old == nil && len(k.entries) >= 2*maxVersions {
+		return nil
+	}
+	record, row := e.describeSetting("overlord/"+k.Parent.Name), e.row()
+	if err := k.db().Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Audit(record)
+		return errors.Join(err, tx.PutSchedule(ctx, row))
+	}); err != nil {
+		return err
+	}
+	if old != nil {
+		e.MayRun, e.MayRunUntil = old.MayRun, old.MayRunUntil
+		k.entries = slices.DeleteFunc(k.entries, func(other *entry) bool { return other == old })
+	}
+	k.addLocked(e)
+	return nil
+}
+
+func (k *Keeper) makeReceiptLocked() schedules.Receipt {
+	all := slices.Collect(maps.Keys(k.via))
+	r := schedules.Receipt{
+		Machines: fold(all), Resting: fold(filter(all, k.isRestingLocked)), MayRun: k.collectMayRunLocked(),
+	}
+	for _, e := range k.entries {
+		for _, why := range slices.Sorted(maps.Keys(e.unable)) {
+			r.Unable = append(r.Unable, schedules.Excuse{ID: e.ID, Machines: fold(e.unable[why]), Why: why})
+		}
+	}
+	k.toldVersion = k.version
+	return r
+}
+
+func (k *Keeper) collectMayRunLocked() map[string]string {
+	mayRun := make(map[string]string)
+	for _, e := range k.entries {
+		if e.MayRun != "" {
+			mayRun[e.ID] = e.MayRun
+		}
+	}
+	return mayRun
+}
+
+// isParentStale reports whether the parent's last receipt no longer holds.
+func (k *Keeper) isParentStale() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.toldParent.MayRun == nil { // The parent has made this process no offer.
+		return false
+	}
+	if k.toldVersion == k.version {
+		return !maps.Equal(k.collectMayRunLocked(), k.toldParent.MayRun)
+	}
+	stale := !reflect.DeepEqual(k.makeReceiptLocked(), k.toldParent)
+	if stale {
+		k.toldVersion = -1
+	}
+	return stale
+}
+
+// Forward sends the parent the waiting results. Only one goroutine calls it.
+func (k *Keeper) Forward(ctx context.Context) (err error) {
+	if !k.Parent.Status().GetConnected() || time.Now().Before(k.nextReport) {
+		return nil
+	}
+	report := schedules.Report{Stale: k.isParentStale()}
+	if report.Runs, err = k.takeUnseen(ctx, schedules.MaxPage); err != nil || len(report.Runs) == 0 && !report.Stale {
+		return err
+	}
+	k.nextReport = time.Now().Add(reportEvery)
+	ctx, stop := context.WithTimeout(ctx, fleet.CallTimeout)
+	defer stop()
+	if err := k.Parent.Agent.Ask(ctx, session.MethodRuns, report, new(struct{})); err != nil {
+		return err
+	}
+	return k.db().Update(ctx, func(tx *store.Tx) error { return tx.DeleteRuns(ctx, report.Runs) })
+}

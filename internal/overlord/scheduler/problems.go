@@ -1,0 +1,119 @@
+package scheduler
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/event"
+	"dominion/internal/overlord/events"
+	"dominion/internal/phrase"
+	"dominion/internal/schedules"
+	"dominion/internal/steps"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+)
+
+// eventPrefix and a schedule's name give the name of its events.
+const eventPrefix = "schedule-"
+
+type problemKey struct{ schedule, machine string }
+
+func (k *Keeper) loadProblemsLocked(ctx context.Context) error {
+	open, err := k.db().OpenEventsOf(ctx, events.OwnSource)
+	k.problems = make(map[problemKey]string)
+	for _, e := range open {
+		if name, ours := strings.CutPrefix(e.Name, eventPrefix); ours {
+			k.problems[problemKey{name, e.Machine}] = e.Value
+		}
+	}
+	return err
+}
+
+// describeProblem returns the value and the text of a result's event. The value is empty if all is well. The text
+// quotes no error, since audit redact does not reach events.
+func (e *entry) describeProblem(r schedules.Run) (value, text string) {
+	run, see := "the run of "+phrase.StampOf(&r.Slot), "; see: dominion job results "+e.JobOf(r.Slot).String()
+	name := func(is func(steps.Outcome) bool) string {
+		var names []string
+		for i, o := range steps.ParseResult(r.Output).Steps {
+			if is(o) {
+				names = append(names, fmt.Sprintf("step %d (%.60s)", i+1, cmp.Or(o.ID, o.Method)))
+			}
+		}
+		return truncate.Marked(strings.TrimSuffix(" in "+strings.Join(names, ", "), " in "), event.MaxValue/2)
+	}
+	switch {
+	case isMissed(r):
+		return "missed", run + " was missed: " + r.Detail
+	case r.Code != call.OK:
+		value = "failed" + name(func(o steps.Outcome) bool { return o.Status == steps.Failed || o.Status == steps.Unknown })
+		return value, run + " did not succeed (" + r.Code.String() + ")" + see
+	case r.Changed && e.DryRun:
+		return "drift" + name(steps.Outcome.Changed), run + " would change something" + see
+	}
+	return "", run + " was in order"
+}
+
+// raiseLocked raises an event for each machine whose newest result differs in kind from its last one.
+func (k *Keeper) raiseLocked(ctx context.Context, e *entry, results []schedules.Run) error {
+	var news []store.Event
+	for _, r := range results {
+		if newest := e.newest[r.Machine]; r.Slot.Unix() < newest && newest <= time.Now().Add(call.Tolerance).Unix() {
+			continue
+		}
+		e.newest[r.Machine] = r.Slot.Unix()
+		value, text := e.describeProblem(r)
+		value = truncate.Line(value, event.MaxValue)
+		isQuiet := r.Code == call.Stopped || !k.concernsLocked(e.Name, r.Machine) || value != "" &&
+			k.isRestingLocked(r.Machine)
+		if key := (problemKey{e.Name, r.Machine}); !isQuiet && value != k.problems[key] {
+			news = append(news, newEvent(key, value, text))
+		}
+	}
+	return k.storeEventsLocked(ctx, news)
+}
+
+// concernsLocked reports whether a machine's problem with a schedule is still worth an event. That of a last run is.
+func (k *Keeper) concernsLocked(name, machine string) bool {
+	e := k.findLocked(name)
+	return e != nil && (contains(e.allowed, machine) || e.State == ended && k.via[machine] != "")
+}
+
+// closeVoidProblemsLocked closes the events that no run will close.
+func (k *Keeper) closeVoidProblemsLocked(ctx context.Context) error {
+	var news []store.Event
+	for key := range k.problems {
+		if !k.concernsLocked(key.schedule, key.machine) {
+			news = append(news, newEvent(key, "", "the machine no longer has the schedule"))
+		}
+	}
+	return k.storeEventsLocked(ctx, news)
+}
+
+func newEvent(key problemKey, value, text string) store.Event {
+	now, level := time.Now(), event.Warning
+	if value == "" {
+		level = event.OK
+	}
+	return store.Event{
+		Source: events.OwnSource, Machine: key.machine, Name: eventPrefix + key.schedule, Level: int(level),
+		Text: truncate.Line(text, event.MaxText), Value: value, Time: now, Since: now, Received: now,
+	}
+}
+
+func (k *Keeper) storeEventsLocked(ctx context.Context, news []store.Event) error {
+	if err := k.Events.Raise(ctx, news); err != nil {
+		return err
+	}
+	for _, e := range news {
+		key := problemKey{strings.TrimPrefix(e.Name, eventPrefix), e.Machine}
+		if k.problems[key] = e.Value; e.Value == "" {
+			delete(k.problems, key)
+		}
+	}
+	return nil
+}

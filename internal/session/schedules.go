@@ -1,0 +1,10 @@
+package session
+
+// FeatureSchedules says that the peer answers MethodSchedules.
+const FeatureSchedules = "schedules"
+
+// The methods of schedules. Package schedules has their messages.
+const (
+	MethodSchedules = "session.schedules" // An overlord sends an Offer, and gets a Receipt.
+	MethodRuns      = "session.runs"      // A machine or sub-overlord sends a Report.
+)

@@ -1,0 +1,77 @@
+package steps
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/target"
+)
+
+const continuesPrefix = Method + " (continues "
+
+// CutContinued takes the job that a list continues out of an order's line. job is empty if there is none.
+func CutContinued(line string) (job, rest string) {
+	if after, ok := strings.CutPrefix(line, continuesPrefix); ok {
+		job, after, _ = strings.Cut(after, ")")
+		return job, Method + after
+	}
+	return "", line
+}
+
+// sumOf covers no secret, since every operator can read it. Of a private list it covers the length instead.
+func (p *Plan) sumOf(line string, salt []byte) string {
+	if call.Private(salt) {
+		line += fmt.Sprint(len(p.Steps))
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(line)))
+}
+
+// StartAtFailure lets machines begin at the step that failed in their earlier output, and returns that step's index.
+// The plan must have passed Check.
+func (p *Plan) StartAtFailure(machines []string, output []byte) (int, error) {
+	earlier := ParseResult(output)
+	if earlier.DryRun {
+		return 0, call.Errorf(call.Invalid, "that job was a dry run, so none of its steps is done")
+	}
+	before, from := earlier.Steps, 0
+	for ; from < len(before); from++ {
+		o := before[from]
+		const changed = "step %d of that job was %.200q, and the file has another, or other files for it; " +
+			"leave out --from-failed"
+		if from == len(p.Steps) || o.ID != p.Steps[from].ID || o.Method != p.Steps[from].Call {
+			return 0, call.Errorf(call.Invalid, changed, from+1, o.Line)
+		}
+		if o.Status == NotRun || p.Steps[from].fails(o) {
+			break
+		}
+		isSame := func(salt []byte) bool { return o.Sum == p.sumOf(p.StepLine(from, salt), salt) }
+		if !isSame(nil) && !isSame(call.NewSalt(true)) {
+			return 0, call.Errorf(call.Invalid, changed, from+1, o.Line)
+		}
+		members := membersOf(o.Result)
+		maps.DeleteFunc(members, func(name string, _ json.RawMessage) bool {
+			return o.ID == "" || !slices.ContainsFunc(p.calls, func(c plannedCall) bool {
+				return c.when.reads("steps", o.ID, name) || c.until.reads("steps", o.ID, name)
+			})
+		})
+		before[from] = Outcome{Status: o.Status, Result: encode(members), Cut: o.Cut}
+	}
+	if from == 0 {
+		return 0, nil
+	}
+	if from == len(p.Steps) {
+		return 0, call.Errorf(call.Invalid, "no step of the file is left for %s", target.Fold(machines))
+	}
+	text := string(encode(before[:from]))
+	if at := slices.IndexFunc(p.Starts, func(s Start) bool { return string(encode(s.Before)) == text }); at >= 0 {
+		p.Starts[at].Machines += "," + target.Fold(machines)
+	} else {
+		p.Starts = append(p.Starts, Start{target.Fold(machines), before[:from]})
+	}
+	return from, nil
+}
