@@ -146,6 +146,23 @@ func dailyWork() []page {
 			"job cancel": {says: "cancel"},
 		},
 	}, {
+		path: "docs/steps.md",
+		notes: map[string]note{
+			"id: up": {by: "TestFleetPatchDayAsSteps"},
+			"dominion steps": {
+				before: `echo '[{call: test.ping}, {run: test -e /srv/mended}]' >patch.yaml`, status: 3, says: "step 2 of 2",
+			},
+			"job rerun": {
+				before: "JOB=$(dominion job list --limit 1 -o jsonl | jq -r .job); dominion run @web -- touch /srv/mended",
+				says:   "from step 2",
+			},
+		},
+	}, {
+		path:   "docs/schedules.md",
+		before: "echo '- call: test.ping' >base.yaml",
+		notes:  map[string]note{"set drift": {says: "drift, active"}},
+		after:  "dominion schedule stop trim; dominion schedule stop drift",
+	}, {
 		path:   "docs/files.md",
 		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
 		notes: map[string]note{
