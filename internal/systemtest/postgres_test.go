@@ -111,7 +111,12 @@ func testPostgresStandbyAway(t *testing.T, binary string) {
 	if err := os.WriteFile(config, []byte("grace: 1s\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := startSite(t, binary, 5, "--store", primary.URL("d1"), "--config", config)
+	s := startSite(t, binary, 0, "--store", primary.URL("d1"), "--config", config)
+	quiet := s.write("minion.yaml", "inventory: off") // The write of a report would pass for that of the last order.
+	for _, name := range five {
+		s.minion(name, "--config", quiet)
+	}
+	s.await(5)
 	l := s.ledger("held")
 	running := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
 	s.until("it runs everywhere", func() bool { return len(l.lines()) == 5 })
