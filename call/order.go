@@ -212,8 +212,7 @@ func Sign(o *Order, key crypto.Signer, cert []byte) (Signed, error) {
 		return Signed{}, err
 	}
 	b := o.Marshal()
-	sum := signedSum(b)
-	sig, err := key.Sign(rand.Reader, sum[:], crypto.SHA256)
+	sig, err := crypto.SignMessage(key, rand.Reader, append([]byte(OrderPrefix), b...), crypto.SHA256)
 	if err != nil {
 		return Signed{}, fmt.Errorf("sign order: %w", err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/pki"
 	"dominion/module"
 	"dominion/target"
 )
@@ -365,6 +366,11 @@ func checkCertLasts(cert []byte, until time.Time) error {
 	leaf, err := x509.ParseCertificate(cert)
 	if err != nil {
 		return fmt.Errorf("make the order: %w", err)
+	}
+	if until.After(leaf.NotAfter) && pki.IsSignOn(leaf) {
+		return call.Errorf(call.Invalid, "the order would wait until %s, but your login ends at %s; "+
+			"log in for longer, if the policy allows it: dominion login --sso --for %dh",
+			until.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339), time.Until(until)/time.Hour+2)
 	}
 	if until.After(leaf.NotAfter) {
 		return call.Errorf(call.Invalid, "the order would wait until %s, but the operator's certificate ends on %s, and could not be renewed; choose a shorter wait",

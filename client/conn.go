@@ -26,6 +26,7 @@ import (
 	"dominion/internal/dial"
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
+	"dominion/internal/sshagent"
 	"dominion/module"
 )
 
@@ -79,6 +80,7 @@ type Conn struct {
 	Maintenance apipbconnect.MaintenanceServiceClient
 	Inventory   apipbconnect.InventoryServiceClient
 	Moves       apipbconnect.MoveServiceClient
+	Access      apipbconnect.AccessServiceClient
 	scheduler   apipbconnect.ScheduleServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
@@ -205,6 +207,11 @@ func openContext(oc *Context) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if key, inAgent := oc.certificate().PrivateKey.(*sshagent.Key); inAgent {
+		if err := key.CheckLoaded(); err != nil {
+			return nil, call.Errorf(call.Denied, "context %s: %v", oc.Name, err)
+		}
+	}
 	cfg := &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -220,10 +227,7 @@ func openContext(oc *Context) (*Conn, error) {
 	tr.DisableCompression = true
 	// The connections of a stopped process stay open, so only a ping detects it.
 	tr.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingWait}
-	addresses := oc.Overlord
-	if addresses == oc.home {
-		addresses = readMoved(oc.dir, oc.home)
-	}
+	addresses := oc.Addresses()
 	first, _, several := strings.Cut(addresses, ",")
 	active := func() string { return first }
 	if several {
@@ -287,6 +291,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.scheduler = apipbconnect.NewScheduleServiceClient(hc, base, opts...)
+	c.Access = apipbconnect.NewAccessServiceClient(hc, base, opts...)
 	c.Moves = apipbconnect.NewMoveServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
@@ -327,7 +332,8 @@ func (c *Conn) Warning() string {
 	return text
 }
 
-// Signer returns the operator's key and certificate (DER) for orders.
+// Signer returns the operator's key and certificate (DER) for orders. Use the key through crypto.SignMessage, since
+// one in ssh-agent signs no digests.
 func (c *Conn) Signer() (crypto.Signer, []byte, error) {
 	if c.context != nil {
 		cert := c.context.certificate()

@@ -2,7 +2,7 @@ package client
 
 import (
 	"cmp"
-	"crypto/ecdsa"
+	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -29,13 +29,14 @@ const DefaultPort = "51235"
 
 // The files of a context's directory.
 const (
-	keyFile     = "key.pem"     // PKCS#8, 0600
-	newKeyFile  = "key.new.pem" // of an unfinished login
-	certFile    = "cert.pem"    // the operator's certificate, then the root's
-	rootFile    = "root.crt"
-	configFile  = "config.yaml"
-	loginFile   = "proxy.login" // USER:PASSWORD, if the proxy wants them
-	currentFile = "current"     // beside the contexts; names the current one
+	keyFile      = "key.pem"     // PKCS#8, 0600
+	newKeyFile   = "key.new.pem" // of an unfinished login
+	agentKeyFile = "key.pub"     // in the place of keyFile, if the key is in ssh-agent
+	certFile     = "cert.pem"    // the operator's certificate, then the root's
+	rootFile     = "root.crt"
+	configFile   = "config.yaml"
+	loginFile    = "proxy.login" // USER:PASSWORD, if the proxy wants them
+	currentFile  = "current"     // beside the contexts; names the current one
 )
 
 // Context is an operator's identity in one fleet. Each has its own directory below ContextsDir.
@@ -238,6 +239,14 @@ func readContext(dir, name string) (*Context, error) {
 	return c, nil
 }
 
+// Addresses returns Overlord, with the addresses that the overlord has announced since the login.
+func (c *Context) Addresses() string {
+	if c.Overlord == c.home {
+		return readMoved(c.dir, c.home)
+	}
+	return c.Overlord
+}
+
 // contextProxy returns the proxy of the context in dir. A login may stand in the URL, since the directory is private.
 func contextProxy(url, dir string) (dial.Proxy, error) {
 	if url == "" {
@@ -261,7 +270,7 @@ func (c *Context) load() (*pki.Trust, error) {
 		return nil, wrap(err)
 	}
 	defer d.Close() // only read from
-	key, err := d.LoadKey(keyFile)
+	key, err := loadKey(d)
 	if err != nil {
 		return nil, wrap(err)
 	}
@@ -287,7 +296,7 @@ func (c *Context) load() (*pki.Trust, error) {
 }
 
 // set verifies a chain for the context's key and starts to use it.
-func (c *Context) set(trust *pki.Trust, key *ecdsa.PrivateKey, chain []*x509.Certificate) error {
+func (c *Context) set(trust *pki.Trust, key crypto.Signer, chain []*x509.Certificate) error {
 	v, err := trust.Verify(chain, time.Time{}) // fresh checks the dates, and gives better advice
 	if err != nil {
 		return err
@@ -296,7 +305,7 @@ func (c *Context) set(trust *pki.Trust, key *ecdsa.PrivateKey, chain []*x509.Cer
 	if v.Identity != want {
 		return fmt.Errorf("the certificate belongs to %s, not to %s", v.Identity, want)
 	}
-	if !key.PublicKey.Equal(v.Leaf.PublicKey) {
+	if !isKeyOf(key, v.Leaf.PublicKey) {
 		return errors.New("the certificate belongs to another key")
 	}
 	cert := tls.Certificate{PrivateKey: key, Leaf: v.Leaf}

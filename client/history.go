@@ -16,6 +16,11 @@ func (c *Conn) Needs(ctx context.Context, what string) error { return c.needsLev
 // CanLabel returns an error if the overlord is too old for labels.
 func (c *Conn) CanLabel(ctx context.Context) error { return c.needsLevel(ctx, 3, "labels") }
 
+// CanExplainPolicy returns an error if the overlord is too old for Access.
+func (c *Conn) CanExplainPolicy(ctx context.Context) error {
+	return c.needsLevel(ctx, 3, "this command")
+}
+
 // CanSearch returns an error if the overlord would ignore a part of a search. The search may be nil.
 func (c *Conn) CanSearch(ctx context.Context, s *apipb.Search) error {
 	switch {

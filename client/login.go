@@ -1,11 +1,11 @@
 package client
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 
 	"go.yaml.in/yaml/v3"
@@ -40,6 +40,11 @@ func PrepareLogin(dir, name string) (*ecdsa.PrivateKey, error) {
 // FinishLogin writes the context that PrepareLogin began, and makes it the current one. chain is the chain
 // issued for its key, leaf first and root last. oc's Name, Overlord, Pin and Operator must be set.
 func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
+	return SaveLogin(dir, oc, nil, chain)
+}
+
+// SaveLogin is FinishLogin for a key from elsewhere. A nil key stands for that of PrepareLogin.
+func SaveLogin(dir string, oc *Context, key crypto.Signer, chain []*x509.Certificate) error {
 	path, err := contextPath(dir, oc.Name)
 	if err != nil {
 		return err
@@ -55,18 +60,18 @@ func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
 	if err != nil {
 		return wrap(err)
 	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return wrap(err)
+	}
 	d, err := lockContext(path) // another process may be renewing the certificate
 	if err != nil {
 		return wrap(err)
 	}
 	defer d.Close() // WriteFile has synced
-	key, err := d.LoadKey(newKeyFile)
-	if err != nil {
-		return wrap(err)
-	}
-	keyPEM, err := pki.MarshalKey(key)
-	if err != nil {
-		return wrap(err)
+	if key == nil {
+		if key, err = d.LoadKey(newKeyFile); err != nil {
+			return wrap(err)
+		}
 	}
 	root := chain[len(chain)-1]
 	trust, err := pki.NewTrust(root)
@@ -79,19 +84,19 @@ func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
 	if err := oc.set(trust, key, chain); err != nil {
 		return wrap(err)
 	}
-	if err := saveProxyLogin(d, proxy); err != nil {
+	if err := errors.Join(saveProxyLogin(d, proxy), saveKey(d, key)); err != nil {
 		return wrap(err)
 	}
 	// Write the certificate last: a context is complete once its certificate matches its key.
 	for _, f := range []struct {
 		name string
 		data []byte
-	}{{rootFile, pki.MarshalCerts(root)}, {configFile, cfg}, {keyFile, keyPEM}, {certFile, pki.MarshalCerts(chain...)}} {
+	}{{rootFile, pki.MarshalCerts(root)}, {configFile, cfg}, {certFile, pki.MarshalCerts(chain...)}} {
 		if err := d.WriteFile(f.name, f.data); err != nil {
 			return wrap(err)
 		}
 	}
-	if err := d.Remove(newKeyFile); err != nil {
+	if err := removeFiles(d, newKeyFile); err != nil {
 		return wrap(err)
 	}
 	return UseContext(dir, oc.Name)
@@ -106,10 +111,7 @@ func saveProxyLogin(d *pki.Dir, proxy dial.Proxy) error {
 	if login != "" {
 		return d.WriteFile(loginFile, []byte(login+"\n"))
 	}
-	if err := d.Remove(loginFile); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return removeFiles(d, loginFile)
 }
 
 // UseContext makes a context the current one.

@@ -2,7 +2,7 @@ package client
 
 import (
 	"context"
-	"crypto/ecdsa"
+	"crypto"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -81,6 +81,13 @@ func (c *Conn) renewIfDue(ctx context.Context) error {
 		c.warning.Store("")
 		return nil
 	}
+	if pki.IsSignOn(leaf) {
+		if now.After(leaf.NotAfter) {
+			return call.Errorf(call.Denied, "the login of %s ended at %s; run: dominion login --sso",
+				c.context.Operator, leaf.NotAfter.UTC().Format(time.RFC3339))
+		}
+		return nil
+	}
 	if now.After(leaf.NotAfter) {
 		return call.Errorf(call.Denied, "the certificate of operator %s expired on %s; get a token with: dominion operator add %s, and use it with: dominion login",
 			c.context.Operator, leaf.NotAfter.UTC().Format(time.RFC3339), c.context.Operator)
@@ -126,9 +133,9 @@ func fresher(cert, than *x509.Certificate, now time.Time) bool {
 // renewNow gets a new certificate for the current key.
 func (c *Conn) renewNow(ctx context.Context) error {
 	cert := c.context.certificate()
-	key, ok := cert.PrivateKey.(*ecdsa.PrivateKey)
+	key, ok := cert.PrivateKey.(crypto.Signer)
 	if !ok {
-		return errors.New("the operator's key is not ECDSA")
+		return errors.New("the operator's key cannot sign")
 	}
 	csr, err := pki.NewRequest(pki.Identity{Role: pki.Operator, Name: c.context.Operator}, key)
 	if err != nil {
@@ -170,20 +177,22 @@ func (c *Conn) renewNow(ctx context.Context) error {
 // saveRenewed writes a renewed certificate, unless the directory has a fresher one, or another key from a new
 // login. It also writes the newest root seen, because the root is periodically re-signed with the same
 // key.
-func (c *Context) saveRenewed(key *ecdsa.PrivateKey, chain []*x509.Certificate, root *x509.Certificate, now time.Time) error {
+func (c *Context) saveRenewed(
+	key crypto.Signer, chain []*x509.Certificate, root *x509.Certificate, now time.Time,
+) error {
 	d, err := lockContext(c.dir)
 	if err != nil {
 		return err
 	}
 	defer d.Close() // WriteFile has synced
-	kept, err := d.LoadKey(keyFile)
+	kept, err := loadKey(d)
 	if err != nil {
 		return err
 	}
-	if !kept.Equal(key) {
+	if !isKeyOf(kept, key.Public()) {
 		return nil
 	}
-	if old, err := readCerts(d, certFile); err == nil && fresher(old[0], chain[0], now) && key.PublicKey.Equal(old[0].PublicKey) {
+	if old, err := readCerts(d, certFile); err == nil && fresher(old[0], chain[0], now) && isKeyOf(key, old[0].PublicKey) {
 		return nil
 	}
 	return errors.Join(d.WriteFile(rootFile, pki.MarshalCerts(root)), d.WriteFile(certFile, pki.MarshalCerts(chain...)))

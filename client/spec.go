@@ -2,12 +2,14 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/hex"
 	"time"
 	"unicode/utf8"
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/pki"
 	"dominion/rollout"
 )
 
@@ -114,6 +116,9 @@ func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, er
 		life = max(o.Wait, time.Millisecond)
 	case o.Rollout.On():
 		life = min(rollout.Life, call.MaxLife-start.Sub(now))
+		if leaf, _ := x509.ParseCertificate(cert); pki.IsSignOn(leaf) { // Its stages cannot outlast the login.
+			life = min(life, max(leaf.NotAfter.Sub(start), time.Second))
+		}
 	}
 	if expiry = start.Add(life); o.Wait > 0 || start.After(now) {
 		err = checkCertLasts(cert, expiry)

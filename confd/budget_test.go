@@ -284,9 +284,9 @@ func TestBudgetsConfd(t *testing.T) {
 			if k.what == "node list" && n > 1000 {
 				continue
 			}
-			ratio, f := rounds(t, bare, ours, genuine, k.r, fmt.Sprintf("%s, %d nodes", k.what, n))
+			ratio, cpu := rounds(t, bare, ours, genuine, k.r, fmt.Sprintf("%s, %d nodes", k.what, n))
 			if k.what == "node role" {
-				roles = append(roles, f.cpu)
+				roles = append(roles, cpu)
 				what := fmt.Sprintf("time of confd's node role, against an echo, %d nodes", n)
 				shared.CheckMissed(t, what, 1/ratio, 1/0.7, 1/0.65, "x")
 			}
@@ -295,8 +295,9 @@ func TestBudgetsConfd(t *testing.T) {
 	budget(t, "CPU of a node role with 5000 nodes, of that with 5", roles[len(roles)-1]/roles[0], 1.25, "")
 }
 
-// rounds measures one kind of request and prints the figures.
-func rounds(t *testing.T, bare, ours peer, genuine *peer, r Request, what string) (float64, figures) {
+// rounds measures one kind of request and prints the figures. It returns the rate and the CPU time in those of the
+// echo, because the speed of a shared processor changes from one minute to the next.
+func rounds(t *testing.T, bare, ours peer, genuine *peer, r Request, what string) (rate, cpu float64) {
 	t.Helper()
 	const each, times = 60 * time.Millisecond, 40
 	var echoes, mine, theirs []figures
@@ -320,7 +321,7 @@ func rounds(t *testing.T, bare, ours peer, genuine *peer, r Request, what string
 		fmt.Printf("budget: %-22s %.1f times the genuine daemon\n", what, m.rate/g.rate)
 	}
 	fmt.Printf("budget: %-22s %.2f of the echo; of the medians %.2f; processor time of a reply: the echo's is %.2f of ours\n", what, m.rate/e.rate, m.middle/e.middle, e.cpu/m.cpu)
-	return m.middle / e.middle, m
+	return m.middle / e.middle, m.cpu / e.cpu
 }
 
 // budget prints a figure beside its budget. A figure over it fails the run.

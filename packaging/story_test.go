@@ -9,6 +9,9 @@ const (
 	// A reader takes a moment after a restart.
 	settle          = "dc1$ until dominion ping '*' --timeout 1s >/dev/null 2>&1; do sleep 0.2; done\n"
 	awaitCandidates = "until [ $(dominion cluster show | grep -c current) = 3 ]; do sleep 0.1; done\n"
+	usePolicy       = "cp block /var/lib/dominion/overlord/policy.yaml; dominion reload\n"
+	checkPolicy     = "cp block /tmp/policy.yaml; dominion config check /tmp/policy.yaml"
+	checkOverlord   = "cp block /tmp/overlord.yaml; dominion config check /tmp/overlord.yaml"
 	// web9 is an agent without a token.
 	startWeb9 = `db1$ systemd-run -q --unit web9 dominion minion --config /dev/null --state /srv/web9 --name web9 --overlord dc1 --pin "$(cat pin)"
 		dc1$ until dominion cert pending | grep -q web9; do sleep 0.1; done
@@ -382,6 +385,26 @@ func largerFleets() []page {
 			"cert revoke":    {says: "would revoke"},
 			"minions remove": {says: "removed web9"},
 		},
+	}, {
+		path: "docs/conditions.md",
+		notes: map[string]note{
+			"php-fpm": {after: checkPolicy}, "getDayOfWeek": {after: checkPolicy},
+			"nagios": {after: usePolicy + `try="dominion policy check nagios.only.check.run web1 check.run"
+				$try check_load args=-w args=400 args=-c args=800; if $try negate args=/bin/sh; then false; fi`},
+		},
+	}, {
+		path:  "docs/teams.md",
+		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
+		notes: map[string]note{"auditor": {after: usePolicy}, "policy check": {status: 3}},
+	}, {
+		path: "docs/sso.md",
+		notes: map[string]note{
+			"client_id": {after: checkOverlord}, "runners": {after: checkOverlord},
+			"login --sso": {by: "TestFleetSignOnInBrowserAndByDeviceCode"},
+		},
+	}, {
+		path:  "docs/logins.md",
+		notes: map[string]note{"--key": {by: "TestFleetKeyStaysInSoftHSM"}},
 	}, {
 		path:   "docs/backup.md", // a new session shows an agent the newest checkpoint
 		before: "mkdir /backup; ssh-keygen -q -t ed25519 -N '' -f backup-key",

@@ -18,7 +18,7 @@ check shellcheck packaging/*.sh internal/install/install.sh tools/progress.sh to
 web=$(tools/setup-web.sh)
 [ -z "$web" ] || PATH=$web/.bin:$PATH
 check tsc --allowJs --checkJs --noEmit --strict --target es2023 --types '' internal/console/static/*.js
-check oxlint --deny-warnings -D correctness -D suspicious internal/console/static
+check oxlint --deny-warnings -D correctness -D suspicious internal/console/static internal/systemtest/testdata/*.mjs
 for dir in clients/python contrib/ansible; do
 	(
 		cd $dir

@@ -6509,6 +6509,7 @@ type RevokeCertResponse struct {
 	Labels          map[string]string      `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                                            // that the machine loses
 	Schedules       []string               `protobuf:"bytes,22,rep,name=schedules,proto3" json:"schedules,omitempty"`                                                                                                                // that the operator signed; they end
 	SchedulesMayRun map[string]string      `protobuf:"bytes,23,rep,name=schedules_may_run,json=schedulesMayRun,proto3" json:"schedules_may_run,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by schedule: the folded machines that could not be told
+	Barred          bool                   `protobuf:"varint,24,opt,name=barred,proto3" json:"barred,omitempty"`                                                                                                                     // the name may no longer log in by single sign-on
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6681,6 +6682,13 @@ func (x *RevokeCertResponse) GetSchedulesMayRun() map[string]string {
 		return x.SchedulesMayRun
 	}
 	return nil
+}
+
+func (x *RevokeCertResponse) GetBarred() bool {
+	if x != nil {
+		return x.Barred
+	}
+	return false
 }
 
 type CreateTokenRequest struct {
@@ -8851,7 +8859,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
 	"\fdry_run_name\x18\x05 \x01(\tR\n" +
 	"dryRunName\x12\x16\n" +
-	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xe5\x06\n" +
+	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xfd\x06\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -8875,7 +8883,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bsame_key\x18\x14 \x03(\tR\asameKey\x12C\n" +
 	"\x06labels\x18\x15 \x03(\v2+.dominion.v1.RevokeCertResponse.LabelsEntryR\x06labels\x12\x1c\n" +
 	"\tschedules\x18\x16 \x03(\tR\tschedules\x12`\n" +
-	"\x11schedules_may_run\x18\x17 \x03(\v24.dominion.v1.RevokeCertResponse.SchedulesMayRunEntryR\x0fschedulesMayRun\x1a9\n" +
+	"\x11schedules_may_run\x18\x17 \x03(\v24.dominion.v1.RevokeCertResponse.SchedulesMayRunEntryR\x0fschedulesMayRun\x12\x16\n" +
+	"\x06barred\x18\x18 \x01(\bR\x06barred\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +

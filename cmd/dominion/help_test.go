@@ -111,7 +111,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-var topics = []string{"targets", "rollouts", "statuses", "policy", "backups"}
+var topics = []string{"targets", "rollouts", "statuses", "backups"}
 
 func checkExamples(examples string, report func(string, ...any)) {
 	above := ""
@@ -184,6 +184,7 @@ func parseCommand(line string) (*cobra.Command, error) {
 	c.InitDefaultHelpFlag()
 	c.InheritedFlags() // adds them to Flags
 	err = c.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
+		f.Changed = true
 		typed := func(w string) bool {
 			return w == "--"+f.Name || strings.HasPrefix(w, "--"+f.Name+"=") || f.Shorthand != "" && w[0] == '-' && w[1:] != "" && w[1] != '-' && strings.Contains(w, f.Shorthand)
 		}

@@ -111,7 +111,7 @@ func (a *App) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse)
 			Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()), Streams: m.GetStreams(), Machines: m.GetMachines(),
 			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
 			SameKey: m.GetSameKey(), Labels: m.GetLabels(), Schedules: m.GetSchedules(), SchedulesMayRun: m.GetSchedulesMayRun(),
-			MayRun: document.UnreachedOf(m.GetUnreached()), Unrecorded: m.GetUnrecorded(),
+			MayRun: document.UnreachedOf(m.GetUnreached()), Unrecorded: m.GetUnrecorded(), Barred: m.GetBarred(),
 		})
 	}
 	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
@@ -146,6 +146,9 @@ func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t ui.Table) {
 		for _, serial := range m.GetSerials() {
 			t = append(t, []string{verb, "certificate " + serial})
 		}
+	}
+	if m.GetBarred() {
+		t = append(t, []string{verb, "its logins by single sign-on, until: dominion operator admit"})
 	}
 	for _, k := range m.GetTokens() {
 		t = append(t, []string{verb, fmt.Sprintf("token %s for %s %.80s, made by %s", k.GetId(), k.GetRole(), k.GetName(), k.GetCreatedBy())})

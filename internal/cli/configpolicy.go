@@ -30,9 +30,12 @@ func (a *App) checkOverlordPolicy(ctx context.Context, file string, cfg settings
 		return a.showPolicyWarnings(file, nil, err)
 	}
 	state := cmp.Or(cfg.State, settings.DefaultState)
-	p, err := policy.Load(cmp.Or(cfg.Policy, filepath.Join(state, statedir.Policy)))
+	p, err := minion.LoadPolicy(cmp.Or(cfg.Policy, filepath.Join(state, statedir.Policy)))
 	if p == nil && err == nil && cfg.Policy != "" {
 		warnings = append(warnings, "the overlord would not start, because there is no policy "+cfg.Policy)
+	}
+	if p == nil && err == nil && cfg.SSO.IsOn() {
+		warnings = append(warnings, "sso: nobody can log in until there is a policy")
 	}
 	if p != nil {
 		var unknown []string
@@ -44,6 +47,9 @@ func (a *App) checkOverlordPolicy(ctx context.Context, file string, cfg settings
 			modules = append(modules, name)
 		}
 		warnings = slices.Concat(warnings, unknown, p.SharedActions(modules))
+		if cfg.Parent == "" {
+			warnings = append(warnings, p.EmptyTeams(cfg.SSO.ListTeams())...)
+		}
 	}
 	return a.showPolicyWarnings(file, warnings, err)
 }
@@ -79,7 +85,7 @@ func (a *App) showPolicyWarnings(file string, warnings []string, err error) erro
 
 // checkPolicyFile checks a policy as the overlord on this host would read it.
 func (a *App) checkPolicyFile(ctx context.Context, file string) error {
-	if p, err := policy.Load(file); errors.Is(err, policy.ErrPolicy) {
+	if p, err := minion.LoadPolicy(file); errors.Is(err, policy.ErrPolicy) {
 		return Usagef("%v", err)
 	} else if p == nil {
 		return cmp.Or(err, errors.New("there is no file "+file))

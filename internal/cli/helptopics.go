@@ -5,7 +5,6 @@ var helpTopics = []struct{ name, short, text string }{
 	{"targets", "How to name machines", targetsTopic},
 	{"rollouts", "How to run an order in stages", rolloutsTopic},
 	{"statuses", "What results and exit statuses mean", statusesTopic},
-	{"policy", "How to limit what operators may do", policyTopic},
 	{"backups", "How to back up and restore an overlord", backupsTopic},
 }
 
@@ -117,36 +116,6 @@ Examples:
   dominion job results 0c52a1 -o jsonl
   # Repeat a command where it failed or did not run
   dominion job rerun 0c52a1 -- systemctl restart nginx
-`
-
-const policyTopic = `Without a policy, every operator may do everything. With one, an operator may
-do only what a line allows. Root on the overlord's host is never limited by it.
-
-Write the lines to /var/lib/dominion/overlord/policy.yaml:
-
-  - {operators: "alice", methods: "*", targets: "*"}
-  - {operators: "web-*", methods: "service.*,test.*", targets: "@web"}
-  - {operators: "bob", methods: "cert.*,token.create", targets: "*"}
-
-  operators  who may act: names or globs, separated by commas
-  methods    what they may call: methods or globs. "dominion run" calls
-             command.run, and "dominion shell" terminal.open
-  targets    on which machines (dominion help targets)
-
-Administrative actions have names like methods, and need targets: "*".
-methods: "*" does not cover cert, token, operator, overlord, cluster.key and
-audit.redact. Name them, as in cert.*.
-
-A policy does not limit reading: operators see all machines, jobs and results.
-A machine can have a policy of its own, which no overlord can override.
-
-Examples:
-  # Find mistakes in the file
-  dominion config check
-  # Put it in force
-  dominion reload
-  # See which policy is in force
-  dominion status
 `
 
 const backupsTopic = `A backup is one archive with the overlord's keys, store, configuration, policy

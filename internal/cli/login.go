@@ -3,8 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,16 +17,20 @@ import (
 	"dominion/internal/enrol"
 	"dominion/internal/input"
 	"dominion/internal/pki"
+	"dominion/internal/sshagent"
 )
 
+type loginFlags struct {
+	pin, tokenFile, name, keyFile, use string
+	wait, life                         time.Duration
+	sso, device, list                  bool
+	proxy                              proxyFlags
+}
+
 func (a *App) loginCmd() *cobra.Command {
-	var (
-		pin, tokenFile, name string
-		wait                 time.Duration
-		proxyGiven           proxyFlags
-	)
+	var given loginFlags
 	cmd := &cobra.Command{
-		Use:   "login --overlord ADDR --pin PIN NAME",
+		Use:   "login --overlord ADDR --pin PIN (NAME | --sso)",
 		Short: "Log in as an operator from this machine",
 		Long: `Login creates a key on this machine and gets the certificate of operator NAME.
 It saves both as a context in ~/.config/dominion. All commands then use that
@@ -34,45 +40,100 @@ dominion operator add prints the token. Without a token, login waits for
 dominion cert sign; you can interrupt it and run it again.
 
 dominion pin, on the overlord's host, prints the pin: the fingerprint of the
-fleet's root. The server must be an overlord directly under that root.`,
+fleet's root. The server must be an overlord directly under that root.
+
+With --sso you log in at your company's provider instead, for 12 hours. After
+the first time it needs no other flag. A CI job gives its platform's token.`,
 		Example: `  # Log in with a token
   dominion login --overlord dc1 --pin sha256:… --token-file alice.token alice
   # Log in to a second fleet, and wait for a signature
   dominion login --overlord 10.0.0.1:51235 --pin sha256:… --context lab alice
+  # Log in by single sign-on
+  dominion login --sso --overlord dc1 --pin sha256:…
   # Go through a proxy
   dominion login --overlord dc1:443 --pin sha256:… --proxy proxy:3128 alice`,
-		Args: Args(1, 1, "the operator's name"),
+		Args: func(cmd *cobra.Command, words []string) error {
+			if slices.ContainsFunc([]string{"sso", "device", "list", "use"}, cmd.Flags().Changed) {
+				return Args(0, 0, "flags only")(cmd, words)
+			}
+			return Args(1, 1, "the operator's name")(cmd, words)
+		},
+		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
+			return a.runLogin(ctx, &given, words)
+		}),
 	}
-	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		oc, err := a.loginContext(words[0], pin, cmp.Or(name, a.Context))
-		if err != nil {
-			return err
-		}
-		token, err := a.readToken(tokenFile)
-		if err != nil {
-			return err
-		}
-		proxy, err := proxyGiven.read(a.Getenv(proxyVariable))
-		if err != nil {
-			return err
-		}
-		if wait > 0 {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, wait, fmt.Errorf("no certificate within %s", wait))
-			defer cancel()
-		}
-		return a.login(ctx, cmd.CommandPath(), oc, token, proxy)
-	})
 	f := cmd.Flags()
-	f.StringVar(&pin, "pin", "", "`PIN` of the fleet's root, sha256:…")
-	f.StringVar(&tokenFile, "token-file", "", "read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
+	f.StringVar(&given.pin, "pin", "", "`PIN` of the fleet's root, sha256:…")
+	f.StringVar(&given.tokenFile, "token-file", "", "read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	f.StringVar(&a.Overlord, "overlord", "", "`ADDR` of the overlord, HOST[:PORT]; commas separate its hosts")
 	f.StringVar(&a.Context, "context", "", "`NAME` of the new context (default: the operator's name)")
-	f.StringVar(&name, "name", "", "the released name of --context")
+	f.StringVar(&given.name, "name", "", "the released name of --context")
 	f.Lookup("name").Hidden = true
-	proxyGiven.register(f, "that the context always uses (or "+proxyVariable+")")
-	f.DurationVar(&wait, "wait", 0, "give up after `DURATION` (default: never)")
+	given.proxy.register(f, "that the context always uses (or "+proxyVariable+")")
+	f.DurationVar(&given.wait, "wait", 0, "give up after `DURATION` (default: never; 10m with --sso)")
+	f.BoolVar(&given.sso, "sso", false, "log in by single sign-on, in a browser")
+	f.BoolVar(&given.device, "device", false, "as --sso, with the browser on any other computer")
+	f.DurationVar(&given.life, "for", 0, "with --sso: stay logged in for `DURATION` (default: 12h; 1h for a CI job)")
+	f.StringVar(&given.keyFile, "key", "", "use the key in ssh-agent whose public half is in `FILE`")
+	f.BoolVar(&given.list, "list", false, "list your logins")
+	f.StringVar(&given.use, "use", "", "make the login `CONTEXT` the current one")
+	_ = cmd.RegisterFlagCompletionFunc("use", completeLogins) // The flag exists.
 	return cmd
+}
+
+func (a *App) runLogin(ctx context.Context, f *loginFlags, words []string) error {
+	dir, err := client.ContextsDir()
+	switch f.name, f.sso = cmp.Or(f.name, a.Context), f.sso || f.device; {
+	case err != nil:
+		return err
+	case f.list:
+		return a.listLogins(dir)
+	case f.use != "":
+		return a.useLogin(dir, f.use)
+	case f.life != 0 && (!f.sso || f.life < time.Second):
+		return Usagef("--for needs --sso, and at least 1s; other logins renew themselves")
+	case f.sso:
+		f.wait = cmp.Or(f.wait, signOnTime)
+	case len(words) == 0:
+		return Usagef("give the operator's name, or --sso")
+	}
+	proxy, err := f.proxy.read(a.Getenv(proxyVariable))
+	if err != nil {
+		return err
+	}
+	var key crypto.Signer
+	if f.keyFile != "" {
+		if key, err = a.readAgentKey(f.keyFile); err != nil {
+			return err
+		}
+	}
+	if f.wait > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, f.wait, fmt.Errorf("no certificate within %s", f.wait))
+		defer cancel()
+	}
+	if f.sso {
+		return a.signOn(ctx, dir, f, key, proxy)
+	}
+	return a.login(ctx, dir, words[0], f, key, proxy)
+}
+
+func (a *App) readAgentKey(file string) (key *sshagent.Key, _ error) {
+	text, err := ReadText(a.Stdin, file, sshagent.MaxKeyFile)
+	if err == nil {
+		key, err = sshagent.ParseKey(text)
+	}
+	if err != nil {
+		return nil, Usagef("--key %s: %v", file, err)
+	}
+	return key, key.CheckLoaded()
+}
+
+func explainUntrusted(err error, oc *client.Context) error {
+	if errors.Is(err, pki.ErrUntrusted) {
+		return fmt.Errorf("%w; is the pin right, and is an overlord at %s?", err, oc.Overlord)
+	}
+	return err
 }
 
 // loginContext validates the arguments of login and returns the context to create.
@@ -102,12 +163,19 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 	return &client.Context{Name: parsed, Overlord: addr, Pin: pin, Operator: id}, nil
 }
 
-func (a *App) login(ctx context.Context, cmd string, oc *client.Context, token string, proxy dial.Proxy) error {
-	dir, err := client.ContextsDir()
+// login gets a certificate by a token or a signature. key is nil unless --key was given.
+func (a *App) login(
+	ctx context.Context, dir, operator string, f *loginFlags, key crypto.Signer, proxy dial.Proxy,
+) error {
+	const cmd = "dominion login"
+	oc, err := a.loginContext(operator, f.pin, f.name)
 	if err != nil {
 		return err
 	}
-	key, err := client.PrepareLogin(dir, oc.Name)
+	token, err := a.readToken(f.tokenFile)
+	if err == nil && key == nil {
+		key, err = client.PrepareLogin(dir, oc.Name)
+	}
 	if err != nil {
 		return err
 	}
@@ -116,15 +184,12 @@ func (a *App) login(ctx context.Context, cmd string, oc *client.Context, token s
 		Attempts: 3, Progress: a.loginProgress(cmd, oc.Operator), Dialer: dial.Dialer{Proxy: proxy},
 	})
 	if err != nil {
-		if errors.Is(err, pki.ErrUntrusted) {
-			return fmt.Errorf("%w; is the pin right, and is an overlord at %s?", err, oc.Overlord)
-		}
-		return err
+		return explainUntrusted(err, oc)
 	}
 	if oc.Proxy, err = proxy.SecretURL(); err != nil {
 		return err
 	}
-	if err := client.FinishLogin(dir, oc, granted.Chain); err != nil {
+	if err := client.SaveLogin(dir, oc, key, granted.Chain); err != nil {
 		return err
 	}
 	leaf := granted.Chain[0]

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -22,7 +24,7 @@ and the operator uses it with dominion login.`,
   dominion operator add alice > alice.token
   # List the operators
   dominion operator list`,
-		a.operatorAddCmd(), a.operatorListCmd(), a.operatorRemoveCmd())
+		a.operatorAddCmd(), a.operatorListCmd(), a.operatorRemoveCmd(), a.operatorAdmitCmd())
 }
 
 func (a *App) operatorAddCmd() *cobra.Command {
@@ -88,4 +90,30 @@ func (a *App) operatorListCmd() *cobra.Command {
 			return a.listCerts("operators", docs)
 		}),
 	}
+}
+
+func (a *App) operatorAdmitCmd() *cobra.Command {
+	req := new(apipb.ReadmitRequest)
+	cmd := &cobra.Command{
+		Use: "admit NAME", Short: "Let a revoked name use single sign-on again",
+		Long: `A name that was revoked or removed stays out, whatever the provider says. Admit
+ends that. Its revoked certificates stay revoked.`,
+		Example: `  # Let alice log in again
+  dominion operator admit sso.alice
+  # Her account at the provider was made anew
+  dominion operator admit --unbind sso.alice`,
+		Args: Args(1, 1, "the operator's name"), ValidArgsFunction: a.completeOperator,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			req.Operator = strings.TrimPrefix(words[0], "operator/")
+			if _, err := conn.Access.Readmit(ctx, connect.NewRequest(req)); err != nil {
+				return cmp.Or(conn.CanExplainPolicy(ctx), err)
+			}
+			if a.Output != OutText {
+				return a.Document(map[string]any{"admitted": req.Operator, "unbound": req.Unbind})
+			}
+			return a.Text("%s may log in again\n", req.Operator)
+		}),
+	}
+	cmd.Flags().BoolVar(&req.Unbind, "unbind", false, "give the name, with its jobs, to the next account that has it")
+	return cmd
 }

@@ -40,8 +40,13 @@ func (a *App) newOrdering(name string, how *orderFlags, r order.Request) *orderi
 
 // connect gives the sender a new connection, which the caller closes.
 func (o *ordering) connect(ctx context.Context) (err error) {
-	o.sender.Conn, err = o.view.App.Dial(ctx)
-	return err
+	if o.sender.Conn, err = o.view.App.Dial(ctx); err != nil {
+		return err
+	}
+	if login := o.sender.Conn.Login(); login.SignOn && o.request.Options.Rollout.On() {
+		o.view.App.Note("%s: no stage begins after %s, when your login ends", o.view.Name, phrase.StampOf(&login.Until))
+	}
+	return nil
 }
 
 // send sends the request as it stands.

@@ -42,9 +42,9 @@ overlord/NAME. Later starts do not need the flag.
 token for the overlord's own name. One host is active, and the others take over
 within seconds; see docs/standby.md.
 
-dominion reload or SIGHUP reloads the policy, autosign, provision.approve and
-the log level. SIGTERM gives running calls 30 s to finish; a second one exits at
-once.`,
+dominion reload or SIGHUP reloads the policy, autosign, sso, provision.approve
+and the log level. SIGTERM gives running calls 30 s to finish; a second one exits
+at once.`,
 		Example: `  # Enrol matching machines without a token
   dominion overlord --name dc1.example.org --autosign 'web*'
   # Run below another overlord

@@ -97,11 +97,13 @@ func (a *App) tokenRevokeCmd() *cobra.Command {
 
 // readToken returns the token from --token-file or DOMINION_TOKEN, or "" if neither is set. A token is
 // never an argument, because other users could see it.
-func (a *App) readToken(file string) (string, error) {
+func (a *App) readToken(file string) (string, error) { return a.readTokenOf(file, maxToken) }
+
+func (a *App) readTokenOf(file string, maxBytes int) (string, error) {
 	if file == "" {
 		return strings.TrimSpace(a.Getenv("DOMINION_TOKEN")), nil
 	}
-	b, err := ReadText(a.Stdin, file, maxToken)
+	b, err := ReadText(a.Stdin, file, maxBytes)
 	if err != nil {
 		return "", Usagef("--token-file %s: %v", file, err)
 	}

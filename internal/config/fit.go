@@ -76,6 +76,9 @@ func fitScalar(n *yaml.Node, kind reflect.Kind, unit string) error {
 	return nil
 }
 
+// Phrase is an entry of a list that may have spaces and commas.
+type Phrase string
+
 // fitList takes one entry alone as a list of one, and splits lists of names.
 func (f *fitter) fitList(n *yaml.Node, entry reflect.Type, key string) error {
 	entries := n.Content
@@ -89,7 +92,7 @@ func (f *fitter) fitList(n *yaml.Node, entry reflect.Type, key string) error {
 			return err
 		}
 		names := input.List(e.Value)
-		if entry.Kind() != reflect.String || len(names) == 0 {
+		if entry.Kind() != reflect.String || entry == reflect.TypeFor[Phrase]() || len(names) == 0 {
 			n.Content = append(n.Content, e)
 			continue
 		}

@@ -89,6 +89,7 @@ type Revocation struct {
 	MayRun []Unreached `json:"may_run"` // machines that could not be told
 
 	Unrecorded bool `json:"unrecorded,omitempty"` // a restored store refuses the name's certificates when they appear
+	Barred     bool `json:"barred,omitempty"`     // The name may no longer log in by single sign-on.
 
 	Schedules       []string          `json:"schedules,omitempty"`
 	SchedulesMayRun map[string]string `json:"schedules_may_run,omitempty"` // It has folded machines by schedule.

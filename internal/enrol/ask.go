@@ -84,13 +84,37 @@ var ErrRejected = errors.New("the request was rejected")
 // It returns early when ctx ends, when the server is no such overlord (pki.ErrUntrusted), when the request
 // is rejected (ErrRejected), and on codes that a retry cannot change: Invalid, Denied.
 func Ask(ctx context.Context, o Options) (*Granted, error) {
-	trust, err := pki.TrustPin(o.Pin)
+	a, hc, err := newAsker(o)
+	if err != nil {
+		return nil, err
+	}
+	defer hc.CloseIdleConnections()
+	for host := range strings.SplitSeq(o.Address, ",") {
+		a.hosts = append(a.hosts, apipbconnect.NewEnrolServiceClient(hc, hosturl.HTTPS(host),
+			connect.WithReadMaxBytes(maxResponse)))
+	}
+	if r := o.Overlord; r != nil {
+		a.request.Csr = r.CSR
+		a.request.Overlord = &apipb.OverlordRequest{
+			IssuingCsr: r.IssuingCSR, LogKey: r.LogKey, LogId: r.LogID, Signature: r.Signature,
+		}
+	}
+	g, err := a.run(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for a certificate: %w", o.Address, err)
 	}
+	return g, nil
+}
+
+// newAsker makes the request, and a client that talks only to overlords under the pin.
+func newAsker(o Options) (*asker, *http.Client, error) {
+	trust, err := pki.TrustPin(o.Pin)
+	if err != nil {
+		return nil, nil, fmt.Errorf("ask %s for a certificate: %w", o.Address, err)
+	}
 	csr, err := pki.NewRequest(o.Identity, o.Key)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for a certificate: %w", o.Address, err)
+		return nil, nil, fmt.Errorf("ask %s for a certificate: %w", o.Address, err)
 	}
 	a := &asker{Options: o, trust: trust, fingerprint: pki.Fingerprint(o.Key.Public())}
 	if strings.Contains(o.Address, ",") { // a silent host must leave time for the others
@@ -99,24 +123,12 @@ func Ask(ctx context.Context, o Options) (*Granted, error) {
 	transport := o.Dialer.Transport(a.tlsConfig(), "h2", "http/1.1")
 	transport.DisableKeepAlives = true // the next request is seconds away
 	transport.MaxResponseHeaderBytes = 16 << 10
-	defer transport.CloseIdleConnections()
 	hc := &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	for host := range strings.SplitSeq(o.Address, ",") {
-		a.hosts = append(a.hosts, apipbconnect.NewEnrolServiceClient(hc, hosturl.HTTPS(host), connect.WithReadMaxBytes(maxResponse)))
-	}
 	a.request = &apipb.EnrolRequest{Csr: csr, Role: string(o.Identity.Role), Token: o.Token}
-	if r := o.Overlord; r != nil {
-		a.request.Csr = r.CSR
-		a.request.Overlord = &apipb.OverlordRequest{IssuingCsr: r.IssuingCSR, LogKey: r.LogKey, LogId: r.LogID, Signature: r.Signature}
-	}
-	g, err := a.run(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("ask %s for a certificate: %w", o.Address, err)
-	}
-	return g, nil
+	return a, hc, nil
 }
 
 type asker struct {

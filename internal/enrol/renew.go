@@ -30,6 +30,9 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 	if req.Identity != peer.Identity || req.Identity.Role == pki.Overlord {
 		return nil, call.Errorf(call.Denied, "%s may not ask for a certificate of %s", peer.Identity, req.Identity)
 	}
+	if pki.IsSignOn(peer.Cert) {
+		return nil, errNoRenewal
+	}
 	a := &asking{Request: req, fingerprint: pki.Fingerprint(req.PublicKey)}
 	var c Cert
 	grant := func(tx Tx) (Cert, error) {
@@ -103,6 +106,8 @@ func SignRenewal(root *pki.Authority, revoked *pki.RevocationList, cert, csr []b
 		return nil, call.Errorf(call.Denied, "%v", err)
 	case v.Identity.Role != pki.Operator:
 		return nil, call.Errorf(call.Denied, "%s is not an operator", v.Identity)
+	case pki.IsSignOn(v.Leaf):
+		return nil, errNoRenewal
 	case req.Identity != v.Identity:
 		return nil, call.Errorf(call.Denied, "%s may not ask for a certificate of %s", v.Identity, req.Identity)
 	case !req.PublicKey.Equal(v.Leaf.PublicKey):

@@ -210,6 +210,9 @@ func (r *Registrar) check(req Request) (*asking, error) {
 // decide implements the table in the package's documentation. A refusal goes to the requester, and the
 // transaction commits. An error rolls it back.
 func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, refusal, err error) {
+	if _, isBound, err := findBinding(tx, a.Identity); err != nil || isBound {
+		return Decision{State: StateRejected, Detail: "this name logs in with: dominion login --sso"}, nil, nil, err
+	}
 	if a.banned != nil {
 		d, err = r.rejectRevoked(tx, a, *a.banned)
 		return d, nil, nil, err

@@ -113,7 +113,11 @@ func (r *Registrar) revokeHere(ctx context.Context, actor string, id pki.Identit
 				return err
 			}
 		}
-		if err := r.withdraw(tx, actor, id, v.Withdrawn); err != nil || len(v.Certs) == 0 {
+		if err := r.withdraw(tx, actor, id, v.Withdrawn); err != nil || len(v.Certs) == 0 && !v.Barred {
+			return err
+		}
+		if v.Barred {
+			rev, err = r.revokeAccount(tx, actor, id, v.Certs, reason)
 			return err
 		}
 		if v.Removed {
@@ -170,8 +174,11 @@ func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
 	return r.revoke(tx, actor, a.Identity, chosen, pki.Replaced)
 }
 
-// revoke marks certificates as revoked. With the root's key it also signs and stores the next list.
-func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, reason string) (*revoking, error) {
+// revoke marks certificates as revoked. With the root's key it also signs and stores the next list, with
+// the entries in more.
+func (r *Registrar) revoke(
+	tx Tx, actor string, id pki.Identity, certs []Cert, reason string, more ...pki.Revoked,
+) (*revoking, error) {
 	if r.cfg.Root == nil && r.cfg.RelayRevoke != nil && id.Role == pki.Minion && reason == pki.Replaced {
 		return nil, replaceAbove(actor, certs)
 	}
@@ -199,7 +206,7 @@ func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, r
 	if reason == pki.Replaced {
 		limit = maxReplaced
 	}
-	rev, err := r.nextList(tx, entries, limit)
+	rev, err := r.nextList(tx, append(entries, more...), limit)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 type Revocation struct {
 	Certs []Cert
 	Withdrawn
+	Barred   bool   // The name may no longer log in by single sign-on.
 	Removed  bool   // all certificates had expired, so no list has to name them
 	Number   uint64 // of the list that names the certificates; 0: there is none
 	Unlisted bool   // this overlord refuses them; the list follows when the root's key is reachable
@@ -65,7 +66,14 @@ func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocat
 	if v.Withdrawn, err = r.waysBack(tx, id); err != nil {
 		return v, err
 	}
-	if len(v.Certs) == 0 && (serial != "" || v.empty()) {
+	b, isBound, err := findBinding(tx, id)
+	if err != nil {
+		return v, err
+	}
+	// A restore may have lost the binding of a certificate.
+	isBound = isBound || slices.ContainsFunc(v.Certs, func(c Cert) bool { return pki.IsSignOn(c.parse()) })
+	v.Barred = isBound && serial == "" && b.Barred == ""
+	if len(v.Certs) == 0 && !v.Barred && (serial != "" || v.empty()) {
 		return v, call.Errorf(call.NotFound, "%s", noneToRevoke(id, serial, certs))
 	}
 	if err := r.planSameKey(tx, id, &v); err != nil {

@@ -136,6 +136,7 @@ type Tx interface {
 	RecordTx
 	OverlordTx
 	NodeTx
+	BindingTx
 }
 
 // NodeTx keeps the approvals of nodes. An approved node gets a join token at each boot.

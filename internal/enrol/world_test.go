@@ -69,6 +69,7 @@ func (m *memory) Update(ctx context.Context, fn func(enrol.Tx) error) error {
 }
 
 type memoryTx struct {
+	enrol.BindingTx // Package signon tests it with the real store.
 	tables
 	fail error
 }

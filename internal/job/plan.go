@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/policy"
 	"dominion/internal/steps"
 )
 
@@ -121,6 +122,18 @@ func (p *Plan) Rights() []string {
 		return p.Steps.Methods()
 	}
 	return []string{p.Order.Method}
+}
+
+// PolicyRequest returns the order as a policy sees it, without its operator.
+func (p *Plan) PolicyRequest() policy.Request {
+	r := policy.Request{Calls: []policy.Call{policy.CallOf(p.Order.Method, p.Args)}, Count: p.Order.Count, At: time.Now()}
+	if p.Steps != nil {
+		r.Calls = p.Steps.Calls()
+	}
+	if p.Order.Early(r.At) {
+		r.At = p.Order.NotBefore
+	}
+	return r
 }
 
 // cleanupTime returns how long steps may still run after a cancellation or the timeout.

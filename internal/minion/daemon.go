@@ -229,7 +229,8 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		return err
 	}
 	d.agent.features = append(d.agent.features,
-		session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop, session.FeatureSchedules)
+		session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop, session.FeatureSchedules,
+		session.FeatureConditions)
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
@@ -359,7 +360,7 @@ func (d *daemon) serve(ctx context.Context, conn *tls.Conn) {
 
 // readPolicy returns nil if the default policy file does not exist.
 func (d *daemon) readPolicy() (*policy.Policy, error) {
-	p, err := policy.Load(d.cfg.policy)
+	p, err := LoadPolicy(d.cfg.policy)
 	if err == nil && p == nil && d.cfg.policyMust {
 		err = fmt.Errorf("read policy: %s does not exist", d.cfg.policy)
 	}

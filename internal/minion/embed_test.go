@@ -10,6 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 )
 
@@ -89,7 +90,9 @@ func TestEmbeddedAgentStopsWorkWhenItsOverlordIsRevoked(t *testing.T) {
 	wantErrorCode(t, m.TakeRevocations([]byte("noise")), call.Invalid)
 	wantNil(t, m.TakeRevocations(f.revoking(t, 2, e.Certificate().Leaf)))
 	wantNil(t, m.TakeRevocations(f.revoking(t, 1)))
-	wantErrorCode(t, m.d.agent.mayRun("dc1", "alice", f.alice.cert, "test.ping"), call.Revoked)
+	wantErrorCode(t, m.d.agent.mayRun("dc1", f.alice.cert, policy.Request{
+		Who: policy.Subject{Name: "alice"}, Calls: policy.CallsOf("test.ping"),
+	}), call.Revoked)
 	if told != 2 {
 		t.Errorf("the host was told of list %d; want 2", told)
 	}

@@ -10,6 +10,7 @@ import (
 	"dominion/call"
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 )
 
 func (o *office) requests() int {
@@ -117,7 +118,11 @@ func TestMachineThatEnrolsAgainLearnsOfItsRevocation(t *testing.T) {
 		},
 	} {
 		s := newStation(t).enrolled()
-		mayRun := func() error { return s.agent.mayRun("dc1", "alice", s.f.alice.cert, "test.ping") }
+		mayRun := func() error {
+			return s.agent.mayRun("dc1", s.f.alice.cert, policy.Request{
+				Who: policy.Subject{Name: "alice"}, Calls: policy.CallsOf("test.ping"),
+			})
+		}
 		wantNil(t, mayRun())
 		s.ask = func(_ context.Context, o enrol.Options) (*enrol.Granted, error) { return nil, answer(s, o) }
 		if err := s.enrol(t.Context(), s.addr, 1); err == nil || call.CodeOf(mayRun()) != call.Revoked {

@@ -7,17 +7,18 @@ import (
 
 	"dominion/call"
 	"dominion/internal/maintenance"
+	"dominion/internal/policy"
 	"dominion/internal/stream"
 	"dominion/module"
 )
 
 // mayRun returns why an operator's work, which came by an overlord, may not run on this machine now, or nil. It is
 // asked before every start, and for all waiting work when one of its grounds changes. The error is a *call.Error.
-func (a *Agent) mayRun(overlord, operator string, signer *x509.Certificate, methods ...string) error {
+func (a *Agent) mayRun(overlord string, signer *x509.Certificate, r policy.Request) error {
 	list := a.verifier.revocations()
 	if reason, revoked := list.Revoked(signer); revoked {
 		return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked while the call waited: %s",
-			operator, reason)
+			r.Who.Name, reason)
 	}
 	if a.ownChain != nil { // The revocation of a sub-overlord names the CA that signed its machines.
 		if reason, revoked := list.Revoked(a.ownChain(overlord)...); revoked {
@@ -32,11 +33,11 @@ func (a *Agent) mayRun(overlord, operator string, signer *x509.Certificate, meth
 			return call.Errorf(call.Revoked, "this machine or overlord/%s was revoked: %s", overlord, reason)
 		}
 	}
-	return a.verifier.allowed(operator, methods...)
+	return a.verifier.allowed(r, a.verifier.name)
 }
 
 func (a *Agent) mayRunCall(w *work) error {
-	return a.mayRun(w.overlord, w.verdict.operator, w.verdict.cert, w.verdict.rights()...)
+	return a.mayRun(w.overlord, w.verdict.cert, w.verdict.request(a.now()))
 }
 
 // mayStart is mayRunCall with the machine's own maintenance. A list asks it before each step.

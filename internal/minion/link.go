@@ -467,7 +467,7 @@ func (l *link) answer(id uint64, c *fleetpb.Call) (any, error) {
 		}
 		fallthrough
 	case session.MethodMap, session.MethodGroups, session.MethodLate, session.MethodEnrolment, session.MethodStop,
-		session.MethodOutputs, session.MethodPings, session.MethodInventories:
+		session.MethodOutputs, session.MethodPings, session.MethodInventories, session.MethodLimits:
 		if a.host == nil {
 			break
 		}

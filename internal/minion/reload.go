@@ -89,7 +89,8 @@ func (d *daemon) reloadPolicy() reload.Outcome {
 	}
 	d.agent.SetPolicy(p)
 	d.log.Info("policy reloaded", "path", d.cfg.policy, "present", p != nil)
-	return reload.Outcome{Warnings: p.Unknown(d.agent.verifier.table().Schemas(), site.Names(d.cfg.modulesDir))}
+	unknown := p.Unknown(d.agent.verifier.table().Schemas(), site.Names(d.cfg.modulesDir))
+	return reload.Outcome{Warnings: append(unknown, p.LinesWithLabels()...)}
 }
 
 func (d *daemon) reloadConfig() reload.Outcome {
@@ -122,7 +123,8 @@ func PolicyWarningsOf(c Config) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return UnknownMethods(p, s.modulesDir, nil)
+	unknown, err := UnknownMethods(p, s.modulesDir, nil)
+	return append(unknown, p.LinesWithLabels()...), err
 }
 
 // UnknownMethods describes the methods of a policy that are neither built in, nor of a module in modulesDir, nor
@@ -133,4 +135,20 @@ func UnknownMethods(p *policy.Policy, modulesDir string, more []module.Schema) (
 		return nil, err
 	}
 	return p.Unknown(append(table.Schemas(), more...), site.Names(modulesDir)), nil
+}
+
+// LoadPolicy is policy.Load, and also refuses a condition that does not fit the built-in methods.
+func LoadPolicy(path string) (*policy.Policy, error) {
+	p, err := policy.Load(path)
+	if !p.HasConditions() {
+		return p, err
+	}
+	table, err := module.NewTable(Modules(nil, nil))
+	if err == nil {
+		err = p.CheckArguments(table.Schemas())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read policy %s: %w", path, err)
+	}
+	return p, nil
 }

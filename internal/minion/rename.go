@@ -103,7 +103,7 @@ func (d *daemon) rename(ctx context.Context, env *module.Env, in renameIn) (none
 		return none, errors.New("a sub-overlord cannot be renamed: its machines and its audit log are bound to its name")
 	case len(d.enrolledWith()) != 1:
 		return none, errors.New("this machine has several overlords; on it, run: dominion setup minion --new-identity")
-	case !d.agent.verifier.currentPolicy().Allow(env.Operator, session.OrderRename, name):
+	case !d.agent.mayTakeName(env.Job, name):
 		return none, call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s on %s",
 			env.Operator, session.OrderRename, name)
 	case d.upgrader.onTrial():
@@ -172,4 +172,10 @@ func (d *daemon) obtainName(ctx context.Context, overlord, name string, job call
 		err = d.writeStateFile(fileRenamed, r)
 	}
 	return err
+}
+
+// mayTakeName reports whether this machine's policy would allow a running order under another name too.
+func (a *Agent) mayTakeName(job call.JobID, name string) bool {
+	w := a.workers.find(job)
+	return w != nil && a.verifier.allowed(w.verdict.request(a.now()), name) == nil
 }

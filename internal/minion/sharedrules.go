@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/await"
 	"dominion/internal/minion/rules"
+	"dominion/internal/policy"
 )
 
 const (
@@ -92,7 +93,10 @@ func (s *sharedRules) open(overlord string, signed rules.Signed) (rules.Opened, 
 	if err != nil {
 		return doc, err
 	}
-	return doc, s.agent.mayRun(overlord, doc.Signer.Identity.Name, doc.Signer.Leaf, "metric.read")
+	return doc, s.agent.mayRun(overlord, doc.Signer.Leaf, policy.Request{
+		Who: policy.SubjectOf(doc.Signer.Identity.Name, doc.Signer.Leaf), Calls: policy.CallsOf("metric.read"),
+		Timeless: true,
+	})
 }
 
 // forget drops the rules of an overlord for good. A later session brings them again.

@@ -42,22 +42,8 @@ func (v *verifier) planSteps(c *fleetpb.Call) (*stepList, error) {
 	if err != nil {
 		return nil, err
 	}
-	table := v.table()
-	plan := steps.NewPlan(list, func(name string) []module.Schema {
-		if m, ok := table.Lookup(name); ok {
-			return []module.Schema{m.Schema()}
-		}
-		return nil
-	})
+	plan := steps.NewPlan(list, v.versionsOf)
 	return &stepList{Run: steps.NewRun(plan, c.Salt), call: c}, nil
-}
-
-// rights returns the methods that the operator must be allowed to call. A list of steps is no right itself.
-func (d verdict) rights() []string {
-	if d.steps != nil {
-		return d.steps.Methods()
-	}
-	return []string{d.order.Method}
 }
 
 // isResumed reports whether an earlier process has started the call.

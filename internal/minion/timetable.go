@@ -16,6 +16,7 @@ import (
 	"dominion/internal/event"
 	"dominion/internal/fileop"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/private"
 	"dominion/internal/schedules"
 	"dominion/internal/session"
@@ -146,7 +147,7 @@ func (t *timetable) prepareLocked(h *heldSchedule, slot time.Time) (w *work, err
 		}
 	}()
 	a, doc := t.agent, h.doc
-	if err := a.mayRun(h.Via, doc.Operator(), doc.Signer.Leaf); err != nil {
+	if err := a.mayRun(h.Via, doc.Signer.Leaf, policy.Request{Who: policy.Subject{Name: doc.Operator()}}); err != nil {
 		return nil, err
 	}
 	signed, err := t.readDocument(doc.ID)

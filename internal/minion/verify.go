@@ -68,7 +68,8 @@ type verdict struct {
 	method        module.Method     // set when all checks passed
 	line, comment string            // describe the order for people; set when signature and arguments are valid
 	salt          []byte            // it marks a private order
-	steps         *stepList         // It is nil unless the order has steps.
+	args          []byte
+	steps         *stepList // It is nil unless the order has steps.
 }
 
 // verify runs every check. The error is a *call.Error.
@@ -97,7 +98,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err := call.VerifyName(v.name, leafIndex(c.LeafIndex), o.Count, o.Root, c.Proof); err != nil {
 		return d, call.Errorf(call.BadOrder, "%v", err)
 	}
-	d.salt = c.Salt
+	d.salt, d.args = c.Salt, c.Args
 	m, known := v.table().Lookup(o.Method)
 	if known {
 		d.line, d.comment = m.Line(c.Salt, c.Args), truncate.Line(mask.Text(string(c.Comment)), call.MaxComment)
@@ -121,7 +122,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if s.audit != nil {
 		return d, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is not accepted: %v", s.peer, s.audit)
 	}
-	if err := v.allowed(op.name, d.rights()...); err != nil {
+	if err := v.allowed(d.request(now), v.name); err != nil {
 		return d, err
 	}
 	if !known {
@@ -156,14 +157,34 @@ func (v *verifier) checkIssuedAfterBirth(m module.Method, o *call.Order) error {
 	return nil
 }
 
-// allowed checks this machine's policy.
-func (v *verifier) allowed(operator string, methods ...string) error {
-	for _, method := range methods {
-		if !v.currentPolicy().Allow(operator, method, v.name) {
-			return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s", operator, method)
-		}
+// allowed checks this machine's policy, as it holds for a name.
+func (v *verifier) allowed(r policy.Request, machine string) error {
+	p := v.currentPolicy().WithSchemas(v.versionsOf)
+	if d := p.Check(r, []string{machine}); d.Denied != nil {
+		return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s%s",
+			r.Who.Name, d.Method, p.Reason(r.Who, d))
 	}
 	return nil
+}
+
+// versionsOf is a steps.Catalogue.
+func (v *verifier) versionsOf(method string) []module.Schema {
+	if m, ok := v.table().Lookup(method); ok {
+		return []module.Schema{m.Schema()}
+	}
+	return nil
+}
+
+// request returns the call as the policy sees it. A list of steps is no right itself.
+func (d verdict) request(now time.Time) policy.Request {
+	calls := []policy.Call{policy.CallOf(d.order.Method, d.args)}
+	if d.steps != nil {
+		calls = d.steps.Calls()
+	}
+	if d.order.Early(now) {
+		now = d.order.NotBefore
+	}
+	return policy.Request{Who: policy.SubjectOf(d.operator, d.cert), Calls: calls, Count: d.order.Count, At: now}
 }
 
 // checkEncoding parses the order and refuses a call that does not match it.

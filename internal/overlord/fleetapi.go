@@ -13,8 +13,10 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/input"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/reading"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/policy"
 	"dominion/target"
@@ -31,7 +33,7 @@ type fleetService struct {
 type fleetAPI struct{ o *Overlord }
 
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
-// and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames and moves.
+// and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
 const apiLevel = 3
 
 // Status implements FleetServiceHandler.
@@ -68,6 +70,10 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	out.DelegateViews, out.SubOverlords = brief.DelegateViews, brief.SubOverlords
 	o.Fleet.AddRefusals(out)
 	o.Fleet.AddPresence(out, o.Storage.Maintenance().Machines()...)
+	if view := caller.ViewOf(ctx); !view.HasAll(policy.Facts) {
+		out = reading.NarrowStatus(o.Core, view, out)
+		out.RunningJobs = o.jobs.CountVisible(ctx)
+	}
 	return connect.NewResponse(out), nil
 }
 
@@ -103,7 +109,7 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
 		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),
 		Unjudged: target.Fold(res.Unjudged), UnjudgedCount: uint64(len(res.Unjudged)),
-		Hints: o.routes.Hints(q.Target, res.Unknown), LabelHints: res.Hints,
+		Hints: o.routes.Hints(ctx, q.Target, res.Unknown), LabelHints: res.Hints,
 	}, nil
 }
 
@@ -179,7 +185,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	if len(res.Unknown) > 0 {
 		pongs := make([]*apipb.Pong, len(res.Unknown))
 		for i, n := range res.Unknown {
-			why := cmp.Or(a.o.routes.Hint(n), "no machine of that name is enrolled")
+			why := cmp.Or(a.o.routes.Hint(ctx, n), "no machine of that name is enrolled")
 			pongs[i] = fleet.NewPong(n, call.UnknownName, why, 0)
 		}
 		if err := send(pongs); err != nil {

@@ -24,8 +24,11 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/rights"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/signon"
 	"dominion/internal/pki"
 	"dominion/internal/provision/wire"
 	"dominion/internal/session"
@@ -37,9 +40,10 @@ import (
 func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
-	operator := o.access.OperatorsOnly(o.hosts.WithAnnounced(h))
+	operator := o.access.OperatorsOnly(reading.Guard{Access: o.access}.Handler(o.hosts.WithAnnounced(h)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/")
+		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
+			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
 		joins := r.URL.Path == hosts.PathKeys && serving.Bearer(r) != ""
 		switch held := o.Storage.CheckNotHeld(); {
 		case held != nil && (enrols || joins): // tokens and rules of approval are the backup's
@@ -122,9 +126,14 @@ func (o *Overlord) admitSession(conn *tls.Conn) *session.Session {
 func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
+		connect.WithInterceptors(reading.Guard{Access: o.access}),
 	}
 	mux := http.NewServeMux()
 	mux.Handle(o.Registrar.Handler())
+	mux.Handle(apipbconnect.NewSignOnServiceHandler(o.signOn,
+		append(opts, connect.WithReadMaxBytes(signon.MaxRequest))...))
+	mux.Handle(apipbconnect.NewAccessServiceHandler(
+		rights.API{Core: o.Core, Access: o.access, Targets: o.targets, Routes: o.routes}, opts...))
 	mux.Handle(apipbconnect.NewFleetServiceHandler(fleetService{fleetAPI{o}, o.jobs, o.targets}, append(opts, connect.WithReadMaxBytes(maxWithMap))...))
 	mux.Handle(apipbconnect.NewAdminServiceHandler(o.certs, opts...))
 	mux.Handle(apipbconnect.NewAuditServiceHandler(auditAPI{o, semaphore.NewWeighted(maxVerifying)}, opts...))
@@ -257,6 +266,9 @@ func (o *Overlord) startPolling(ctx context.Context, g *errgroup.Group) {
 	every(time.Second, "end maintenance", o.machines.ExpireMaintenance)
 	every(time.Second, "raise events after maintenance", o.events.RaiseHeld)
 	every(time.Second, "finish renames", o.certs.FinishRenames)
+	every(time.Second, "apply conditions on the time", o.jobs.ReviewTime)
+	every(time.Second, "ask the providers of single sign-on", o.signOn.Refresh)
+	every(time.Second, "tell sub-overlords of the policy", o.access.TellLimits)
 	every(time.Second, "send rules", o.rules.Distribute)
 	every(time.Second, "tend the schedules", o.schedules.Tend)
 	every(time.Second, "forward the results of schedules", o.schedules.Forward)

@@ -14,6 +14,8 @@ func (o *Overlord) notices() []*apipb.Notice {
 	return slices.Concat(
 		o.recovery.Notices(),
 		o.access.PolicyNotices(),
+		o.access.LimitNotices(),
+		o.signOn.Notices(),
 		o.reloads.Notices(),
 		o.events.HookNotices(),
 		o.alerts.Notices(),

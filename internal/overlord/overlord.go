@@ -33,6 +33,7 @@ import (
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/signon"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/overlord/streams"
 	"dominion/internal/overlord/targets"
@@ -49,6 +50,7 @@ type Overlord struct {
 	reloads  *reloads
 
 	access    *access.Control
+	signOn    *signon.Service
 	targets   *targets.Resolver
 	routes    *routes.Router
 	events    *events.Keeper
@@ -75,6 +77,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 		return nil, err
 	}
 	o := &Overlord{Core: co, access: access.New(co, m), reloads: &reloads{started: co.Config}}
+	o.signOn = signon.New(co, o.access)
 	o.targets = targets.New(co, o.access)
 	o.routes = routes.New(co, o.access, o.targets)
 	o.events = events.New(co, o.targets)
@@ -100,6 +103,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.recovery = recovery.New(co, recovery.Parts{Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Presence: o.presence, Tree: o.tree})
 
 	// The only calls from a part to a later one.
+	o.events.ListVisibleSubs = o.routes.ListVisibleSubs
 	o.targets.OnGroupChange = o.jobs.Review
 	o.files.Readable, o.files.OpenNodeFile = o.jobs.FilesOf, o.nodes.OpenBelow
 	o.certs.OnOtherLists = o.recovery.AskForLists

@@ -28,7 +28,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.prepareRegistrar(); err != nil {
 		return err
 	}
-	if err := o.access.LoadRevocations(ctx); err != nil {
+	if err := errors.Join(o.access.LoadRevocations(ctx), o.access.LoadLimits(ctx)); err != nil {
 		return err
 	}
 	if o.Parent != nil {
@@ -86,7 +86,7 @@ func (o *Overlord) prepareRegistrar() error {
 		return err
 	}
 	o.Registrar = r
-	return r.SetAutosign(settings.AutosignRules(o.Config.Autosign))
+	return errors.Join(r.SetAutosign(settings.AutosignRules(o.Config.Autosign)), o.signOn.Configure(o.Config.SSO))
 }
 
 // loadFleet fills Fleet with the enrolled machines.

@@ -14,10 +14,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/config"
+	"dominion/internal/minion"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
-	"dominion/internal/policy"
 	"dominion/internal/reload"
 )
 
@@ -51,7 +51,9 @@ func (r *reloads) reread() (c settings.Config, restart []string, err error) {
 	}
 	c.Backup = r.started.Backup // Each backup reads the file itself.
 	// Only the first start reads token_file.
-	if keys := config.Changed(r.started, c, "log_level", "autosign", "provision.approve", "token_file"); len(keys) > 0 {
+	rest := c
+	rest.SSO = r.started.SSO
+	if keys := config.Changed(r.started, rest, "log_level", "autosign", "provision.approve", "token_file"); len(keys) > 0 {
 		restart = []string{"changes of " + strings.Join(keys, ", ") + " are not in force; restart the overlord"}
 	}
 	return c, restart, nil
@@ -83,7 +85,7 @@ func (r *reloads) checkFiles(s os.Signal) (out reload.Outcome) {
 		return reload.Outcome{Refused: []string{"this host is not active; run this on the active one"}}
 	}
 	path := cmp.Or(r.started.Policy, filepath.Join(r.started.State, statedir.Policy))
-	if p, err := policy.Load(path); err != nil {
+	if p, err := minion.LoadPolicy(path); err != nil {
 		out.Refused = append(out.Refused, "this host could not become active: "+err.Error())
 	} else if p == nil && r.started.Policy != "" {
 		out.Refused = append(out.Refused, "this host could not become active: there is no policy "+path)
@@ -126,7 +128,7 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	for _, text := range restart {
 		warn(events.SubjectConfig, text)
 	}
-	out.Warnings = slices.Concat(out.Warnings, restart)
+	out.Warnings = slices.Concat(out.Warnings, restart, o.signOn.EmptyTeams())
 	o.reloads.mu.Lock()
 	o.reloads.seen, o.reloads.notices = true, notices
 	o.reloads.mu.Unlock()
@@ -152,7 +154,7 @@ func (o *Overlord) reloadConfig() (restart []string, err error) {
 	c, restart, err := o.reloads.reread()
 	if err == nil && o.Config.Reread != nil {
 		err = errors.Join(o.Registrar.SetAutosign(settings.AutosignRules(c.Autosign)),
-			o.nodes.SetApprovalRules(c.Provision))
+			o.nodes.SetApprovalRules(c.Provision), o.signOn.Configure(c.SSO))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the configuration was refused, and the old one stays in use: %w", err)
@@ -168,6 +170,6 @@ func logOutcome(log *slog.Logger, out reload.Outcome) {
 		log.Error("configuration not reloaded", "error", why)
 	}
 	if len(out.Refused) == 0 {
-		log.Info("configuration reloaded", "keys", "policy, autosign, provision.approve, log_level")
+		log.Info("configuration reloaded", "keys", "policy, autosign, provision.approve, sso, log_level")
 	}
 }

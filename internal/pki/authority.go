@@ -52,6 +52,7 @@ type Template struct {
 	DNS       []string         // SANs, decided by the overlord and never taken from a request
 	IPs       []net.IP
 	Life      time.Duration // zero: the default lifetime of the role
+	Teams     []string      // Only a certificate from single sign-on has some.
 }
 
 // NewRoot makes the root of a new fleet with a key of its own.
@@ -179,7 +180,12 @@ func (a *Authority) Sign(t Template, now time.Time) (*x509.Certificate, error) {
 	if t.Life > 0 {
 		life = t.Life
 	}
+	teams, err := encodeTeams(t.Teams)
+	if err != nil {
+		return nil, fmt.Errorf("sign certificate of %s: %w", t.Identity, err)
+	}
 	leaf := &x509.Certificate{
+		ExtraExtensions:       teams,
 		SerialNumber:          newSerial(),
 		Subject:               LeafSubject(t.Identity.Name),
 		NotBefore:             now.Add(-Backdate),

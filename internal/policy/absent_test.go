@@ -11,7 +11,7 @@ import (
 func TestAbsentPolicyHasNothingToReport(t *testing.T) {
 	t.Parallel()
 	var p *Policy
-	if p.Digest() != "" || p.Explain("ann", "cert.sign") != "" || p.Unknown(nil, nil) != nil ||
+	if p.Digest() != "" || p.Explain(named("ann"), "cert.sign") != "" || p.Unknown(nil, nil) != nil ||
 		p.UnknownGroups() != nil || p.SharedActions([]string{"rules"}) != nil ||
 		p.Grants([]string{"command.run"}, []string{"web1"}) != nil {
 		t.Error("an absent policy has a digest, an explanation, a warning or a grant")
@@ -20,8 +20,8 @@ func TestAbsentPolicyHasNothingToReport(t *testing.T) {
 
 func TestUnreadablePolicyDeniesAllAndSaysWhy(t *testing.T) {
 	t.Parallel()
-	p := DenyAll("the file is damaged")
-	if got := p.Explain("ann", "test.ping"); p.Allow("ann", "test.ping", "web1") || got != "; the file is damaged" {
+	p := DenyAll("the file is damaged", false)
+	if got := p.Explain(named("ann"), "test.ping"); p.Allow(named("ann"), "test.ping", "web1") || got != "; the file is damaged" {
 		t.Errorf("it allows a call, or explains %q", got)
 	}
 }

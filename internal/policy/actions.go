@@ -1,5 +1,7 @@
 package policy
 
+import "slices"
+
 // Action is one row of the table of rights in docs/security.md: an administrative action, and the rights
 // that all its effects require.
 type Action struct {
@@ -35,6 +37,8 @@ var (
 	Maintenance         = Action{"overlord.maintenance", "on a machine", nil, "keeps changes and alerts from it, and drops its waiting orders"}
 	Move                = Action{"overlord.move", "", nil, "makes logins and new machines try any address too"}
 	Schedules           = Action{"overlord.schedules", "for another operator's schedule", nil, "stops or replaces it, and reads its arguments"}
+	ShowPolicy          = Action{"overlord.policy", "for other operators", nil, "shows and tries the whole policy"}
+	Readmit             = Action{"operator.add", "for single sign-on", nil, "lets a revoked name in again, or frees it"}
 	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did and printed; its method, its digest and the removal stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
@@ -63,6 +67,11 @@ func Actions() []Action {
 		MinionSet, GroupsSet, LabelsSet, GroupsDelete, JobCancel, JobPause, JobResume, RulesSet, AuditRedact, MapBuild,
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
-		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance, Move, Schedules,
+		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance, Move, Schedules, ShowPolicy, Readmit,
 	}
+}
+
+// IsAction reports whether a name is a right of the table.
+func IsAction(name string) bool {
+	return slices.ContainsFunc(Actions(), func(a Action) bool { return slices.Contains(a.Rights(), name) })
 }

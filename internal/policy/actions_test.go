@@ -11,11 +11,11 @@ func TestOlderPolicyDoesNotGainAlertsByItsPrefix(t *testing.T) {
 - {operators: ann, methods: "overlord.*", targets: "*"}
 - {operators: bob, methods: "overlord.alerts", targets: "*"}`)
 	alerts := AlertsSet.Name
-	if !p.Allow("ann", "overlord.add", "") || p.Allow("ann", alerts, "") || !p.Allow("bob", alerts, "") {
+	if !p.Allow(named("ann"), "overlord.add", "") || p.Allow(named("ann"), alerts, "") || !p.Allow(named("bob"), alerts, "") {
 		t.Error("only a line that spells the action out may allow it")
 	}
 	const want = `line 2, "overlord.*" leaves it out: add overlord.alerts`
-	if got := p.Explain("ann", alerts); !strings.Contains(got, want) {
+	if got := p.Explain(named("ann"), alerts); !strings.Contains(got, want) {
 		t.Errorf("Explain = %q; want %q", got, want)
 	}
 }

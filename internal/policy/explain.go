@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,10 +14,12 @@ import (
 const maxUnknown = 20
 
 // DenyAll returns a policy without lines, which stands in for one that cannot be read. Explain gives the reason.
-func DenyAll(why string) *Policy { return &Policy{why: why} }
+func DenyAll(why string, limitsReading bool) *Policy {
+	return &Policy{why: why, limitsReading: limitsReading}
+}
 
-// Lines returns the number of allow lines.
-func (p *Policy) Lines() int { return len(p.lines) }
+// Lines returns the number of lines.
+func (p *Policy) Lines() int { return len(p.lines) + len(p.teams) }
 
 // Digest identifies the text of the policy's file. It is empty if the policy is nil or has no file.
 func (p *Policy) Digest() string {
@@ -27,7 +30,7 @@ func (p *Policy) Digest() string {
 }
 
 // Explain returns a clause to append to a refusal that may surprise its reader, or "".
-func (p *Policy) Explain(operator, name string) string {
+func (p *Policy) Explain(who Subject, name string) string {
 	if p == nil {
 		return ""
 	}
@@ -35,12 +38,12 @@ func (p *Policy) Explain(operator, name string) string {
 		return "; " + p.why
 	}
 	head := guardOf(name)
-	if head == "" || !withinLimit(operator, name) || p.Somewhere(operator, name) {
+	if head == "" || !withinLimit(who.Name, name) || p.Somewhere(who, name) {
 		return ""
 	}
-	for _, l := range p.lines {
+	for _, l := range p.findLines(who) {
 		at := slices.IndexFunc(l.methods, func(m method) bool { return m.pattern.Match(name) })
-		if at >= 0 && l.operators.Match(operator) {
+		if at >= 0 {
 			if slices.Contains(spelledOut, head) {
 				return fmt.Sprintf("; in policy line %d, %q leaves it out: add %s to its methods",
 					l.number, l.methods[at].text, name)
@@ -53,7 +56,7 @@ func (p *Policy) Explain(operator, name string) string {
 }
 
 // Unknown describes the patterns that can allow nothing: they match none of the methods, and no administrative action
-// that their line could allow. All methods of the modules in opaque count as known.
+// that their line could allow. All methods of the modules in opaque count as known. It also warns of conditions.
 func (p *Policy) Unknown(methods []module.Schema, opaque []string) (warnings []string) {
 	if p == nil {
 		return nil
@@ -87,7 +90,7 @@ func (p *Policy) Unknown(methods []module.Schema, opaque []string) (warnings []s
 			}
 		}
 	}
-	return warnings
+	return append(warnings, p.warnOfConditions(methods)...)
 }
 
 // UnknownGroups describes the lines that allow nothing because a group is missing. See WithGroups.
@@ -96,6 +99,9 @@ func (p *Policy) UnknownGroups() (warnings []string) {
 		return nil
 	}
 	for _, l := range p.lines {
+		if l.targets == nil {
+			continue
+		}
 		for _, name := range l.targets.Groups() {
 			if _, ok := p.groupsAmong(nil)(name); ok {
 				continue
@@ -124,4 +130,52 @@ func suggestMethod(pattern string, names []string) string {
 		return "; did you mean " + near[0] + "?"
 	}
 	return "; dominion modules lists the methods"
+}
+
+// Written is a line as its author wrote it.
+type Written struct {
+	Line int               `json:"line"`
+	Keys map[string]string `json:"keys"`
+}
+
+// String returns the line in YAML.
+func (w Written) String() string {
+	var parts []string
+	for _, key := range keys {
+		if text, ok := w.Keys[key]; ok {
+			if strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789._") != "" {
+				text = "'" + strings.NewReplacer("'", "''", "\n", " ").Replace(strings.TrimSpace(text)) + "'"
+			}
+			parts = append(parts, key+": "+text)
+		}
+	}
+	return "{" + strings.Join(parts, ", ") + "}"
+}
+
+// ListLines returns all lines, in the order of the file.
+func (p *Policy) ListLines() (out []Written) {
+	if p == nil {
+		return nil
+	}
+	for _, l := range slices.Concat(p.teams, p.lines) {
+		out = append(out, Written{l.number, l.written})
+	}
+	slices.SortStableFunc(out, func(a, b Written) int { return a.Line - b.Line })
+	return out
+}
+
+// ListLinesOf returns the lines that are for an operator. It cuts a target that may name machines hidden from her.
+func (p *Policy) ListLinesOf(who Subject) (out []Written) {
+	if p == nil {
+		return nil
+	}
+	seesAll := p.ViewOf(who).HasAll(Names)
+	for _, l := range p.findLines(who) {
+		w := Written{l.number, maps.Clone(l.written)}
+		if kept, _, excludes := strings.Cut(w.Keys["targets"], "!"); excludes && !seesAll {
+			w.Keys["targets"] = kept + "!…"
+		}
+		out = append(out, w)
+	}
+	return out
 }

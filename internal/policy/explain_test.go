@@ -46,7 +46,7 @@ func TestExplainSaysWhatTheStarLeavesOut(t *testing.T) {
 		{"service.*", "alice", "operator.add", false},
 		{"*,operator.*", "alice", "operator.add", false},
 	} {
-		got := allowing(t, tt.methods).Explain(tt.operator, tt.action)
+		got := allowing(t, tt.methods).Explain(policy.Subject{Name: tt.operator}, tt.action)
 		if strings.Contains(got, `"*" leaves out`) != tt.explained {
 			t.Errorf("%+v: Explain = %q", tt, got)
 		}

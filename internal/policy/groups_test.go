@@ -19,7 +19,7 @@ func TestLiveGroupCoversMachinesThatNoListNames(t *testing.T) {
 		found, _ := web.Resolve(target.Env{Known: among})
 		return found.Names, name == "web"
 	})
-	if got := p.AllowAll("ann", "test.ping", []string{"db1", "mail", "web9"}); !slices.Equal(got, []string{"mail"}) {
+	if got := p.AllowAll(named("ann"), "test.ping", []string{"db1", "mail", "web9"}); !slices.Equal(got, []string{"mail"}) {
 		t.Errorf("denied are %q; want only mail", got)
 	}
 	if got := p.UnknownGroups(); got != nil {

@@ -1,19 +1,24 @@
 package policy
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"dominion/internal/config"
 	"dominion/internal/input"
+	"dominion/internal/where"
 	"dominion/target"
 )
 
@@ -114,70 +119,124 @@ func Parse(text []byte) (*Policy, error) {
 	if len(root.Content) > MaxLines {
 		return nil, fmt.Errorf("%w: %d lines are more than %d", ErrPolicy, len(root.Content), MaxLines)
 	}
+	language := sync.OnceValue(func() *where.Calls { return where.NewCalls(nil) })
 	for _, n := range root.Content {
-		l, err := parseLine(n)
+		l, err := parseLine(n, language)
 		if err != nil {
 			return nil, err
 		}
-		p.lines = append(p.lines, l)
+		p.add(l)
 	}
 	return p, nil
 }
 
-const keys = "operators, methods and targets"
-
-func parseLine(n *yaml.Node) (line, error) {
-	l := line{number: n.Line}
-	if n.Kind != yaml.MappingNode {
-		return l, wrong(n, "wants a line with the keys "+keys)
+func (p *Policy) add(l line) {
+	if l.has("team") {
+		p.teams = append(p.teams, l)
+		return
 	}
-	seen := map[string]bool{}
+	p.limitsReading = p.limitsReading || l.read != 0
+	p.hasTeamsOrConditions = p.hasTeamsOrConditions || l.teams != nil || l.when != nil
+	p.readsTime = p.readsTime || l.when != nil && l.when.ReadsTime
+	if l.showsNames() {
+		l.read |= Names
+	}
+	p.lines = append(p.lines, l)
+}
+
+// keys has all keys of a line, in the order in which they are shown.
+var keys = []string{"team", "members", "operators", "teams", "methods", "read", "targets", "when", "login"}
+
+func parseLine(n *yaml.Node, language func() *where.Calls) (line, error) {
+	l := line{number: n.Line, written: make(map[string]string)}
+	if n.Kind != yaml.MappingNode {
+		return l, wrong(n, "wants a line with the keys operators, methods and targets")
+	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		name, err := scalar(key)
-		if err != nil {
+		switch {
+		case err != nil:
 			return l, err
-		}
-		if seen[name] {
+		case l.has(name):
 			return l, wrong(key, fmt.Sprintf("key %.60q appears twice", name))
+		case !slices.Contains(keys, name):
+			return l, wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, keys)))
 		}
-		seen[name] = true
-		if err := l.set(name, key, value); err != nil {
-			return l, err
+		if l.written[name], err = joined(value); err != nil {
+			return l, fmt.Errorf("%w (key %q)", err, name)
+		}
+		if err := l.set(name, l.written[name], language); err != nil {
+			return l, wrong(value, fmt.Sprintf("key %q: %v", name, err))
 		}
 	}
-	for _, name := range []string{"operators", "methods", "targets"} {
-		if !seen[name] {
-			return l, wrong(n, fmt.Sprintf(`key %q is missing; write "*" for all`, name))
-		}
+	if mistake := l.findMistake(); mistake != "" {
+		return l, wrong(n, mistake)
 	}
 	return l, nil
 }
 
-func (l *line) set(name string, key, value *yaml.Node) error {
-	if name != "operators" && name != "methods" && name != "targets" {
-		return wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, []string{"operators", "methods", "targets"})))
+func (l *line) has(key string) bool {
+	_, ok := l.written[key]
+	return ok
+}
+
+// findMistake says why the keys of a line do not belong together, or returns "".
+func (l *line) findMistake() string {
+	const missing = `key %q is missing; write "*" for all`
+	switch {
+	case l.has("team") || l.has("members"):
+		if len(l.written) != 2 || !l.has("team") || !l.has("members") {
+			return `a team is a line such as {team: web, members: "alice,bob"}; to give it rights, write teams: web`
+		}
+	case l.has("operators") && l.has("teams"):
+		return "write one line for the operators, and one for the teams"
+	case !l.has("operators") && !l.has("teams"):
+		return fmt.Sprintf(missing, "operators")
+	case l.has("login"):
+		if len(l.written) != 2 {
+			return "login needs a line of its own, such as {teams: ops, login: 3d}"
+		}
+	case !l.has("methods") && !l.has("read"):
+		return fmt.Sprintf(missing, "methods")
+	case !l.has("targets"):
+		return fmt.Sprintf(missing, "targets")
+	case l.has("read") && l.has("when"):
+		return "a right to read has no condition; to choose machines by labels, name a group in targets"
 	}
-	text, err := joined(value)
-	if err != nil {
-		return fmt.Errorf("%w (key %q)", err, name)
-	}
+	return ""
+}
+
+func (l *line) set(name, text string, language func() *where.Calls) (err error) {
 	switch name {
-	case "operators":
-		l.who = text
-		l.operators, err = target.Glob(text)
+	case "operators", "members":
+		l.operators, err = parsePeople(text)
+	case "team", "teams":
+		for part := range strings.SplitSeq(text, ",") {
+			team, bad := ParseTeam(part)
+			l.teams, err = append(l.teams, team), cmp.Or(err, bad)
+		}
 	case "methods":
-		l.methods, err = parseMethods(text)
+		all := alternatives(text)
+		rest := slices.DeleteFunc(all, func(m string) bool { return strings.EqualFold(strings.TrimSpace(m), "@look") })
+		if l.looks = len(rest) < len(all); len(rest) > 0 {
+			l.methods, err = parseMethods(strings.Join(rest, ","))
+		}
 	case "targets":
 		if l.targets, err = target.Parse(text); err == nil {
 			err = ownGroups(l.targets)
 		}
 		l.all = strings.TrimSpace(text) == "*"
+	case "read":
+		l.read, err = parseReading(text)
+	case "when":
+		l.when, err = language().Compile(strings.TrimSpace(text))
+	case "login":
+		if l.login, err = input.Duration(text); err == nil && (l.login < time.Minute || l.login > MaxLogin) {
+			err = errors.New("a login lasts between 1m and 30d")
+		}
 	}
-	if err != nil {
-		return wrong(value, fmt.Sprintf("key %q: %v", name, err))
-	}
-	return nil
+	return err
 }
 
 // ownGroups refuses groups of programs. Permissions must not depend on a program's answer, or on whether

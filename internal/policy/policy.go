@@ -6,11 +6,16 @@
 //   - {operators: "web-*", methods: "service.*,test.*", targets: "web*!web-db1"}
 //   - {operators: "bob", methods: "cert.*,token.create", targets: "*"}
 //
-// Each line has exactly three keys, all strings:
+// The keys of a line are all strings:
 //
-//	operators  patterns of operator names (target.Glob), separated by commas
-//	methods    patterns of whole method names, likewise
-//	targets    an expression (target.Parse)
+//	operators      patterns of operator names (target.Glob), separated by commas
+//	teams          names of teams, in the place of operators
+//	methods        patterns of whole method names, or @look
+//	read           facts, jobs, outputs or *; see View
+//	targets        an expression (target.Parse)
+//	when           a condition (where.Calls)
+//	login          the longest login by single sign-on
+//	team, members  these two put operators into a team
 //
 // Administrative actions ("cert.sign", "groups.set") concern the fleet and no
 // machine: a line allows them only when its targets are exactly "*". Methods
@@ -25,7 +30,11 @@ package policy
 import (
 	"slices"
 	"strings"
+	"time"
 
+	"dominion/internal/label"
+	"dominion/internal/where"
+	"dominion/module"
 	"dominion/target"
 )
 
@@ -34,7 +43,7 @@ var guarded = []string{"audit.redact", "cert", "cluster.key", "operator", "overl
 
 // spelledOut lists the actions that came after policies with their guarded prefix were written. Such a policy must
 // not gain them, so the prefix is not enough.
-var spelledOut = []string{AlertsSet.Name, Maintenance.Name, Schedules.Name}
+var spelledOut = []string{AlertsSet.Name, Maintenance.Name, Schedules.Name, ShowPolicy.Name}
 
 // Policy is a checked policy file. A nil *Policy stands for a missing file and allows everything. A Policy
 // is immutable and safe for concurrent use.
@@ -44,16 +53,28 @@ type Policy struct {
 	why    string                                        // see DenyAll
 	group  func(name string) (members []string, ok bool) // nil: groups are not known
 	live   LiveGroups                                    // nil: no group is live
+
+	teams                []line // These lines give teams their members.
+	limitsReading        bool
+	hasTeamsOrConditions bool
+	readsTime            bool
+	schemas              func(method string) []module.Schema
+	labels               func(machine string) label.Set // It is nil on a machine.
 }
 
-// line is one allow rule.
+// line is one entry of the file.
 type line struct {
-	number    int    // in the file
-	who       string // operators, as written
-	operators target.Pattern
+	number    int               // in the file
+	written   map[string]string // It has the text of each key.
+	operators people
+	teams     []string
 	methods   []method
-	targets   *target.Expr
-	all       bool // targets is "*"
+	looks     bool         // Its methods include @look.
+	targets   *target.Expr // It is nil in a line with login or team.
+	all       bool         // targets is "*"
+	when      *where.CallCondition
+	read      Reading
+	login     time.Duration
 }
 
 // method is one alternative of a line's methods.
@@ -73,67 +94,36 @@ func (p *Policy) WithGroups(group func(name string) (members []string, ok bool))
 	return &out
 }
 
-// Allow reports whether operator (a name without its role) may call a method on
-// a machine; an empty machine stands for an administrative action.
-func (p *Policy) Allow(operator, method, machine string) bool {
-	if !withinLimit(operator, method) {
-		return false
-	}
+// WithSchemas returns a copy that can decode arguments. versions returns all versions of a method.
+func (p *Policy) WithSchemas(versions func(method string) []module.Schema) *Policy {
 	if p == nil {
-		return true
-	}
-	if machine != "" {
-		return len(p.AllowAll(operator, method, []string{machine})) == 0
-	}
-	return slices.ContainsFunc(p.lines, func(l line) bool { return l.all && l.covers(operator, method) })
-}
-
-// Somewhere reports whether operator may call a method on some machine.
-func (p *Policy) Somewhere(operator, method string) bool {
-	if !withinLimit(operator, method) {
-		return false
-	}
-	return p == nil || slices.ContainsFunc(p.lines, func(l line) bool { return l.covers(operator, method) })
-}
-
-// AllowAll returns, in order, the machines on which operator may not call a method, or nil. The machines
-// must be valid names in lower case.
-func (p *Policy) AllowAll(operator, method string, machines []string) (denied []string) {
-	if !withinLimit(operator, method) {
-		return machines
-	}
-	if p == nil || len(machines) == 0 {
 		return nil
 	}
-	allowed := make(map[string]bool)
-	for i := range p.lines {
-		l := &p.lines[i]
-		if !l.covers(operator, method) {
-			continue
-		}
-		if l.all {
-			return nil
-		}
-		for _, m := range p.among(l.targets, machines) {
-			allowed[m] = true
-		}
-	}
-	for _, m := range machines {
-		if !allowed[m] {
-			denied = append(denied, m)
-		}
-	}
-	return denied
+	out := *p
+	out.schemas = versions
+	return &out
 }
 
-// AllowEach is AllowAll for several methods. It stops at the first that is denied anywhere.
-func (p *Policy) AllowEach(operator string, methods, machines []string) (method string, denied []string) {
-	for _, method := range methods {
-		if denied := p.AllowAll(operator, method, machines); len(denied) > 0 {
-			return method, denied
-		}
-	}
-	return "", nil
+// WithLabels returns a copy whose conditions can read labels.
+func (p *Policy) WithLabels(of func(machine string) label.Set) *Policy {
+	out := *p
+	out.labels = of
+	return &out
+}
+
+// Allow reports whether an operator has a right now, on a machine or Anywhere, whatever the arguments.
+func (p *Policy) Allow(who Subject, method, machine string) bool {
+	return len(p.AllowAll(who, method, []string{machine})) == 0
+}
+
+// AllowAll returns, in order, the machines for which Allow is false.
+func (p *Policy) AllowAll(who Subject, method string, machines []string) (denied []string) {
+	return p.Decide(Request{Who: who, At: time.Now()}, Call{Method: method}, machines).Denied
+}
+
+// Somewhere reports whether an operator may call a method on some machine, under some condition.
+func (p *Policy) Somewhere(who Subject, method string) bool {
+	return withinLimit(who.Name, method) && (p == nil || len(p.findCovering(who, method)) > 0)
 }
 
 // among returns the machines that e names. It returns none if e names any unknown group.
@@ -149,10 +139,6 @@ func (p *Policy) among(e *target.Expr, machines []string) []string {
 		return nil
 	}
 	return r.Names
-}
-
-func (l *line) covers(operator, name string) bool {
-	return l.operators.Match(operator) && l.coversMethod(name)
 }
 
 func (l *line) coversMethod(name string) bool {

@@ -99,10 +99,10 @@ func TestAllow(t *testing.T) {
 		{"op07", "test.add", "web2", false, false},
 	} {
 		t.Run(test.operator+" "+test.method+" "+test.machine, func(t *testing.T) {
-			if got := p.Allow(test.operator, test.method, test.machine); got != test.minion {
+			if got := p.Allow(named(test.operator), test.method, test.machine); got != test.minion {
 				t.Errorf("without groups %v; want %v", got, test.minion)
 			}
-			if got := p.WithGroups(groups).Allow(test.operator, test.method, test.machine); got != test.overlord {
+			if got := p.WithGroups(groups).Allow(named(test.operator), test.method, test.machine); got != test.overlord {
 				t.Errorf("with groups %v; want %v", got, test.overlord)
 			}
 		})
@@ -111,12 +111,12 @@ func TestAllow(t *testing.T) {
 
 func TestNilAndEmpty(t *testing.T) {
 	var none *Policy
-	if !none.Allow("x", "cert.sign", "") || none.AllowAll("x", "y.z", []string{"a"}) != nil || none.WithGroups(groups) != nil {
+	if !none.Allow(named("x"), "cert.sign", "") || none.AllowAll(named("x"), "y.z", []string{"a"}) != nil || none.WithGroups(groups) != nil {
 		t.Error("no policy does not allow everything")
 	}
 	for _, text := range []string{"", "\n# nothing\n", "---\n", "[]", "~"} {
 		p := parse(t, text)
-		if p.Allow("x", "test.ping", "a") || p.Allow("x", "groups.set", "") {
+		if p.Allow(named("x"), "test.ping", "a") || p.Allow(named("x"), "groups.set", "") {
 			t.Errorf("the policy %q allows something", text)
 		}
 	}
@@ -136,15 +136,15 @@ func TestAllowAll(t *testing.T) {
 		{"mallory", "test.ping", machines},
 	} {
 		t.Run(test.operator, func(t *testing.T) {
-			if d := cmp.Diff(test.denied, p.AllowAll(test.operator, test.method, machines)); d != "" {
+			if d := cmp.Diff(test.denied, p.AllowAll(named(test.operator), test.method, machines)); d != "" {
 				t.Errorf("denied (-want +got):\n%s", d)
 			}
 		})
 	}
-	if d := p.AllowAll("mallory", "test.ping", nil); d != nil {
+	if d := p.AllowAll(named("mallory"), "test.ping", nil); d != nil {
 		t.Errorf("of no machines %q are denied", d)
 	}
-	if p.WithGroups(nil).Allow("carol", "test.ping", "db1") {
+	if p.WithGroups(nil).Allow(named("carol"), "test.ping", "db1") {
 		t.Error("without groups, a group's line allows")
 	}
 }
@@ -207,7 +207,7 @@ func TestLoad(t *testing.T) {
 		}
 	}
 	write(example)
-	if p, err := Load(path); err != nil || !p.Allow("alice", "test.ping", "x") {
+	if p, err := Load(path); err != nil || !p.Allow(named("alice"), "test.ping", "x") {
 		t.Errorf("with the example: %v, %v", p, err)
 	}
 	write("")
@@ -288,13 +288,13 @@ func FuzzParse(f *testing.F) {
 		}
 		machines := []string{"db1", "web01", "web02", "x"}
 		for _, p := range []*Policy{p, p.WithGroups(groups)} {
-			denied := p.AllowAll(operator, method, machines)
+			denied := p.AllowAll(named(operator), method, machines)
 			for _, m := range machines {
-				if p.Allow(operator, method, m) == slices.Contains(denied, m) {
+				if p.Allow(named(operator), method, m) == slices.Contains(denied, m) {
 					t.Fatalf("machine %s alone and among others differ", m)
 				}
 			}
-			if p.Allow(operator, method, "") && len(denied) > 0 {
+			if p.Allow(named(operator), method, "") && len(denied) > 0 {
 				t.Fatal("an administrative action is allowed to whom some machine is denied")
 			}
 		}

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -65,7 +66,7 @@ func (p *Policy) Grants(methods, machines []string) (out []Grant) {
 		return nil
 	}
 	for _, l := range p.lines {
-		g := Grant{Line: l.number, Operators: l.who}
+		g := Grant{Line: l.number, Operators: cmp.Or(l.written["operators"], "team "+l.written["teams"])}
 		g.Methods = slices.DeleteFunc(slices.Clone(methods), func(m string) bool { return !l.coversMethod(m) })
 		if len(g.Methods) == 0 {
 			continue
@@ -78,8 +79,11 @@ func (p *Policy) Grants(methods, machines []string) (out []Grant) {
 }
 
 func (p *Policy) reach(l line, machines []string) []string {
-	regroups := func(who string) bool { return p.Allow(strings.TrimSpace(who), GroupsSet.Name, "") }
-	if !l.targets.UsesGroups() || p.group != nil && !slices.ContainsFunc(alternatives(l.who), regroups) {
+	regroups := func(name string) bool {
+		r := Request{Who: Subject{Name: strings.TrimSpace(name), Teams: l.teams}, Timeless: true}
+		return p.Decide(r, Call{Method: GroupsSet.Name}, []string{Anywhere}).Denied == nil
+	}
+	if !l.targets.UsesGroups() || p.group != nil && !slices.ContainsFunc(alternatives(l.written["operators"]), regroups) {
 		return p.among(l.targets, machines)
 	}
 	var out []string

@@ -42,7 +42,7 @@ func TestLineForModuleRulesWarnsOfAction(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := p.SharedActions([]string{test.module})
-		if (len(got) == 1) != test.warns || test.warns && !p.Allow("bob", policy.RulesSet.Name, "") {
+		if (len(got) == 1) != test.warns || test.warns && !p.Allow(policy.Subject{Name: "bob"}, policy.RulesSet.Name, "") {
 			t.Errorf("%+v: the warnings are %q", test, got)
 		}
 	}

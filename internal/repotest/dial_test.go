@@ -11,7 +11,7 @@ var (
 	opensConnection = regexp.MustCompile(`^(net\.Dial(er|Timeout|TCP)?|tls\.(Dial\w*|Client)|` +
 		`http\.(Transport|Default(Client|Transport)|Get|Head|Post|PostForm))$`)
 	// mayOpenConnections matches package dial, and the code that connects to something else than an overlord's port.
-	mayOpenConnections = regexp.MustCompile(`^internal/(dial|modules|notify|store|provision/bmc)/` +
+	mayOpenConnections = regexp.MustCompile(`^internal/(dial|modules|notify|openid|sshagent|store|provision/bmc)/` +
 		`|^(client/conn|internal/(reload/reload|cli/reload))\.go$` + // They use sockets on this host.
 		`|^client/renew\.go$|^internal/provision/provisiond/link\.go$` + // Their transports dial by package dial.
 		`|^internal/stream/operator\.go$` + // Its TLS runs inside a connection.

@@ -69,7 +69,7 @@ func Sign(d Document, salt, args []byte, key crypto.Signer, cert []byte) (s Sign
 	digest := call.Digest(salt, args)
 	d.ArgsDigest, s = digest[:], Signed{Cert: cert, Salt: salt, Args: args}
 	if s.Body, err = json.Marshal(d); err == nil {
-		s.Signature, err = key.Sign(rand.Reader, s.sum(), crypto.SHA256)
+		s.Signature, err = crypto.SignMessage(key, rand.Reader, append([]byte(documentPrefix), s.Body...), crypto.SHA256)
 	}
 	return s, err
 }

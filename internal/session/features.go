@@ -7,6 +7,8 @@ const (
 	FeatureAt    = "at"    // it keeps an order until its time
 	FeatureRules = "rules" // it answers MethodRules
 	FeatureLists = "lists" // it forgets no revocation, and answers MethodLists
+
+	FeatureConditions = "conditions" // its own policy may have teams and conditions
 )
 
 // PeerHas reports whether the peer's HELLO named a feature.

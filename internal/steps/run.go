@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/internal/await"
 	"dominion/internal/lazyregexp"
+	"dominion/internal/policy"
 	"dominion/internal/private"
 	"dominion/internal/truncate"
 	"dominion/module"
@@ -266,14 +267,26 @@ func (r *Run) doStep(ctx context.Context, i int) (Outcome, error) {
 }
 
 // argumentsOf reports false for a step that a dry run must leave out.
-func (r *Run) argumentsOf(i int) ([]byte, bool) {
-	c := r.calls[i]
-	if !r.DryRun || c.effect == module.Read {
-		return r.Steps[i].With, true
+func (p *Plan) argumentsOf(i int) ([]byte, bool) {
+	c := p.calls[i]
+	if !p.DryRun || c.effect == module.Read {
+		return p.Steps[i].With, true
 	}
-	args := membersOf(r.Steps[i].With)
+	args := membersOf(p.Steps[i].With)
 	args["dry_run"] = []byte("true")
-	return encode(args), r.HasDryRun(r.Steps[i].Call)
+	return encode(args), p.HasDryRun(p.Steps[i].Call)
+}
+
+// Calls returns the steps as a policy sees them, with the arguments that their methods would get.
+func (p *Plan) Calls() (calls []policy.Call) {
+	for i, s := range p.Steps {
+		args, runs := p.argumentsOf(i)
+		if !runs {
+			args = s.With
+		}
+		calls = append(calls, policy.CallOf(s.Call, args))
+	}
+	return calls
 }
 
 // HasDryRun reports whether a dry run can try a method.

@@ -30,6 +30,7 @@ func (r *reader) CertEnds(ctx context.Context, q EndsQuery) ([]CertEnd, error) {
 	return all(ctx, r.q, scan, `WITH newest AS (
 			SELECT role, name, max(not_before_ms) AS begins, max(not_after_ms) AS ends FROM certs
 			WHERE revoked_ms = 0 AND not_before_ms <= $1 AND not_after_ms > $2 AND not_after_ms - not_before_ms > $3
+				AND granted_by NOT LIKE 'sso/%'
 			GROUP BY role, name)
 		SELECT role, name, begins, ends FROM newest WHERE NOT EXISTS (SELECT 1 FROM certs c WHERE c.role = newest.role AND c.name = newest.name
 			AND c.revoked_ms > 0 AND c.reason <> '`+pki.Replaced+`' AND c.not_before_ms > newest.begins) AND ($1 - begins) * 30 > (ends - begins) * 23

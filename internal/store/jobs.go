@@ -174,11 +174,19 @@ func (db *DB) scanWholeJob(s scanner) (Job, error) {
 
 // JobQuery selects jobs.
 type JobQuery struct {
-	Before   call.JobID // the last job of the previous page; zero: start at the newest
-	Limit    int        // jobs at most
-	Open     bool       // only those that are not closed
-	Operator string     // only this operator's; empty: everybody's
-	Search   *Search    // only those whose audit record matches; nil: all
+	Before    call.JobID // the last job of the previous page; zero: start at the newest
+	Limit     int        // jobs at most
+	Open      bool       // only those that are not closed
+	Operator  string     // only this operator's; empty: everybody's
+	Search    *Search    // only those whose audit record matches; nil: all
+	WithNames bool       // The jobs have their machines.
+}
+
+func (q JobQuery) columns() string {
+	if q.WithNames {
+		return strings.Replace(briefColumns, "'', ''", "names, unknown_names", 1)
+	}
+	return briefColumns
 }
 
 // Jobs returns jobs, the newest first. So that a page does not grow with the fleet, it omits signatures,
@@ -187,7 +195,7 @@ func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
 	if q.Search != nil {
 		return r.searchJobs(ctx, q)
 	}
-	query, args := "SELECT "+briefColumns+" FROM jobs", []any{}
+	query, args := "SELECT "+q.columns()+" FROM jobs", []any{}
 	word := " WHERE "
 	where := func(text string, arg any) {
 		args = append(args, arg)

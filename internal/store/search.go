@@ -143,7 +143,7 @@ func (r *reader) searchJobs(ctx context.Context, q JobQuery) (jobs []Job, err er
 		if err != nil || rec.GetOrder() == nil {
 			continue
 		}
-		found, err := all(ctx, r.q, scanJob, "SELECT "+briefColumns+" FROM jobs WHERE id = $1", id[:])
+		found, err := all(ctx, r.q, scanJob, "SELECT "+q.columns()+" FROM jobs WHERE id = $1", id[:])
 		if err != nil {
 			return nil, err
 		}

@@ -90,6 +90,26 @@ var changes = []change{
 		},
 	},
 	{
+		title: "team", ground: judge.RightWithdrawn, code: "denied",
+		hits: func(k judge.Kind, m *member) bool { return k == judge.Rule || !m.bystander },
+		apply: func(f *waitingFleet) []*command {
+			const lines = "- {operators: bob, methods: '*', targets: '*by*'}\n- {teams: ops, methods: '*', targets: '*'}\n"
+			f.setPolicy(lines + "- {team: ops, members: bob}")
+			f.setPolicy(lines + "- {team: ops, members: ann}")
+			return nil
+		},
+	},
+	{
+		title: "a freeze begins", ground: judge.RightWithdrawn, code: "denied",
+		hits: func(k judge.Kind, m *member) bool { return k != judge.Rule && !m.bystander },
+		apply: func(f *waitingFleet) []*command {
+			begins := time.Now().Add(8 * time.Second).Format(time.RFC3339)
+			f.setPolicy("- {operators: bob, methods: '*', targets: '*by*'}\n" +
+				`- {operators: bob, methods: '*', targets: '*', when: 'now < timestamp("` + begins + `")'}`)
+			return nil
+		},
+	},
+	{
 		title: "fixed group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command { f.root.do("group set web " + f.bystanders()); return nil },
 	},

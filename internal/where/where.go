@@ -37,6 +37,10 @@ type Language struct {
 	objects map[string]*object
 	words   words
 	vars    []cel.EnvOption
+
+	// keepsEnv is for Calls, which compiles thousands of expressions on one goroutine and has no objects.
+	keepsEnv bool
+	env      *cel.Env
 }
 
 // words is the vocabulary of error messages.
@@ -49,6 +53,9 @@ type words struct {
 func (w words) example() string {
 	if w.noun == "fact" {
 		return `facts.os == "debian"`
+	}
+	if w.noun == "argument" {
+		return `args.name == "nginx"`
 	}
 	return `disk["/"].percent > 90`
 }
@@ -109,6 +116,39 @@ func (l *Language) compile(
 	if !utf8.ValidString(text) {
 		return nil, nil, refusef("it is not UTF-8")
 	}
+	env, p, err := l.openEnv()
+	if err != nil {
+		return nil, nil, err
+	}
+	tree, issues := env.Parse(text)
+	if issues.Err() == nil && rewrite != nil {
+		if err := rewrite(tree); err != nil {
+			return nil, nil, refusef("%v", err)
+		}
+	}
+	if issues.Err() == nil {
+		tree, issues = env.Check(tree)
+	}
+	if err := issues.Err(); err != nil {
+		return nil, nil, refusef("%s", l.explain(p, text, issues))
+	}
+	if t := tree.OutputType(); !t.IsExactType(cel.BoolType) && (!l.keepsEnv || !t.IsExactType(cel.DynType)) {
+		return nil, nil, refusef("its value is %s, not true or false; compare it with something", typeWord(t))
+	}
+	lowerNames(tree)
+	prog, err := env.Program(tree, append([]cel.ProgramOption{
+		cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory), cel.InterruptCheckFrequency(checkEvery), cel.EvalOptions(cel.OptOptimize),
+	}, options...)...)
+	if err != nil {
+		return nil, nil, refusef("%s", oneLine(err.Error()))
+	}
+	return tree, prog, nil
+}
+
+func (l *Language) openEnv() (*cel.Env, *provider, error) {
+	if l.env != nil {
+		return l.env, new(provider), nil
+	}
 	reg, err := types.NewRegistry()
 	if err != nil {
 		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
@@ -123,29 +163,10 @@ func (l *Language) compile(
 	if err != nil {
 		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
 	}
-	tree, issues := env.Parse(text)
-	if issues.Err() == nil && rewrite != nil {
-		if err := rewrite(tree); err != nil {
-			return nil, nil, refusef("%v", err)
-		}
+	if l.keepsEnv {
+		l.env = env
 	}
-	if issues.Err() == nil {
-		tree, issues = env.Check(tree)
-	}
-	if err := issues.Err(); err != nil {
-		return nil, nil, refusef("%s", l.explain(p, text, issues))
-	}
-	if t := tree.OutputType(); !t.IsExactType(cel.BoolType) {
-		return nil, nil, refusef("its value is %s, not true or false; compare it with something", typeWord(t))
-	}
-	lowerNames(tree)
-	prog, err := env.Program(tree, append([]cel.ProgramOption{
-		cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory), cel.InterruptCheckFrequency(checkEvery), cel.EvalOptions(cel.OptOptimize),
-	}, options...)...)
-	if err != nil {
-		return nil, nil, refusef("%s", oneLine(err.Error()))
-	}
-	return tree, prog, nil
+	return env, p, nil
 }
 
 // used returns the facts that an expression refers to, or nil if it may use any of them.

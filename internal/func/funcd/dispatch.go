@@ -112,6 +112,7 @@ func (c *running) allowed() error {
 		}
 	}
 	_, limited := policy.Limit(c.peer.Identity.Name) // such a key is for orders alone
+	limited = limited || slices.ContainsFunc(c.peer.certs, pki.IsSignOn)
 	if (!limited || c.peer.Identity.Role != pki.Operator) && (c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, c.name)) {
 		return nil
 	}

@@ -83,7 +83,7 @@ func (s Signed) sum() []byte {
 func Sign(d Document, key crypto.Signer, cert []byte) (s Signed, err error) {
 	s.Cert = cert
 	if s.Body, err = json.Marshal(d); err == nil {
-		s.Signature, err = key.Sign(rand.Reader, s.sum(), crypto.SHA256)
+		s.Signature, err = crypto.SignMessage(key, rand.Reader, append([]byte(documentPrefix), s.Body...), crypto.SHA256)
 	}
 	return s, err
 }

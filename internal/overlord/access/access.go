@@ -34,6 +34,7 @@ type Control struct {
 	uid         uint32
 	policy      atomic.Pointer[policy.Policy] // nil: there is no file
 	policyState policyState
+	limits      limits
 	revlist     atomic.Pointer[revocations]
 	unsigned    atomic.Pointer[pki.RevocationList] // see IsRevoked
 	returned    atomic.Pointer[pki.RevocationList] // see AddReturned
@@ -74,8 +75,15 @@ func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
 	if id.Role != pki.Operator {
 		return caller.Caller{}, call.Errorf(call.Denied, "%s is not an operator", id)
 	}
+	if ac.Policy() == nil && pki.IsSignOn(v.Leaf) {
+		return caller.Caller{}, call.Errorf(call.Denied, "overlord/%s has no policy, so it refuses single sign-on",
+			ac.Config.Name)
+	}
+	if err := ac.checkLimitsAbove(); err != nil {
+		return caller.Caller{}, err
+	}
 	address, _, _ := net.SplitHostPort(r.RemoteAddr) // It is empty after an error.
-	return caller.Caller{Identity: id, Cert: v.Leaf, Root: ac.Keys.RootCert, Address: address}, nil
+	return caller.Caller{Identity: id, Cert: v.Leaf, Root: ac.Keys.RootCert, Address: address, Rights: ac}, nil
 }
 
 // OperatorsOnly serves h to operators only, within their shares and method limits.

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 )
 
 func opened(t *testing.T) *Control {
@@ -80,7 +81,7 @@ func TestPolicyThatIsGone(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if err := o.LoadPolicy(); err == nil || o.Policy().Allow("eve", "test.ping", "m01") {
+	if err := o.LoadPolicy(); err == nil || o.Policy().Allow(policy.Subject{Name: "eve"}, "test.ping", "m01") {
 		t.Errorf("loadPolicy = %v, and everything is allowed", err)
 	}
 }

@@ -3,11 +3,13 @@ package access
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"dominion/call"
 	"dominion/internal/modules/site"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/policy"
+	"dominion/target"
 )
 
 // Admit returns the caller, and an error if the caller lacks a right that the administrative action needs.
@@ -23,14 +25,32 @@ func (ac *Control) Admit(ctx context.Context, action policy.Action, subject stri
 
 // Allows reports whether c has a right. Local root has them all, since it could edit the policy.
 func (ac *Control) Allows(c caller.Caller, right string) bool {
-	return c.Local || ac.Policy().Allow(c.Name, right, "")
+	return c.Local || ac.Policy().Allow(c.Subject(), right, "")
 }
 
 // Deny records a missing right in the audit log and returns the error for the caller.
 func (ac *Control) Deny(ctx context.Context, right, subject string) error {
 	c := caller.From(ctx)
 	ac.AuditDenied(ctx, c, right, subject, "policy")
-	return call.Errorf(call.Denied, "operator %q may not call %s here%s", c.Name, right, ac.Policy().Explain(c.Name, right))
+	p, r := ac.Policy(), policy.Request{Who: c.Subject(), At: time.Now()}
+	d := p.Decide(r, policy.Call{Method: right}, []string{policy.Anywhere})
+	return call.Errorf(call.Denied, "operator %q may not call %s here%s", c.Name, right, p.Reason(r.Who, d))
+}
+
+// AdmitOn returns an error unless the caller may make all calls on all machines. It sets r.Who. subject names the work
+// in the audit record of a denial.
+func (ac *Control) AdmitOn(ctx context.Context, r policy.Request, machines []string, subject string) error {
+	c, p := caller.From(ctx), ac.Policy()
+	if r.Who = c.Subject(); c.Local {
+		return nil
+	}
+	d := p.Check(r, machines)
+	if len(d.Denied) == 0 {
+		return nil
+	}
+	ac.AuditDenied(ctx, c, d.Method, subject, "policy, for "+target.Fold(d.Denied))
+	where := cmp.Or(target.Fold(p.ViewOf(r.Who).Select(policy.Names, d.Denied)), "every machine of the target")
+	return call.Errorf(call.Denied, "operator %q may not call %s on %s%s", c.Name, d.Method, where, p.Reason(r.Who, d))
 }
 
 // Policy returns the policy in force, or nil if there is no policy file.

@@ -15,6 +15,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
+	"dominion/internal/minion"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/policy"
 	"dominion/internal/store"
@@ -32,8 +33,9 @@ const onlyRoot = "only root on the overlord's host may order or administer"
 
 // policyRecord is what the store remembers of the policy.
 type policyRecord struct {
-	Digest string    `json:"digest"` // It is empty if the overlord runs without a policy.
-	Since  time.Time `json:"since"`  // It is zero if the store has never had a policy.
+	Digest        string    `json:"digest"` // It is empty if the overlord runs without a policy.
+	Since         time.Time `json:"since"`  // It is zero if the store has never had a policy.
+	LimitsReading bool      `json:"limits_reading,omitempty"`
 }
 
 // policyState relates the policy in force to its file.
@@ -54,7 +56,7 @@ func (ac *Control) policyPath() string {
 
 // readPolicy returns nil if the default file does not exist.
 func (ac *Control) readPolicy() (*policy.Policy, error) {
-	p, err := policy.Load(ac.policyPath())
+	p, err := minion.LoadPolicy(ac.policyPath())
 	if p == nil && err == nil && ac.Config.Policy != "" {
 		err = fmt.Errorf("policy %s: there is no such file; to run without one, remove policy: from the configuration",
 			ac.policyPath())
@@ -149,7 +151,8 @@ func (ac *Control) refusePolicy(why error) error {
 	then := "the policy was refused, and the old one stays in use"
 	if ac.Policy().Digest() == "" {
 		then = "no policy is in force, so " + onlyRoot
-		ac.policy.Store(policy.DenyAll(onlyRoot + " until its policy is mended; see: dominion status"))
+		ac.policy.Store(policy.DenyAll(onlyRoot+" until its policy is mended; see: dominion status",
+			ac.policyState.record.LimitsReading))
 	}
 	ac.policyState.refused = fmt.Errorf("%s: %w", then, why)
 	return ac.policyState.refused
@@ -159,11 +162,12 @@ func (ac *Control) refusePolicy(why error) error {
 func (ac *Control) usePolicy(p *policy.Policy) {
 	s := &ac.policyState
 	if p.Digest() != s.record.Digest {
-		s.record = policyRecord{Digest: p.Digest(), Since: time.Now()}
+		s.record = policyRecord{Digest: p.Digest(), Since: time.Now(), LimitsReading: p.LimitsReading()}
 	}
 	s.refused, s.foreign, s.unsaved = nil, false, !s.record.Since.IsZero()
 	if p != nil {
-		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers)
+		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers).
+			WithLabels(ac.Storage.Labels.Of).WithSchemas(ac.methods.Versions)
 	}
 	ac.policy.Store(p)
 }
@@ -226,6 +230,7 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 		add(apipb.NoticeInfo, "%s, 1 line, in force since %s", path, stamp(since))
 	case p.Digest() != "":
 		add(apipb.NoticeInfo, "%s, %d lines, in force since %s", path, p.Lines(), stamp(since))
+	case ac.checkLimitsAbove() != nil:
 	case p == nil && since.IsZero():
 		add(apipb.NoticeAdvice, "none, so every operator may do everything; to limit them, write %s", path)
 	case p == nil:

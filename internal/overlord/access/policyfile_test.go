@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/statedir"
+	"dominion/internal/policy"
 	"dominion/internal/store/faulttest"
 )
 
@@ -73,7 +74,7 @@ func (h *host) wantPolicy(allowed, level, notice string) {
 	h.t.Helper()
 	var got []string
 	for _, name := range []string{"alice", "bob"} {
-		if h.Policy().Allow(name, "test.ping", "web1") {
+		if h.Policy().Allow(policy.Subject{Name: name}, "test.ping", "web1") {
 			got = append(got, name)
 		}
 	}

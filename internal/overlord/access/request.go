@@ -21,6 +21,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/serving"
+	"dominion/internal/pki"
 	"dominion/internal/stream"
 )
 
@@ -65,6 +66,10 @@ func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Req
 	}()
 	if reason, revoked := ac.IsRevoked(c.Cert); revoked { // revoked after callerOf, but before CutRevokedRequests could see the request
 		return ErrRevoked(c.Name, reason)
+	}
+	if pki.IsSignOn(c.Cert) { // The provider has vouched for no more than this time.
+		ended := call.Errorf(call.Denied, "the login of %s has ended; run: dominion login --sso", c.Name)
+		defer time.AfterFunc(time.Until(c.Cert.NotAfter), func() { req.cut(ended) }).Stop()
 	}
 	pace := func(l *rate.Limiter, n int) error {
 		if ac.Shares.contended(c.Name) {

@@ -74,6 +74,9 @@ func attempts(job string) []attempt {
 		{policy.Maintenance, "MaintenanceService/EndMaintenance", &apipb.EndMaintenanceRequest{Machines: "m01"}},
 		{policy.Schedules, "ScheduleService/StopSchedule", &apipb.StopScheduleRequest{Name: "roots"}},
 		{policy.Schedules, "ScheduleService/ListSchedules", &apipb.ListSchedulesRequest{Name: "roots", Steps: true}},
+		{policy.ShowPolicy, "AccessService/ShowPolicy", &apipb.ShowPolicyRequest{Operator: "eve"}},
+		{policy.ShowPolicy, "AccessService/CheckPolicy", &apipb.CheckPolicyRequest{Operator: "eve"}},
+		{policy.Readmit, "AccessService/Readmit", &apipb.ReadmitRequest{Operator: "sso.eve"}},
 		{policy.AuditRedact, "HistoryService/Redact", &apipb.RedactRequest{}},
 		{policy.ClusterSet, "ClusterService/SetMaster", &apipb.ClusterSetMasterRequest{Node: "m01"}},
 		{policy.ClusterSet, "ClusterService/SetCandidates", &apipb.ClusterSetCandidatesRequest{Nodes: []string{"m01"}}},
@@ -110,7 +113,8 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
 	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
 	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
-	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule`
+	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule
+	SignOnService/Provider SignOnService/SignOn`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

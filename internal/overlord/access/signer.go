@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ecdsa"
 	"fmt"
-	"slices"
 	"time"
 
 	"dominion/api/auditpb"
@@ -27,7 +26,20 @@ func (ac *Control) VerifySigner(c caller.Caller, p *job.Plan) error {
 
 // VerifyOrder verifies an order's signature and certificate, and returns the operator who signed it.
 func (ac *Control) VerifyOrder(s call.Signed) (pki.Identity, error) {
-	v, err := ac.Trust.VerifyRaw([][]byte{s.Cert}, time.Now())
+	return ac.verifyOrderAt(s, time.Now())
+}
+
+// VerifyParentsOrder is VerifyOrder, but takes an order whose single sign-on has ended. The parent sends it again after
+// each new session, to get the results and to be able to cancel it. Machines start nothing for it.
+func (ac *Control) VerifyParentsOrder(s call.Signed) (pki.Identity, error) {
+	if v, err := ac.Trust.VerifyRaw([][]byte{s.Cert}, time.Time{}); err == nil && pki.IsSignOn(v.Leaf) {
+		return ac.verifyOrderAt(s, time.Time{})
+	}
+	return ac.VerifyOrder(s)
+}
+
+func (ac *Control) verifyOrderAt(s call.Signed, now time.Time) (pki.Identity, error) {
+	v, err := ac.Trust.VerifyRaw([][]byte{s.Cert}, now)
 	if err != nil {
 		code := call.Denied
 		if _, malformed := pki.ParseChain([][]byte{s.Cert}); malformed != nil {
@@ -93,7 +105,7 @@ func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, sub
 // knownAction returns an action's name, or "" for a name that the caller made up.
 func (ac *Control) knownAction(action string) string {
 	_, known := ac.methods.Lookup(action)
-	if known || slices.ContainsFunc(policy.Actions(), func(a policy.Action) bool { return slices.Contains(a.Rights(), action) }) {
+	if known || policy.IsAction(action) {
 		return action
 	}
 	return ""

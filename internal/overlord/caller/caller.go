@@ -23,6 +23,8 @@ type Caller struct {
 	Cert         *x509.Certificate
 	Root         *x509.Certificate // the signer of Cert; nil on the socket
 	Address      string            // the IP address that the request came from; empty on the socket
+	// Rights has the policy in force, which may change during a long request. It is nil on the socket.
+	Rights interface{ Policy() *policy.Policy }
 }
 
 // Actor returns the caller's name in the audit log.
@@ -64,7 +66,7 @@ func (c Caller) MayUse(path string) error {
 	switch strings.TrimPrefix(path, "/dominion.v1.") {
 	case "FleetService/Status", "FleetService/Resolve", "FleetService/Modules", "FleetService/Call", "FleetService/RollOut", "FleetService/Steer",
 		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator",
-		"WatcherService/Heartbeat":
+		"WatcherService/Heartbeat", "AccessService/ShowPolicy":
 		return nil
 	}
 	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript || method == upgrade.MethodUpgrade) {
@@ -74,4 +76,22 @@ func (c Caller) MayUse(path string) error {
 		return nil
 	}
 	return call.Errorf(call.Denied, "operator %q may only call %s", c.Name, method)
+}
+
+// Subject returns the caller as the policy sees her.
+func (c Caller) Subject() policy.Subject { return policy.SubjectOf(c.Name, c.Cert) }
+
+// ViewOf returns what the operator behind ctx may read now. The overlord's own work reads everything.
+func ViewOf(ctx context.Context) *policy.View {
+	c := From(ctx)
+	if c.Rights == nil {
+		return nil
+	}
+	return c.Rights.Policy().ViewOf(c.Subject())
+}
+
+// ErrUnreadable names the right that the operator behind ctx lacks.
+func ErrUnreadable(ctx context.Context, r policy.Reading, machines string) error {
+	return call.Errorf(call.Denied, "operator %q lacks the right read: %s on %.300s; see: dominion whoami",
+		From(ctx).Name, r, machines)
 }

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 )
 
@@ -34,7 +35,7 @@ func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) 
 	if in.Done {
 		return out, cm.followRenameBelow(ctx, s.Peer().Name, in.Job)
 	}
-	r, err := cm.findRenameOrder(s.Peer(), in.Job)
+	r, asked, err := cm.findRenameOrder(s.Peer(), in.Job)
 	if err != nil {
 		return out, err
 	}
@@ -46,7 +47,7 @@ func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) 
 	if err := cm.abandonRenamesOf(ctx, s); err != nil {
 		return out, err
 	}
-	if err := cm.checkRename(ctx, r); err != nil {
+	if err := cm.checkRename(ctx, r, asked); err != nil {
 		return out, err
 	}
 	if r.Peer != r.Old {
@@ -58,7 +59,7 @@ func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) 
 }
 
 // findRenameOrder returns the rename that an open order demands of a peer, or of a machine below it.
-func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Rename, _ error) {
+func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Rename, q policy.Request, _ error) {
 	id, _ := call.ParseJobID(job) // No job has the zero id.
 	for _, open := range cm.Jobs.Table.Of(id) {
 		p := open.Run.Plan
@@ -66,7 +67,7 @@ func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 			continue
 		}
 		if p.Order.Count != 1 {
-			return r, call.Errorf(call.Invalid, "an order can rename only one machine")
+			return r, q, call.Errorf(call.Invalid, "an order can rename only one machine")
 		}
 		signer, err := pki.IdentityOf(open.Signer)
 		if _, revoked := cm.Access.IsRevoked(open.Signer); err != nil || revoked {
@@ -79,15 +80,17 @@ func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 		}
 		isOwn := r.Old == r.Peer
 		if err == nil && isOwn == (peer.Role == pki.Minion) && !p.Order.Early(time.Now()) {
-			return r, nil
+			q = p.PolicyRequest()
+			q.Who = policy.SubjectOf(r.Operator, open.Signer)
+			return r, q, nil
 		}
 	}
-	return r, call.Errorf(call.Denied, "no open order renames this machine")
+	return r, q, call.Errorf(call.Denied, "no open order renames this machine")
 }
 
 // checkRename asks this overlord, and those that the order came through.
-func (cm *Manager) checkRename(ctx context.Context, r storage.Rename) error {
-	denied := cm.Access.Policy().AllowAll(r.Operator, session.OrderRename, []string{r.Old, r.New})
+func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked policy.Request) error {
+	denied := cm.Access.Policy().Check(asked, []string{r.Old, r.New}).Denied
 	if isLocalRoot := r.Operator == caller.Root && !r.Above; len(denied) > 0 && !isLocalRoot {
 		cm.Access.AuditDenied(ctx, operatorOf(r), session.OrderRename, denied[0], "policy")
 		return call.Errorf(call.Denied, "operator %q may not call %s on %s; it needs the right on both names",

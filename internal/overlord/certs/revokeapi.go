@@ -121,7 +121,7 @@ func (cm *Manager) answerBanned(ctx context.Context, c caller.Caller, id pki.Ide
 
 func describeRevocation(out *apipb.RevokeCertResponse, v enrol.Revocation) {
 	out.Serials, out.Number, out.Removed, out.Unlisted, out.Nodes = v.Serials(), v.Number, v.Removed, v.Unlisted, target.Fold(v.Nodes)
-	out.SameKey = v.SameKeyNames()
+	out.SameKey, out.Barred = v.SameKeyNames(), v.Barred
 	for _, t := range v.Tokens {
 		out.Tokens = append(out.Tokens, tokenPB(t))
 	}

@@ -11,8 +11,10 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/event"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/policy"
 	"dominion/internal/store"
 	"dominion/target"
 )
@@ -82,7 +84,7 @@ func (ek *Keeper) follow(ctx context.Context, q *store.EventQuery, names map[str
 			return err
 		}
 		q.After = rows[len(rows)-1].ID
-		if rows = among(rows, names); len(rows) == 0 {
+		if rows = among(ek.selectVisible(ctx, rows), names); len(rows) == 0 {
 			continue
 		}
 		if err := out.Send(eventsPB(rows)); err != nil {
@@ -110,7 +112,7 @@ func (ek *Keeper) newestEvents(ctx context.Context, q store.EventQuery, last int
 		if at := slices.IndexFunc(rows, func(e store.Event) bool { return uint64(e.ID) <= after }); at >= 0 {
 			rows, full = rows[:at], false
 		}
-		out = append(out, among(rows, names)...)
+		out = append(out, among(ek.selectVisible(ctx, rows), names)...)
 		if !full {
 			break
 		}
@@ -145,7 +147,8 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 		}
 	}
 	slices.Sort(known)
-	res, err := e.Resolve(target.Env{Known: slices.Compact(known), Group: groups.Get})
+	known = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(known))
+	res, err := e.Resolve(target.Env{Known: known, Group: groups.Get})
 	if err != nil {
 		return nil, "", call.Errorf(call.Invalid, "%v", err)
 	}

@@ -48,8 +48,8 @@ func (sv *Service) Handler() http.Handler {
 // maySend returns an error unless the caller may copy files to, or run scripts on, at least one machine.
 func (sv *Service) maySend(r *http.Request) error {
 	c := caller.From(r.Context())
-	if c.Local || sv.access.Policy().Somewhere(c.Name, copy.MethodPut) || sv.access.Policy().Somewhere(c.Name, command.MethodScript) ||
-		sv.access.Policy().Somewhere(c.Name, upgrade.MethodUpgrade) {
+	may := func(method string) bool { return sv.access.Policy().Somewhere(c.Subject(), method) }
+	if c.Local || may(copy.MethodPut) || may(command.MethodScript) || may(upgrade.MethodUpgrade) {
 		return nil
 	}
 	sv.access.AuditDenied(r.Context(), c, copy.MethodPut, "", "policy, for sending a file")

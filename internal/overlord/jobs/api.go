@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/serving"
+	"dominion/internal/policy"
 	"dominion/internal/schedules"
 	"dominion/internal/store"
 	"dominion/internal/stream"
@@ -277,17 +278,18 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 }
 
 // Watch implements FleetServiceHandler.
-func (jm *Manager) Watch(ctx context.Context, r *connect.Request[apipb.WatchRequest], out *connect.ServerStream[apipb.CallEvent]) error {
-	if caller.From(ctx).Limited() {
-		if _, err := jm.oneJob(ctx, r.Msg.Job); err != nil {
-			return err
-		}
+func (jm *Manager) Watch(
+	ctx context.Context, r *connect.Request[apipb.WatchRequest], events *connect.ServerStream[apipb.CallEvent],
+) error {
+	w := StreamOptions{Seen: int(min(r.Msg.Seen, store.MaxGroups)), now: r.Msg.Now}
+	out, err := jm.guardWatch(ctx, r.Msg.Job, &w, events)
+	if err != nil {
+		return err
 	}
 	run, j, err := jm.Find(ctx, r.Msg.Job)
 	if err != nil {
 		return err
 	}
-	w := StreamOptions{Seen: int(min(r.Msg.Seen, store.MaxGroups)), now: r.Msg.Now}
 	if run == nil {
 		return jm.watchClosed(ctx, j, w.Seen, out)
 	}
@@ -301,7 +303,7 @@ func (jm *Manager) Watch(ctx context.Context, r *connect.Request[apipb.WatchRequ
 }
 
 // watchClosed replays the events of a closed job.
-func (jm *Manager) watchClosed(ctx context.Context, j store.Job, seen int, out *connect.ServerStream[apipb.CallEvent]) error {
+func (jm *Manager) watchClosed(ctx context.Context, j store.Job, seen int, out eventSender) error {
 	if err := sendAccepted(j.ID, j.Counts, false, out); err != nil {
 		return err
 	}
@@ -363,6 +365,14 @@ func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsReques
 			return nil, err
 		}
 	}
+	for i, j := range rows {
+		if err := jm.narrowJob(ctx, j, out.Jobs[i]); err != nil {
+			return nil, err
+		}
+		if r.Msg.Job == "" {
+			out.Jobs[i].Names, out.Jobs[i].Unknown = "", ""
+		}
+	}
 	return connect.NewResponse(out), nil
 }
 
@@ -372,7 +382,8 @@ func (jm *Manager) oneJob(ctx context.Context, text string) (store.Job, error) {
 		return store.Job{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	row, err := jm.db().Job(ctx, id)
-	if c := caller.From(ctx); errors.Is(err, store.ErrNotFound) || err == nil && c.Limited() && row.Operator != c.Name {
+	if c := caller.From(ctx); errors.Is(err, store.ErrNotFound) ||
+		err == nil && (c.Limited() && row.Operator != c.Name || jm.findView(ctx, row).isEmpty()) {
 		err = jm.noJob(id)
 	}
 	return row, err
@@ -392,6 +403,9 @@ func (jm *Manager) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]stor
 		if q.Before, err = call.ParseJobID(m.Before); err != nil {
 			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
+	}
+	if !caller.ViewOf(ctx).HasAll(policy.Jobs) {
+		return jm.listVisibleJobs(ctx, q)
 	}
 	return jm.db().Jobs(ctx, q)
 }

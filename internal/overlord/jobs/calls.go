@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/private"
 	"dominion/internal/session"
 	"dominion/internal/stream"
@@ -247,7 +248,7 @@ func (jm *Manager) readRequest(ctx context.Context, m *apipb.CallRequest, rules 
 	if req.Whom, req.Scope, err = jm.routes.ScopeOf(m); err != nil {
 		return req, err
 	}
-	req.Clashing = jm.routes.Clashing(m, req.Unknown)
+	req.Clashing = jm.routes.Clashing(m, caller.ViewOf(ctx).Select(policy.Names, req.Unknown))
 	if rules != nil {
 		req.Rollout, err = jm.stagesOf(ctx, rules, req.Scope.Machines())
 	}
@@ -278,10 +279,8 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
 	}
-	if right, denied := jm.access.Policy().AllowEach(c.Name, p.Rights(), p.Tree.All()); !c.Local && len(denied) > 0 {
-		jm.access.AuditDenied(ctx, c, right, p.Order.Job.String(), "policy, for "+target.Fold(denied))
-		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s%s", c.Name, right, target.Fold(denied),
-			jm.access.Policy().Explain(c.Name, right))
+	if err := jm.access.AdmitOn(ctx, p.PolicyRequest(), p.Tree.All(), p.Order.Job.String()); err != nil {
+		return nil, err
 	}
 	effect := m.Effect()
 	if p.Steps != nil {

@@ -154,10 +154,14 @@ func (jm *Manager) LateResults(ctx context.Context, r *connect.Request[apipb.Lat
 	if err != nil {
 		return err
 	}
+	view := jm.findView(ctx, j)
+	if err := jm.checkOutputs(ctx, j, view); err != nil {
+		return err
+	}
 	jm.collectBelow(ctx, j)
 	for g, err := range jm.db().LateResults(ctx, j.ID) {
-		if err == nil {
-			err = out.Send(groupPB(g))
+		if group := groupPB(g); err == nil && view.narrowGroup(group) {
+			err = out.Send(group)
 		}
 		if err != nil {
 			return err

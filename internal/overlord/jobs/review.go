@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/steps"
 	"dominion/internal/store"
 	"dominion/internal/stream"
@@ -44,11 +45,11 @@ func kindOf(o *call.Order, staged, waits bool) judge.Kind {
 }
 
 // rightsOf returns the rights that an order needs. Root on this host needs none, since it could edit the policy.
-func rightsOf(methods []string, operator string, fromParent bool) []string {
+func rightsOf(calls []policy.Call, operator string, fromParent bool) []policy.Call {
 	if operator == caller.Root && !fromParent {
 		return nil
 	}
-	return methods
+	return calls
 }
 
 // describeWork returns the job as the judge sees it.
@@ -57,7 +58,7 @@ func (r *Running) describeWork(ctx context.Context) *judge.Work {
 	reads := p.Read || p.Steps != nil && p.Steps.Yielding == ""
 	return &judge.Work{
 		Kind: kindOf(p.Order, p.Rollout != nil, p.Wait), Operator: p.Operator, Signer: r.Signer, HasSteps: p.Steps != nil,
-		Rights: rightsOf(p.Rights(), p.Operator, p.Part), Machines: p.Machines(),
+		Rights: rightsOf(p.PolicyRequest().Calls, p.Operator, p.Part), Count: p.Order.Count, Machines: p.Machines(),
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
 		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, reads), Starts: startOf(p.Order),
 	}
@@ -107,6 +108,21 @@ func (jm *Manager) Review() {
 		r.review()
 	}
 	jm.keepStops()
+}
+
+// ReviewTime is Review for the jobs that a condition on the time has come to forbid.
+func (jm *Manager) ReviewTime(context.Context) error {
+	hasChanged := false
+	for _, r := range jm.Table.All() {
+		if jm.judge.HasTimeChanged(r.work) {
+			r.review()
+			hasChanged = true
+		}
+	}
+	if hasChanged {
+		jm.keepStops()
+	}
+	return nil
 }
 
 // refuseAgain applies the stored refusals to a resumed job, since a crash may have lost their results.
@@ -201,7 +217,7 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 	}
 	w := &judge.Work{
 		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer,
-		Rights:   rightsOf(rights, j.Operator, fromParent),
+		Rights: rightsOf(policy.CallsOf(rights...), j.Operator, fromParent), Count: o.Count,
 		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() }, Starts: startOf(o),
 		Yields: !spec.DuringMaintenance && maintenance.Stops(o.Method, known && m.Effect() == module.Read),
 	}

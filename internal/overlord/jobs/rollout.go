@@ -37,6 +37,9 @@ func (jm *Manager) RollOut(ctx context.Context, r *connect.Request[apipb.RollOut
 
 // stagesOf assigns the machines of an order to stages.
 func (jm *Manager) stagesOf(ctx context.Context, rules *rollout.Rules, names []string) (*job.Rollout, error) {
+	if _, hidden := caller.ViewOf(ctx).Split(policy.Facts, names); hidden != nil && rules.OrderBy != "" {
+		return nil, caller.ErrUnreadable(ctx, policy.Facts, "all machines of a rollout with --order-by")
+	}
 	keys, err := jm.keysOf(ctx, rules.OrderBy, names)
 	if err != nil {
 		return nil, err

@@ -1,12 +1,14 @@
 package judge
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
+	"dominion/internal/policy"
 )
 
 // Ground is a reason for which work may no longer run.
@@ -18,7 +20,7 @@ const (
 	OverlordRevoked Ground = "sub-overlord revoked"
 	Cancellation    Ground = "cancellation"
 	OperatorRevoked Ground = "operator revoked"
-	RightWithdrawn  Ground = "right withdrawn" // The policy, one of its groups or a label has changed.
+	RightWithdrawn  Ground = "right withdrawn" // The policy, one of its groups, a label or the time has changed.
 	Maintenance     Ground = "maintenance"
 )
 
@@ -95,32 +97,70 @@ func (j *Judge) refuseRevokedOperator(w *Work, machines []string) Refusal {
 	return Refusal{}
 }
 
+// lookAhead ends work so long before a condition on the time does, so that the machines hear of it in time.
+const lookAhead = 5 * time.Second
+
 func (j *Judge) refuseDenied(w *Work, machines []string) Refusal {
-	now, groups := j.access.Policy(), j.Storage.Groups.Version()
-	if now == nil || len(w.Rights) == 0 {
-		return Refusal{}
-	}
-	d := w.denied.Load()
-	if d == nil || d.policy != now || d.groups != groups {
-		d = &denial{policy: now, groups: groups}
-		for _, right := range w.Rights {
-			denied := now.AllowAll(w.Operator, right, w.Machines)
-			if w.Machines == nil && !now.Allow(w.Operator, right, Anywhere) {
-				denied = []string{Anywhere}
-			}
-			if len(denied) > 0 {
-				d.machines, d.rights = append(d.machines, denied...), append(d.rights, right)
-			}
-		}
-		slices.Sort(d.machines)
-		w.denied.Store(d)
-	}
-	if len(d.machines) == 0 {
+	d := j.findDenial(w)
+	if d == nil || len(d.machines) == 0 {
 		return Refusal{}
 	}
 	denied := filter(machines, func(m string) bool { return contains(d.machines, m) })
-	const text = "the policy no longer lets operator %q call %s on this machine"
-	return Refusal{Machines: denied, Why: call.Errorf(call.Denied, text, w.Operator, strings.Join(d.rights, " or "))}
+	why := call.Errorf(call.Denied, "the policy no longer lets operator %q call %s on this machine",
+		w.Operator, strings.Join(d.rights, " or "))
+	if d.unmet != 0 {
+		why.Detail += fmt.Sprintf("; see the condition of its line %d", d.unmet)
+	}
+	return Refusal{Machines: denied, Why: why}
+}
+
+// findDenial returns nil if no policy holds for the work.
+func (j *Judge) findDenial(w *Work) *denial {
+	p, groups := j.access.Policy(), j.Storage.Groups.Version()
+	if p == nil || len(w.Rights) == 0 {
+		return nil
+	}
+	d := w.denied.Load()
+	if d != nil && d.policy == p && d.groups == groups && (!d.timed || d.second == time.Now().Unix()) {
+		return d
+	}
+	r := policy.Request{Who: policy.SubjectOf(w.Operator, w.Signer), Count: w.Count, At: time.Now()}
+	d = &denial{policy: p, groups: groups, second: r.At.Unix()}
+	if w.Starts.After(r.At) {
+		r.At = w.Starts
+	}
+	r.Until, r.Timeless = r.At.Add(lookAhead), w.Kind == Rule
+	machines := w.Machines
+	if machines == nil {
+		machines = []string{Anywhere}
+	}
+	for _, right := range w.Rights {
+		one := p.Decide(r, right, machines)
+		d.timed, d.machines = d.timed || one.Timed, append(d.machines, one.Denied...)
+		if one.Denied != nil && !slices.Contains(d.rights, right.Method) {
+			d.rights = append(d.rights, right.Method)
+		}
+		if one.Unmet != nil {
+			d.unmet = one.Unmet[0].Line
+		}
+	}
+	slices.Sort(d.machines)
+	w.denied.Store(d)
+	w.reviewed.CompareAndSwap(nil, d)
+	return d
+}
+
+// HasTimeChanged reports whether a condition on the time gives work another answer than at the last call.
+func (j *Judge) HasTimeChanged(w *Work) bool {
+	if !j.access.Policy().ReadsTime() {
+		return false
+	}
+	d := j.findDenial(w)
+	if d == nil {
+		return false
+	}
+	old := w.reviewed.Swap(d)
+	return old == nil || !slices.Equal(old.machines, d.machines)
 }
 
 // refuseMaintained spares an order that starts only after the maintenance.

@@ -45,7 +45,8 @@ type Work struct {
 	Operator string
 	Signer   *x509.Certificate // Signer is nil if the certificate cannot be parsed.
 	// Rights are the methods or actions that the policy must allow. There are none if the policy does not apply.
-	Rights []string
+	Rights []policy.Call
+	Count  int // Count is that of the whole order, which may have more machines than the work.
 	// Machines holds all machines of the work, sorted. Rules have none: see Anywhere.
 	Machines []string
 	// Yields reports whether the work gives way to a maintenance that lasts beyond Starts.
@@ -62,6 +63,7 @@ type Work struct {
 	PeerOf func(machine string) string
 
 	denied   atomic.Pointer[denial]
+	reviewed atomic.Pointer[denial] // HasTimeChanged compares with it.
 	departed atomic.Pointer[departure]
 }
 
@@ -98,7 +100,7 @@ func (j *Judge) Refusals(w *Work, machines []string) (out []Refusal) {
 }
 
 // Anywhere stands for the machine of work whose right does not depend on machines.
-const Anywhere = ""
+const Anywhere = policy.Anywhere
 
 // Why returns why w may not run on one machine now, or nil if it may.
 func (j *Judge) Why(w *Work, machine string) *call.Error {
@@ -115,6 +117,9 @@ type denial struct {
 	groups   uint64
 	machines []string // machines is sorted.
 	rights   []string // Each of these is denied somewhere.
+	unmet    int      // A condition fails in this line of the policy.
+	timed    bool     // It holds only within one second.
+	second   int64
 }
 
 // departure caches the peers that are missing from one list of the fleet's members.

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 )
 
 // scene returns a judge, and alice's work for web1, web2, and far1 behind the sub-overlord low.
@@ -19,7 +20,7 @@ func scene(t *testing.T) (*Judge, *Work) {
 	co := coretest.Open(t)
 	co.Fleet.Load([]string{"low", "web1", "web2"}, nil)
 	return New(co, access.New(co, nil)), &Work{
-		Operator: "alice", Signer: co.Keys.Operator.Load(), Rights: []string{"test.ping"},
+		Operator: "alice", Signer: co.Keys.Operator.Load(), Rights: policy.CallsOf("test.ping"),
 		Machines: []string{"far1", "web1", "web2"}, Peers: []string{"web2", "web1", "low"},
 		PeerOf: func(m string) string { return cmp.Or(map[string]string{"far1": "low"}[m], m) },
 	}
@@ -95,7 +96,7 @@ func TestVerdictFollowsThePolicyAndItsGroups(t *testing.T) {
 func TestRuleNeedsItsRightOnTheWholeFleet(t *testing.T) {
 	t.Parallel()
 	j, _ := scene(t)
-	w := &Work{Kind: Rule, Operator: "alice", Rights: []string{"rules.set"}}
+	w := &Work{Kind: Rule, Operator: "alice", Rights: policy.CallsOf("rules.set")}
 	allow(t, j, "rules.set", "*")
 	if why := j.Why(w, Anywhere); why != nil {
 		t.Errorf("with the right: %v", why)

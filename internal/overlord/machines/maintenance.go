@@ -23,7 +23,7 @@ func foldShort(names []string) string { return truncate.Marked(target.Fold(names
 
 // ListMaintenance implements MaintenanceServiceHandler.
 func (s *Service) ListMaintenance(
-	_ context.Context, r *connect.Request[apipb.ListMaintenanceRequest],
+	ctx context.Context, r *connect.Request[apipb.ListMaintenanceRequest],
 ) (*connect.Response[apipb.MaintenanceList], error) {
 	names, err := target.Unfold(r.Msg.Machines)
 	if err != nil {
@@ -33,6 +33,7 @@ func (s *Service) ListMaintenance(
 	if r.Msg.Machines == "" {
 		names = now.Machines()
 	}
+	names = caller.ViewOf(ctx).Select(policy.Names, names)
 	return connect.NewResponse(&apipb.MaintenanceList{Maintenance: now.Describe(names)}), nil
 }
 
@@ -87,13 +88,8 @@ func (s *Service) admitOn(ctx context.Context, folded string) ([]string, error) 
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
-	c, rights, right := caller.From(ctx), s.access.Policy(), policy.Maintenance.Name
-	if denied := rights.AllowAll(c.Name, right, names); !c.Local && len(denied) > 0 {
-		s.access.AuditDenied(ctx, c, right, foldShort(denied), "policy")
-		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s%s",
-			c.Name, right, foldShort(denied), rights.Explain(c.Name, right))
-	}
-	return names, nil
+	r := policy.Request{Calls: policy.CallsOf(policy.Maintenance.Name), Count: len(names), At: time.Now()}
+	return names, s.access.AdmitOn(ctx, r, names, foldShort(names))
 }
 
 // ExpireMaintenance records the end of the periods whose time is over.

@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/groupsource"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/internal/where"
 	"dominion/target"
@@ -188,6 +189,7 @@ type groupsFinder struct {
 	asked    bool                // the query included a condition
 	verdicts map[string]verdicts // on the condition, by the overlord's path
 
+	view        *policy.View    // It limits the groups to what the caller may know.
 	labelsBelow map[string]bool // Sub-overlords know these labels of the condition.
 	packages    where.SeenPackages
 	hints       []string // They name labels and packages that may be mistyped.
@@ -321,7 +323,9 @@ func (g *groupsFinder) at(above delegation.Path, hop string) (delegation.Path, b
 }
 
 // group returns the members of a group, for target.Env.
-func (g *groupsFinder) group(name string) ([]string, bool) {
+func (g *groupsFinder) group(name string) ([]string, bool) { return g.view.Groups(g.wholeGroup)(name) }
+
+func (g *groupsFinder) wholeGroup(name string) ([]string, bool) {
 	own, here := g.sourced[name]
 	if !here {
 		own, here = g.rt.Storage.Group(name)

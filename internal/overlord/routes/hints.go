@@ -1,19 +1,23 @@
 package routes
 
 import (
+	"context"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/policy"
 	"dominion/target"
+	"slices"
 )
 
 // Hints explains what a target misses when an order does not use the map.
-func (rt *Router) Hints(expr string, unknown []string) (out []string) {
+func (rt *Router) Hints(ctx context.Context, expr string, unknown []string) (out []string) {
 	const most = 3
 	for _, name := range unknown[:min(len(unknown), most)] {
-		if text := rt.Hint(name); text != "" {
+		if text := rt.Hint(ctx, name); text != "" {
 			out = append(out, name+": "+text)
 		}
 	}
 	if expr == "*" {
-		if subs := rt.Fleet.Subs(); len(subs) > 0 {
+		if subs := rt.ListVisibleSubs(ctx); len(subs) > 0 {
 			out = append(out, "'*' leaves out the machines below "+target.Fold(subs)+"; for the whole fleet add --delegate")
 		}
 	}
@@ -21,8 +25,8 @@ func (rt *Router) Hints(expr string, unknown []string) (out []string) {
 }
 
 // Hint suggests what an unknown name may mean, or returns "".
-func (rt *Router) Hint(name string) string {
-	if text := rt.groupHint(name); text != "" {
+func (rt *Router) Hint(ctx context.Context, name string) string {
+	if text := rt.groupHint(ctx, name); text != "" {
 		return text
 	}
 	if ix, err := rt.fleetIndex(); err == nil {
@@ -33,9 +37,26 @@ func (rt *Router) Hint(name string) string {
 	return ""
 }
 
-func (rt *Router) groupHint(name string) string {
+func (rt *Router) groupHint(ctx context.Context, name string) string {
+	if !caller.ViewOf(ctx).Has(policy.Names, name) {
+		return "you have no right on a machine of that name; see: dominion whoami"
+	}
 	if _, fixed := rt.Storage.Group(name); fixed || rt.Storage.LiveGroup(name) != nil {
 		return "it is a group; did you mean @" + name + "?"
 	}
 	return ""
+}
+
+// ListVisibleSubs returns the direct sub-overlords that the caller may know, by the map.
+func (rt *Router) ListVisibleSubs(ctx context.Context) []string {
+	subs := rt.Fleet.Subs()
+	if len(subs) == 0 || caller.ViewOf(ctx).HasAll(policy.Names) {
+		return subs
+	}
+	ix, err := rt.fleetIndex()
+	if err != nil {
+		return nil
+	}
+	isVisible := findVisible(ctx, ix)
+	return slices.DeleteFunc(slices.Clone(subs), func(name string) bool { return !isVisible(name) })
 }

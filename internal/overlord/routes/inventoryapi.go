@@ -15,8 +15,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/inventories"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/target"
 )
@@ -68,9 +70,20 @@ func (a InventoryAPI) answer(
 	answer := inventories.NewAnswer(q)
 	answer.AddUnknown("the condition cannot be decided", found.unjudged...)
 	answer.AddUnknown(detailClash, found.conflicts...)
+	view := caller.ViewOf(ctx)
+	keepReadable := func(names []string) []string {
+		seen, hidden := view.Split(policy.Facts, names)
+		answer.AddUnknown("you lack the right read: facts on this name", hidden...)
+		return seen
+	}
+	for at, names := range found.below {
+		if found.below[at] = keepReadable(names); len(found.below[at]) == 0 {
+			delete(found.below, at)
+		}
+	}
 	own := slices.Concat(found.own, found.unknown) // A revoked machine has its history until it is removed.
 	slices.Sort(own)
-	if err := a.targets.Inventories.Ask(ctx, answer, own); err != nil {
+	if err := a.targets.Inventories.Ask(ctx, answer, keepReadable(own)); err != nil {
 		return nil, err
 	}
 	a.askStations(ctx, q, answer, found.below)

@@ -153,11 +153,12 @@ func TestScopeOfAnOrderHasItsRoutes(t *testing.T) {
 func TestHintsExplainUnknownNames(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "top")
-	wantLines(t, "without a tree", s.Hints("*", []string{"web1"}))
+	wantLines(t, "without a tree", s.Hints(t.Context(), "*", []string{"web1"}))
 	s.Fleet.EnrolledSub("mid")
 	coretest.SetGroup(t, s.Core, "web", "web1")
 	coretest.WriteFile(t, s.Core, fileMap, "{own, mid: {web1}}")
-	wantLines(t, "names", s.Hints("own,web,web1", []string{"own", "web", "web1"}),
+	wantLines(t, "names", s.Hints(t.Context(), "own,web,web1", []string{"own", "web", "web1"}),
 		"web: it is a group; did you mean @web?", "web1: it is below mid: add --delegate")
-	wantLines(t, "all", s.Hints("*", nil), "'*' leaves out the machines below mid; for the whole fleet add --delegate")
+	wantLines(t, "all", s.Hints(t.Context(), "*", nil),
+		"'*' leaves out the machines below mid; for the whole fleet add --delegate")
 }

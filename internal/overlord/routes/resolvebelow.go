@@ -2,6 +2,7 @@ package routes
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -9,7 +10,9 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/policy"
 	"dominion/target"
 )
 
@@ -34,7 +37,7 @@ func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*a
 		g.barred = rt.barredNames()
 	}
 	key := matchKey{r.Target, r.Exclude, ix}
-	plain := !q.Narrow && cond == nil
+	plain := !q.Narrow && cond == nil && caller.ViewOf(ctx).HasAll(policy.Names)
 	var m match
 	found := false
 	if plain {
@@ -70,7 +73,12 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 			return match{}, err
 		}
 	}
-	res, err := g.ix.Match(e, g.group)
+	if g.view = caller.ViewOf(ctx); len(g.mute) > 0 {
+		isVisible := findVisible(ctx, g.ix)
+		maps.DeleteFunc(g.mute, func(hop string, _ bool) bool { return !isVisible(hop) })
+	}
+	g.barred = g.view.Select(policy.Names, g.barred)
+	res, err := e.Resolve(target.Env{Known: g.view.Select(policy.Names, g.ix.Names()), Group: g.group})
 	if err != nil {
 		return match{}, call.Errorf(call.Invalid, "%v%s", err, g.silentSuffix(err))
 	}
@@ -81,7 +89,10 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 	names, unknown := withoutSorted(res.Names, conflicts), withoutSorted(res.Unknown, conflicts)
 	var unjudged []string
 	if cond != nil {
-		if g.hints, err = g.rt.targets.CheckLabels(cond.Expr, g.mayKnowLabel); err != nil {
+		if err := targets.CheckFactsReadable(ctx, names); err != nil {
+			return match{}, err
+		}
+		if g.hints, err = g.rt.targets.CheckLabels(ctx, cond.Expr, g.mayKnowLabel); err != nil {
 			return match{}, err
 		}
 		if names, unjudged, err = g.judge(ctx, cond, names); err != nil {

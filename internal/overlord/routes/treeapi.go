@@ -41,11 +41,12 @@ func (a TreeAPI) Summary(
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(a.summarize(s, false)), nil
+	narrowSurvey(ctx, s)
+	return connect.NewResponse(a.summarize(ctx, s, false)), nil
 }
 
 // summarize counts a survey's machines. detailed says that the survey asked for details.
-func (a TreeAPI) summarize(s *survey, detailed bool) *apipb.TreeSummary {
+func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb.TreeSummary {
 	g := s.findGaps()
 	out := &apipb.TreeSummary{
 		Notices: a.mapNotices(s, g, true), Missing: target.Fold(g.missing), Conflicts: target.Fold(g.conflicts),
@@ -64,6 +65,7 @@ func (a TreeAPI) summarize(s *survey, detailed bool) *apipb.TreeSummary {
 		}
 		out.Overlords = append(out.Overlords, o)
 	}
+	narrowSummary(ctx, s, out)
 	return out
 }
 
@@ -83,6 +85,7 @@ func (a TreeAPI) selectInTree(
 	if err != nil {
 		return nil, nil, err
 	}
+	narrowSurvey(ctx, s)
 	g := a.newGroupsFinder(s.ix)
 	g.usable = s.answered
 	m, err := g.match(ctx, e, cond)
@@ -132,7 +135,7 @@ func (a TreeAPI) Minions(
 	}
 	names = append(names, conflicts...)
 	slices.Sort(names)
-	out := &apipb.TreeMinionsResponse{Unknown: found.Unknown, Silent: found.Silent, Summary: a.summarize(s, true)}
+	out := &apipb.TreeMinionsResponse{Unknown: found.Unknown, Silent: found.Silent, Summary: a.summarize(ctx, s, true)}
 	for _, name := range names {
 		_, clashes := slices.BinarySearch(conflicts, name)
 		for _, p := range s.places[name] {

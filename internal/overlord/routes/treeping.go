@@ -38,7 +38,7 @@ func (a TreeAPI) Ping(
 	if err != nil {
 		return err
 	}
-	settled, byOverlord, err := a.planPings(s, found)
+	settled, byOverlord, err := a.planPings(ctx, s, found)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,9 @@ func pingTimeout(ms uint64) time.Duration {
 }
 
 // planPings returns the results that the survey has settled, and the machines that each overlord has to ping.
-func (a TreeAPI) planPings(s *survey, found *apipb.ResolveResponse) ([]*apipb.Pong, map[*station][]string, error) {
+func (a TreeAPI) planPings(
+	ctx context.Context, s *survey, found *apipb.ResolveResponse,
+) ([]*apipb.Pong, map[*station][]string, error) {
 	var settled []*apipb.Pong
 	settle := func(name, via string, code call.Code, detail string) {
 		settled = append(settled, fleet.NewPong(name, code, detail, 0))
@@ -87,7 +89,7 @@ func (a TreeAPI) planPings(s *survey, found *apipb.ResolveResponse) ([]*apipb.Po
 		}
 	}
 	for _, name := range lists[0] {
-		settle(name, "", call.UnknownName, cmp.Or(a.groupHint(name), "no machine of that name is enrolled"))
+		settle(name, "", call.UnknownName, cmp.Or(a.groupHint(ctx, name), "no machine of that name is enrolled"))
 	}
 	for _, name := range lists[1] {
 		settle(name, "", call.UnknownName, detailClash+"; see: dominion minions --delegate")

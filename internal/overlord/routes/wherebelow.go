@@ -10,6 +10,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/groupsource"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/internal/where"
 	"dominion/target"
@@ -210,7 +211,9 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 		return nil, nil, err
 	}
 	g.notePackages(here.Packages)
-	g.hints = append(g.hints, cond.HintAtPackages(g.packages)...)
+	if g.view.HasAll(policy.Facts) { // A sub-overlord has looked at all its machines.
+		g.hints = append(g.hints, cond.HintAtPackages(g.packages)...)
+	}
 	fit, unjudged = slices.Concat(fit, here.Fit), slices.Concat(unjudged, here.Unjudged)
 	slices.Sort(fit)
 	slices.Sort(unjudged)

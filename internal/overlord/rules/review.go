@@ -17,7 +17,7 @@ import (
 func (k *Keeper) whyNot(d groupRules, own bool) error {
 	w := &judge.Work{Kind: judge.Rule, Operator: d.Signer.Identity.Name, Signer: d.Signer.Leaf}
 	if own && w.Operator != caller.Root {
-		w.Rights = policy.RulesSet.Rights()
+		w.Rights = policy.CallsOf(policy.RulesSet.Rights()...)
 	}
 	if d.revoked {
 		return call.Errorf(call.Revoked, "%s was revoked", d.Signer.Identity)

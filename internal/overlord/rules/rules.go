@@ -22,6 +22,7 @@ import (
 	"dominion/internal/groupsource"
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/targets"
@@ -128,11 +129,16 @@ func (k *Keeper) Inherit(ctx context.Context, raw []byte) error {
 }
 
 // Rules implements RuleServiceHandler.
-func (k *Keeper) Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error) {
+func (k *Keeper) Rules(
+	ctx context.Context, _ *connect.Request[apipb.RulesRequest],
+) (*connect.Response[apipb.RulesResponse], error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	out := new(apipb.RulesResponse)
 	for _, group := range slices.Sorted(maps.Keys(k.own)) {
+		if !k.isVisible(ctx, group) {
+			continue
+		}
 		d := k.own[group]
 		code := call.CodeOf(k.whyNot(d, true))
 		out.Documents = append(out.Documents, &apipb.SignedRules{
@@ -141,6 +147,19 @@ func (k *Keeper) Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*
 		})
 	}
 	return connect.NewResponse(out), nil
+}
+
+// isVisible reports whether the caller may set rules, or read the facts of a member of their group.
+func (k *Keeper) isVisible(ctx context.Context, group string) bool {
+	view := caller.ViewOf(ctx)
+	if view.HasAll(policy.Facts) || k.access.Allows(caller.From(ctx), policy.RulesSet.Name) {
+		return true
+	}
+	if group == rules.Everybody {
+		return view.HasAny(policy.Facts)
+	}
+	members, _ := k.targets.Members(ctx, strings.TrimPrefix(group, "@")) // A group that is gone has no members.
+	return len(view.Select(policy.Facts, members)) > 0
 }
 
 // SetRules implements RuleServiceHandler.

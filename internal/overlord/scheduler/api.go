@@ -25,7 +25,6 @@ import (
 	"dominion/internal/steps"
 	"dominion/internal/store"
 	"dominion/internal/truncate"
-	"dominion/target"
 )
 
 // maxVersions limits the entries, with those that have ended.
@@ -49,6 +48,14 @@ func (k *Keeper) newEntry(signed schedules.Signed) (*entry, *steps.Plan, error) 
 		e.Lines = append(e.Lines, p.StepLine(i, signed.Salt))
 	}
 	return e, p, nil
+}
+
+// listCalls returns the steps as a policy sees them.
+func (k *Keeper) listCalls(e *entry) []policy.Call {
+	if list, err := steps.Parse(e.signed.Args); err == nil {
+		return steps.NewPlan(list, k.Methods.Versions).Calls()
+	}
+	return policy.CallsOf(e.Rights...)
 }
 
 // describeSetting has no arguments, since audit redact reaches only the records of runs.
@@ -97,7 +104,7 @@ func (k *Keeper) SetSchedule(
 	}
 	k.addLocked(e)
 	k.awaitPeersLocked(ctx, confirmTime)
-	return connect.NewResponse(k.describeLocked(e)), nil
+	return connect.NewResponse(k.describeForCallerLocked(ctx, e)), nil
 }
 
 // readRequest makes the checks that need no other schedule.
@@ -144,15 +151,17 @@ func (k *Keeper) admitLocked(ctx context.Context, e, old *entry) error {
 		known = slices.Concat(known, k.below[sub], k.Routes.MachinesBelow(sub))
 	}
 	slices.Sort(known)
-	machines := e.Among(slices.Compact(known))
+	machines := caller.ViewOf(ctx).Select(policy.Names, e.Among(slices.Compact(known)))
 	for _, right := range e.Rights {
-		denied := rights.AllowAll(c.Name, right, machines)
-		if !c.Local && (denied != nil || !rights.Somewhere(c.Name, right)) {
-			where := cmp.Or(target.Fold(denied), "any machine")
-			k.Access.AuditDenied(ctx, c, right, "schedule/"+e.Name, "policy, for "+where)
-			return call.Errorf(call.Denied, "operator %q may not call %s on %s%s", c.Name, right, where,
-				rights.Explain(c.Name, right))
+		if len(machines) == 0 && !c.Local && !rights.Somewhere(c.Subject(), right) {
+			k.Access.AuditDenied(ctx, c, right, "schedule/"+e.Name, "policy, for any machine")
+			return call.Errorf(call.Denied, "operator %q may not call %s on any machine%s", c.Name, right,
+				rights.Explain(c.Subject(), right))
 		}
+	}
+	r := policy.Request{Calls: k.listCalls(e), Count: len(machines), At: e.Next(time.Now())}
+	if err := k.Access.AdmitOn(ctx, r, machines, "schedule/"+e.Name); err != nil {
+		return err
 	}
 	if old != nil && old.State != stopped {
 		if err := k.admitOwner(ctx, old); err != nil {
@@ -220,7 +229,7 @@ func (k *Keeper) StopSchedule(
 		return nil, call.Errorf(call.Unavailable, "%s is stopped, but only until the overlord restarts: %s; "+
 			"repeat the command when that is mended", e.Name, call.DetailOf(err))
 	}
-	return connect.NewResponse(k.describeLocked(e)), nil
+	return connect.NewResponse(k.describeForCallerLocked(ctx, e)), nil
 }
 
 // ListSchedules implements ScheduleServiceHandler.
@@ -232,17 +241,18 @@ func (k *Keeper) ListSchedules(
 	out := new(apipb.ListSchedulesResponse)
 	if r.Msg.Name == "" {
 		for _, e := range k.entries {
-			if k.findLocked(e.Name) == e && (e.signed.Args != nil || k.listMayRunLocked(e.Name) != "") {
-				out.Schedules = append(out.Schedules, k.describeLocked(e))
+			if k.findLocked(e.Name) == e && k.isVisible(ctx, e) &&
+				(e.signed.Args != nil || k.listMayRunLocked(e.Name) != "") {
+				out.Schedules = append(out.Schedules, k.describeForCallerLocked(ctx, e))
 			}
 		}
 		return connect.NewResponse(out), nil
 	}
 	e := k.findLocked(r.Msg.Name)
-	if e == nil {
+	if e == nil || !k.isVisible(ctx, e) {
 		return nil, errNoSchedule(r.Msg.Name)
 	}
-	if out.Schedules = append(out.Schedules, k.describeLocked(e)); r.Msg.Steps {
+	if out.Schedules = append(out.Schedules, k.describeForCallerLocked(ctx, e)); r.Msg.Steps {
 		if err := cmp.Or(k.checkIsTop(), k.admitOwner(ctx, e)); err != nil {
 			return nil, err
 		}

@@ -85,6 +85,7 @@ type tree struct {
 
 // entry is one version of a schedule.
 type entry struct {
+	work *judge.Work // The last plan has judged it.
 	*schedules.Opened
 	state
 	signed schedules.Signed

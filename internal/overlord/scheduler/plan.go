@@ -3,6 +3,7 @@ package scheduler
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/internal/overlord/caller"
@@ -95,8 +96,14 @@ func (k *Keeper) judgeLocked(e *entry, machines []string) {
 	machines = without(machines, e.denied)
 	w := &judge.Work{Kind: judge.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
 	if e.Operator() != caller.Root || k.Parent != nil {
-		w.Rights = e.Rights
+		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.
+		seen, hidden := k.Access.Policy().ViewOf(policy.SubjectOf(w.Operator, w.Signer)).Split(policy.Names, machines)
+		if len(seen) > 0 && strings.ContainsAny(e.Target, "*?") {
+			machines, w.Machines, e.denied = seen, seen, append(e.denied, hidden...)
+		}
+		w.Rights, w.Count = k.listCalls(e), len(seen)
 	}
+	e.work = w
 	for _, refusal := range k.judge.Refusals(w, machines) {
 		e.unable[refusal.Why.Detail], e.denied = refusal.Machines, append(e.denied, refusal.Machines...)
 	}

@@ -37,6 +37,9 @@ func (e *entry) awaitsSigner() bool { return e.State == revoked || e.State == re
 func (k *Keeper) reviewLocked(ctx context.Context) (err error) {
 	now, sure := k.TrustedTime()
 	for _, e := range slices.Clone(k.entries) {
+		if e.State == active && e.work != nil && k.judge.HasTimeChanged(e.work) {
+			k.replanLocked()
+		}
 		_, isRevoked := k.Access.IsRevoked(e.Signer.Leaf)
 		switch {
 		case !e.isLive():
@@ -87,14 +90,15 @@ func (k *Keeper) endLocked(ctx context.Context, e *entry, state, actor string) e
 	})
 }
 
-// renewLocked signs a new lease each day while the signer has a valid certificate.
+// renewLocked signs a new lease each day while the signer has a valid certificate with the same teams.
 func (k *Keeper) renewLocked(ctx context.Context, e *entry, now time.Time, sure bool) error {
 	if k.Keys.Root != nil && now.Sub(e.lease.From).Abs() > day && now.After(e.renewAt) {
 		certs, err := k.db().CertsOf(ctx, string(pki.Operator), e.Operator())
 		if err != nil {
 			return err
 		}
-		if e.Operator() != caller.Root && !slices.ContainsFunc(certs, func(c enrol.Cert) bool { return c.Live(now) }) {
+		vouches := func(c enrol.Cert) bool { return c.Live(now) && c.HasTeamsOf(e.Signer.Leaf) }
+		if e.Operator() != caller.Root && !slices.ContainsFunc(certs, vouches) {
 			e.renewAt = now.Add(time.Minute)
 		} else if lease, err := schedules.SignLease(k.Keys.Root, e.ID, now); err != nil {
 			return err

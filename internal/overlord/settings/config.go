@@ -65,6 +65,8 @@ type Config struct {
 	// File that limits operators. A file named here must exist. See docs/access.md.
 	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/policy.yaml`.
 	Policy string `yaml:"policy"`
+	// Single sign-on by OpenID Connect. See docs/sso.md.
+	SSO SSOConfig `yaml:"sso"`
 	// Loopback address that serves /metrics without a certificate.
 	// Default: none. Example: `127.0.0.1:9235`.
 	MetricsListen string `yaml:"metrics_listen"`
@@ -233,6 +235,9 @@ func (c Config) WithDefaults() (Config, error) {
 	c.MaxJobs = cmp.Or(c.MaxJobs, 1000)
 	c.Guard = cmp.Or(c.Guard, 100)
 	c.Version = cmp.Or(c.Version, "devel")
+	if err := c.SSO.check(c.Parent != ""); err != nil {
+		return c, fmt.Errorf("sso: %w", err)
+	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.LogLevel)); err != nil {
 		return c, fmt.Errorf("log_level: %q is not debug, info, warn or error", c.LogLevel)

@@ -65,9 +65,9 @@ func TestConfigurationPage(t *testing.T) {
 // TestConfigurationExamples: the daemons accept the example of every key.
 func TestConfigurationExamples(t *testing.T) {
 	overlord := keysOf(t, reflect.TypeFor[settings.Config](), "")
-	check[settings.Config](t, exampleFile(overlord, "join"))
+	check[settings.Config](t, exampleFile(overlord, "join", "sso"))
 	check[settings.Config](t, exampleFile(overlord, "parent", "parent_proxy", "parent_proxy_login_file",
-		"autosign.*", "provision.approve.*"))
+		"autosign.*", "provision.approve.*", "sso.ca_file"))
 	agent := keysOf(t, reflect.TypeFor[minion.Config](), "")
 	check[minion.Config](t, exampleFile(agent, "events.*"))
 	check[minion.Config](t, exampleFile(agent, "events.check", "events.outside"))
@@ -144,7 +144,8 @@ func kindOf(field reflect.StructField) string {
 		return "size"
 	case reflect.TypeFor[config.Text]():
 		return "text"
-	case reflect.TypeFor[[]string](), reflect.TypeFor[rules.Command](), reflect.TypeFor[[]rules.Command]():
+	case reflect.TypeFor[[]string](), reflect.TypeFor[rules.Command](), reflect.TypeFor[[]rules.Command](),
+		reflect.TypeFor[[]config.Phrase]():
 		return "list"
 	}
 	if unit := field.Tag.Get("unit"); unit != "" {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dominion/internal/policy"
 	"dominion/internal/store"
 )
 
@@ -104,4 +105,18 @@ func (k *Storage) FormerNames(wanted func(name string) bool) map[string]time.Tim
 		}
 	}
 	return until
+}
+
+// SplitPast is View.Split for something that happened at a time. A machine's former name counts until its rename.
+func (k *Storage) SplitPast(v *policy.View, r policy.Reading, names []string, at time.Time) (seen, hidden []string) {
+	if seen, hidden = v.Split(r, names); hidden == nil {
+		return seen, nil
+	}
+	for name, until := range k.FormerNames(func(name string) bool { return v.Has(r, name) }) {
+		if i := slices.Index(hidden, name); i >= 0 && !at.After(until) {
+			seen, hidden = append(seen, name), slices.Delete(hidden, i, i+1)
+		}
+	}
+	slices.Sort(seen)
+	return seen, hidden
 }

@@ -117,7 +117,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	tr.OnGroupChange()
 	out := &apipb.SetGroupResponse{Group: tr.groupPB(name, members), Unknown: target.Fold(res.Unknown)}
 	if g := tr.Storage.LiveGroup(name); g != nil && g.Where != "" {
-		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(g.Where)
+		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Where)
 	}
 	return connect.NewResponse(out), nil
 }

@@ -1,11 +1,14 @@
 package targets
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
 	"dominion/call"
 	"dominion/internal/input"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/policy"
 	"dominion/internal/where"
 )
 
@@ -17,7 +20,12 @@ const (
 // CheckLabels finds the labels in a condition that are probably mistyped. A key that no machine has is an error,
 // unless the condition tests for it. The others are hints, since a condition may ask for what is rare.
 // elsewhere reports whether another overlord may know a label, and may be nil.
-func (tr *Resolver) CheckLabels(cond *where.Expr, elsewhere func(where.LabelUse) bool) (hints []string, err error) {
+func (tr *Resolver) CheckLabels(
+	ctx context.Context, cond *where.Expr, elsewhere func(where.LabelUse) bool,
+) (hints []string, err error) {
+	if !caller.ViewOf(ctx).HasAll(policy.Facts) { // The answer would tell of the labels of other machines.
+		return nil, nil
+	}
 	own := &tr.Storage.Labels
 	isKnown := func(u where.LabelUse) bool { return own.Has(u.Key, u.Value) || elsewhere != nil && elsewhere(u) }
 	uses, _ := cond.Labels()
@@ -47,10 +55,10 @@ func describeUnknown(u where.LabelUse, typed string, known []string) string {
 }
 
 // hintAtLabels is CheckLabels for a group, which may be made before its machines have their labels.
-func (tr *Resolver) hintAtLabels(condition string) (hints []string) {
+func (tr *Resolver) hintAtLabels(ctx context.Context, condition string) (hints []string) {
 	cond, err := tr.Conditions.Compile(condition)
 	if err == nil {
-		hints, err = tr.CheckLabels(cond, nil)
+		hints, err = tr.CheckLabels(ctx, cond, nil)
 	}
 	if err != nil {
 		return []string{call.DetailOf(err)}

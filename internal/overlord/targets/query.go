@@ -11,8 +11,10 @@ import (
 	"dominion/internal/groupsource"
 	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/inventories"
+	"dominion/internal/policy"
 	"dominion/internal/where"
 	"dominion/target"
 )
@@ -141,17 +143,21 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 	if err != nil {
 		return Selection{}, err
 	}
-	res, err := e.Resolve(target.Env{Known: tr.Fleet.Names(), Group: groups.Get})
+	view := caller.ViewOf(ctx)
+	res, err := e.Resolve(target.Env{Known: view.Select(policy.Names, tr.Fleet.Names()), Group: groups.Get})
 	if err != nil {
 		return Selection{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	out := Selection{Result: res}
 	if cond != nil {
+		if err := CheckFactsReadable(ctx, res.Names); err != nil {
+			return Selection{}, err
+		}
 		members, err := tr.membersFor(ctx, cond)
 		if err != nil {
 			return Selection{}, err
 		}
-		if out.Hints, err = tr.CheckLabels(cond, nil); err != nil {
+		if out.Hints, err = tr.CheckLabels(ctx, cond, nil); err != nil {
 			return Selection{}, err
 		}
 		_, all := cond.Groups()
@@ -165,14 +171,25 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 	return out, CheckLimit(limit, len(out.Names))
 }
 
+// CheckFactsReadable returns an error unless the caller may read the facts of machines whose names she knows.
+func CheckFactsReadable(ctx context.Context, machines []string) error {
+	if _, hidden := caller.ViewOf(ctx).Split(policy.Facts, machines); hidden != nil {
+		return caller.ErrUnreadable(ctx, policy.Facts, target.Fold(hidden))
+	}
+	return nil
+}
+
 // Groups holds an overlord's fixed groups, and the live and source groups that Lookup resolved.
 type Groups struct {
 	own     func(name string) ([]string, bool)
 	sourced map[string][]string
+	view    *policy.View
 }
 
-// Get returns the members of a group, and whether the group exists.
-func (g Groups) Get(name string) ([]string, bool) {
+// Get returns the members of a group, and whether the group exists, as the caller of Lookup may know them.
+func (g Groups) Get(name string) ([]string, bool) { return g.view.Groups(g.getWhole)(name) }
+
+func (g Groups) getWhole(name string) ([]string, bool) {
 	if members, ok := g.sourced[name]; ok {
 		return members, true
 	}
@@ -181,7 +198,7 @@ func (g Groups) Get(name string) ([]string, bool) {
 
 // Lookup resolves those of the named groups that are live or come from a source.
 func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
-	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string)}
+	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string), view: caller.ViewOf(ctx)}
 	for _, name := range names {
 		if g := tr.Storage.LiveGroup(name); g != nil {
 			var err error

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/internal/store"
 	"dominion/internal/truncate"
@@ -123,7 +124,7 @@ func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.De
 		return nil, call.Errorf(call.BadOrder, "%v", err)
 	}
 	above := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}
-	who, err := l.Access.VerifyOrder(spec.Signed)
+	who, err := l.Access.VerifyParentsOrder(spec.Signed)
 	if err != nil {
 		l.Access.AuditDenied(ctx, above, session.MethodDelegate, order.Job.String(), err.Error())
 		return nil, err
@@ -138,13 +139,16 @@ func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.De
 // checkPolicy refuses a new order unless the policy allows it on all its machines. Once the job has begun, the judge
 // decides for each machine, and the parent gets the results even if it has to ask again.
 func (l *Link) checkPolicy(ctx context.Context, parent string, p *job.Plan) error {
-	right, denied := l.Access.Policy().AllowEach(p.Operator, p.Rights(), jobs.NotRefused(p))
-	if len(denied) == 0 {
+	signer, _ := l.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Time{}) // The order was just verified.
+	r := p.PolicyRequest()
+	r.Who = policy.SubjectOf(p.Operator, signer.Leaf)
+	d := l.Access.Policy().Check(r, jobs.NotRefused(p))
+	if len(d.Denied) == 0 {
 		return nil
 	}
 	err := call.Errorf(call.Denied, "the policy of overlord/%s does not let operator/%s call %s on %s%s",
-		l.Config.Name, p.Operator, right, truncate.Bytes(target.Fold(denied), 300),
-		l.Access.Policy().Explain(p.Operator, right))
+		l.Config.Name, p.Operator, d.Method, truncate.Bytes(target.Fold(d.Denied), 300),
+		l.Access.Policy().Reason(r.Who, d))
 	above := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}
 	l.Access.AuditDenied(ctx, above, session.MethodDelegate, p.Order.Job.String(), err.Detail)
 	return err

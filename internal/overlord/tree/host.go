@@ -31,6 +31,8 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 		return h.l.Jobs.OutputsForParent(ctx, args)
 	case session.MethodStop:
 		return h.l.Jobs.StopForParent(ctx, h.l.Parent.Name, args)
+	case session.MethodLimits:
+		return struct{}{}, h.l.Access.InheritLimits(ctx, args)
 	case session.MethodRules:
 		return struct{}{}, h.l.Rules.Inherit(ctx, args)
 	case session.MethodSchedules:

@@ -1,0 +1,75 @@
+//go:build bench
+
+package fleettest_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/budget"
+	"dominion/internal/overlord/overlordtest"
+)
+
+// newPolicedRig has 5,000 machines in 125 racks, and the operator ann, who is in the team t0.
+func newPolicedRig(t *testing.T, lines string) *rig {
+	r := &rig{t: t, state: filepath.Join(t.TempDir(), "overlord")}
+	os.Mkdir(r.state, 0o700)
+	if err := os.WriteFile(r.state+"/policy.yaml", []byte("- {team: t0, members: ann}\n"+lines), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r.overlord, r.address = fleettest.StartOverlord(t, r.state, "127.0.0.1:0")
+	r.dial()
+	r.crowd(5000)
+	r.await(5000)
+	labels := new(apipb.SetLabelsRequest)
+	for rack := range 125 {
+		labels.Changes = append(labels.Changes, &apipb.LabelChange{
+			Machines: fmt.Sprintf("s[%04d-%04d]", 40*rack+1, 40*rack+40),
+			Set:      map[string]string{"rack": fmt.Sprint(rack), "env": []string{"prod", "test"}[rack%2]},
+		})
+	}
+	overlordtest.Do(t, r.conn.Labels.SetLabels, labels)
+	status, err := r.conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	if err == nil {
+		site := &fleettest.Fleet{State: r.state, Pin: status.Msg.Pin}
+		r.conn, err = client.Dial(t.Context(), overlordtest.LogIn(t, site, "ann", r.address))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// Only the last line allows the order, and its condition reads all four variables.
+func TestBudgetsConditions(t *testing.T) {
+	const line = "- {teams: t%d, methods: test.add, targets: 's*', when: '%s'}\n"
+	for name, teams := range map[string]int{"of 100 teams": 100, "all hers": 1} {
+		t.Run(name, func(t *testing.T) {
+			lines := "- {teams: t0, read: '*', targets: 's*'}\n"
+			for i := range 999 {
+				when := []string{`args.a == %d`, `args.b == %d && labels.env == "test"`, `count < %d && now.getHours() < 18`}
+				lines += fmt.Sprintf(line, i%teams, fmt.Sprintf(when[i%3], 10+i))
+			}
+			lines += fmt.Sprintf(line, 0, `args.a == 1 && count > 1 && labels.rack != "x" && now.getFullYear() > 2000`)
+			rigs := []*rig{newPolicedRig(t, "- {teams: t0, methods: '*', targets: '*'}"), newPolicedRig(t, lines)}
+			var cost [2][]time.Duration
+			for round := range 2 * 15 {
+				r := rigs[round%2]
+				_, cpu := r.measured(2, func() time.Duration {
+					return r.orderWith("*", "test.add", map[string]any{"a": 1, "b": 2})
+				})
+				cost[round%2] = append(cost[round%2], cpu)
+			}
+			what := fmt.Sprintf("CPU of an order to 5,000 with 1,000 conditions %s, against %s", name, median(cost[0]))
+			budget.Check(t, what, float64(median(cost[1]))/float64(median(cost[0])), 1.1, "x")
+		})
+	}
+}

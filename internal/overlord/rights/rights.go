@@ -1,0 +1,204 @@
+// Package rights shows operators the policy in force, and tries calls against it.
+package rights
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/input"
+	"dominion/internal/label"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/session"
+	"dominion/target"
+)
+
+// API serves dominion.v1.AccessService. All fields are required.
+type API struct {
+	*core.Core
+	Access  *access.Control
+	Targets *targets.Resolver
+	Routes  *routes.Router
+}
+
+// findSubject returns the operator whom a request is about, and the policy that holds for her.
+func (a API) findSubject(
+	ctx context.Context, name string, teams []string,
+) (who policy.Subject, _ *policy.Policy, err error) {
+	c := caller.From(ctx)
+	if name = strings.TrimPrefix(strings.ToLower(name), "operator/"); (name == "" || name == c.Name) && teams == nil {
+		if c.Local {
+			return c.Subject(), nil, nil
+		}
+		return c.Subject(), a.Access.Policy(), nil
+	}
+	if _, err := a.Access.Admit(ctx, policy.ShowPolicy, name); err != nil {
+		return who, nil, err
+	}
+	if who.Name, err = input.Name(name); err != nil {
+		return who, nil, call.Errorf(call.Invalid, "operator: %v", err)
+	}
+	who.SignedOn = strings.HasPrefix(who.Name, pki.SignOnPrefix)
+	certs, err := a.db().CertsOf(ctx, string(pki.Operator), who.Name)
+	if len(certs) > 0 {
+		leaf, _ := x509.ParseCertificate(certs[0].DER) // A damaged one has no teams.
+		who = policy.SubjectOf(who.Name, leaf)
+	}
+	if teams != nil {
+		who.Teams = teams
+	}
+	return who, a.Access.Policy(), err
+}
+
+// ShowPolicy implements AccessServiceHandler.
+func (a API) ShowPolicy(
+	ctx context.Context, r *connect.Request[apipb.ShowPolicyRequest],
+) (*connect.Response[apipb.ShowPolicyResponse], error) {
+	who, p, err := a.findSubject(ctx, r.Msg.Operator, nil)
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.ShowPolicyResponse{
+		Operator: who.Name, Teams: p.TeamsOf(who), Unlimited: p == nil, ReadsAll: p.ViewOf(who) == nil,
+		All: r.Msg.All && a.Access.Allows(caller.From(ctx), policy.ShowPolicy.Name),
+	}
+	lines := p.ListLinesOf(who)
+	if out.All {
+		lines, out.Unlimited = a.Access.Policy().ListLines(), a.Access.Policy() == nil
+	}
+	for _, l := range lines {
+		out.Lines = append(out.Lines, &apipb.PolicyLine{Line: uint32(l.Line), Keys: l.Keys})
+	}
+	return connect.NewResponse(out), nil
+}
+
+// CheckPolicy implements AccessServiceHandler.
+func (a API) CheckPolicy(
+	ctx context.Context, r *connect.Request[apipb.CheckPolicyRequest],
+) (*connect.Response[apipb.CheckPolicyResponse], error) {
+	m := r.Msg
+	who, p, err := a.findSubject(ctx, m.Operator, m.Teams)
+	if err != nil {
+		return nil, err
+	}
+	request, machines := policy.Request{Who: who, At: time.Now()}, []string{policy.Anywhere}
+	if m.AtMs != 0 {
+		request.At = time.UnixMilli(m.AtMs)
+	}
+	if !policy.IsAction(m.Method) || m.Method == policy.Maintenance.Name {
+		if machines, err = a.resolve(ctx, m.Target); err != nil {
+			return nil, err
+		}
+		request.Count = len(machines)
+	}
+	if view := caller.ViewOf(ctx); p != nil && view != nil { // The answer must not tell the labels of a hidden machine.
+		_, hidden := view.Split(policy.Names, machines)
+		p = p.WithLabels(func(machine string) label.Set {
+			if _, isHidden := slices.BinarySearch(hidden, machine); isHidden {
+				return nil
+			}
+			return a.Storage.Labels.Of(machine)
+		})
+	}
+	d := p.Decide(request, policy.Call{Method: m.Method, Args: m.Args}, machines)
+	out := &apipb.CheckPolicyResponse{Notes: a.listNotes(ctx, p, machines)}
+	if p == nil && d.Denied == nil {
+		out.Verdicts = append(out.Verdicts, &apipb.PolicyVerdict{
+			Machines: target.Fold(machines), Allowed: true, Reason: "no policy limits " + who.Name,
+		})
+	}
+	lines := p.ListLinesOf(who)
+	for _, g := range d.Allowed {
+		l := lines[slices.IndexFunc(lines, func(l policy.Written) bool { return l.Line == g.Line })]
+		out.Verdicts = append(out.Verdicts, &apipb.PolicyVerdict{
+			Machines: target.Fold(g.Machines), Allowed: true, Line: uint32(g.Line),
+			Reason: fmt.Sprintf("line %d: %s", g.Line, l),
+		})
+	}
+	if d.Denied != nil {
+		out.Verdicts = append(out.Verdicts, describeDenial(p, who, d))
+	}
+	if machines[0] == policy.Anywhere {
+		out.Verdicts[0].Machines = ""
+	}
+	return connect.NewResponse(out), nil
+}
+
+func describeDenial(p *policy.Policy, who policy.Subject, d policy.Decision) *apipb.PolicyVerdict {
+	out := &apipb.PolicyVerdict{Machines: target.Fold(d.Denied)}
+	if len(d.Unmet) == 0 {
+		out.Reason = fmt.Sprintf("no line gives %s the right %s%s", who.Name, d.Method, p.Explain(who, d.Method))
+		return out
+	}
+	var reasons []string
+	for _, u := range d.Unmet {
+		text := fmt.Sprintf("line %d allows it only when %s", u.Line, u.When)
+		if u.Err != nil {
+			text += fmt.Sprintf(", which cannot be decided: %.200v", u.Err)
+		}
+		reasons = append(reasons, text)
+	}
+	out.Line, out.Reason = uint32(d.Unmet[0].Line), strings.Join(reasons, "; ")
+	return out
+}
+
+// resolve also returns unknown names, since a policy holds for machines that have yet to enrol.
+func (a API) resolve(ctx context.Context, expr string) ([]string, error) {
+	r := &apipb.ResolveRequest{Target: expr}
+	found, err := a.Targets.Select(ctx, targets.QueryOf(r), 0)
+	if err != nil {
+		return nil, err
+	}
+	mapped, _ := a.Routes.ResolveByMap(ctx, r) // There may be no map.
+	below, _ := target.Unfold(mapped.GetNames())
+	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(found.Names, found.Unknown, below))))
+	if len(names) == 0 {
+		return nil, call.Errorf(call.NoMatch, "no machine matches %q", expr)
+	}
+	return names, nil
+}
+
+func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string) []string {
+	if p == nil || machines[0] == policy.Anywhere {
+		return nil
+	}
+	notes := []string{"the own policy of a machine or a sub-overlord may deny more"}
+	var older []string
+	for _, s := range a.Fleet.SessionsOf(caller.ViewOf(ctx).Select(policy.Names, machines)) {
+		if !s.PeerHas(session.FeatureConditions) {
+			older = append(older, s.Peer().Name)
+		}
+	}
+	if older != nil {
+		notes = append(notes, target.Fold(older)+": an older agent knows no teams or conditions, "+
+			"so only the overlord checks them")
+	}
+	return notes
+}
+
+// Readmit implements AccessServiceHandler.
+func (a API) Readmit(
+	ctx context.Context, r *connect.Request[apipb.ReadmitRequest],
+) (*connect.Response[apipb.ReadmitResponse], error) {
+	c, err := a.Access.Admit(ctx, policy.Readmit, r.Msg.Operator)
+	if err == nil {
+		err = a.Registrar.Readmit(ctx, c.Actor(), strings.ToLower(r.Msg.Operator), r.Msg.Unbind)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.ReadmitResponse{}), nil
+}

@@ -1,0 +1,63 @@
+package routes
+
+import (
+	"context"
+	"slices"
+
+	"dominion/api/apipb"
+	"dominion/delegation"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/policy"
+)
+
+// findVisible returns a test for the names that the caller may know: her machines, and the overlords on the
+// way to them.
+func findVisible(ctx context.Context, ix *delegation.Index) func(name string) bool {
+	view := caller.ViewOf(ctx)
+	if view.HasAll(policy.Names) {
+		return func(string) bool { return true }
+	}
+	visible := make(map[string]bool)
+	for _, name := range view.Select(policy.Names, ix.Names()) {
+		for _, way := range ix.Ways(name) {
+			for _, hop := range way {
+				visible[hop] = true
+			}
+		}
+	}
+	return func(name string) bool { return visible[name] }
+}
+
+// narrowSurvey drops the sub-overlords that the caller may not know.
+func narrowSurvey(ctx context.Context, s *survey) {
+	isVisible := findVisible(ctx, s.ix)
+	s.subs = slices.DeleteFunc(s.subs, func(sub *station) bool {
+		return slices.ContainsFunc(sub.path, func(hop string) bool { return !isVisible(hop) })
+	})
+}
+
+// narrowSummary counts again, within the caller's view. The summary has the overlords in the order of s.subs.
+func narrowSummary(ctx context.Context, s *survey, out *apipb.TreeSummary) {
+	view := caller.ViewOf(ctx)
+	if view.HasAll(policy.Names) {
+		return
+	}
+	out.Notices, out.Below = nil, 0
+	out.Missing, _ = view.SelectFolded(policy.Names, out.Missing)
+	out.Conflicts, _ = view.SelectFolded(policy.Names, out.Conflicts)
+	for i, sub := range s.subs {
+		var names []string
+		for _, n := range sub.node.Below {
+			names = append(names, n.Name)
+		}
+		names = view.Select(policy.Names, names)
+		o := out.Overlords[i]
+		o.Machines, o.Connected = uint64(len(names)), 0
+		out.Below += o.Machines
+		for _, name := range names {
+			if m := sub.report.find(name); m != nil && m.Alive {
+				o.Connected++
+			}
+		}
+	}
+}

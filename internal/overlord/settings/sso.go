@@ -1,0 +1,155 @@
+package settings
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/config"
+	"dominion/internal/openid"
+	"dominion/internal/policy"
+)
+
+// SSOConfig is the key sso of overlord.yaml.
+type SSOConfig struct {
+	// URL of the provider at which people log in, exactly as in its tokens.
+	// Default: none. Example: `https://login.example.org/realms/staff`.
+	Issuer string `yaml:"issuer"`
+	// Name of Dominion at the provider. It is a public client, without a secret.
+	// Default: none. Example: `dominion`.
+	ClientID string `yaml:"client_id"`
+	// Groups whose members are admitted. Each is the team of its name; write `TEAM=GROUP` for another name.
+	// Default: none. Example: `[web, "db=/Database Admins"]`.
+	Groups []config.Phrase `yaml:"groups"`
+	// Claim of the ID token that gives a person's name.
+	// Default: `preferred_username`. Example: `email`.
+	NameClaim string `yaml:"name_claim"`
+	// Claim of the ID token that lists the groups. Dots lead into objects.
+	// Default: `groups`. Example: `realm_access.roles`.
+	GroupsClaim string `yaml:"groups_claim"`
+	// Scopes to ask for beside `openid`.
+	// Default: those of `profile`, `email` and `groups` that the provider lists. Example: `[profile, roles]`.
+	Scopes []string `yaml:"scopes"`
+	// Port of the redirect to `http://127.0.0.1/callback`, for a provider that wants a fixed one.
+	// Default: any. Example: `8250`.
+	RedirectPort int `yaml:"redirect_port"`
+	// File with more certificate authorities for all providers, in PEM.
+	// Default: none. Example: `/etc/dominion/company-ca.pem`.
+	CAFile string `yaml:"ca_file"`
+	// CI jobs that log in with the token of their platform. The first entry that fits counts.
+	// Default: none. Example: `[{name: deploy, issuer: "https://git.example.org", audience: dc1, claims:
+	// [project_id=7]}]`.
+	Runners []Runner `yaml:"runners"`
+}
+
+// Runner admits the CI jobs whose tokens fit.
+type Runner struct {
+	// The jobs become the operator `sso.ci.NAME`.
+	// Required. Example: `deploy`.
+	Name string `yaml:"name"`
+	// URL of the platform, exactly as in its tokens.
+	// Required. Example: `https://token.actions.githubusercontent.com`.
+	Issuer string `yaml:"issuer"`
+	// Audience that the job must have asked for. Use it for nothing else.
+	// Required. Example: `dc1.example.org`.
+	Audience string `yaml:"audience"`
+	// Claims that must all have these values. A `*` at the end matches any rest.
+	// Required. Example: `[repository=example/site, ref=refs/tags/*]`.
+	Claims []config.Phrase `yaml:"claims"`
+	// Teams of the jobs.
+	// Default: `[ci]`. Example: `[web]`.
+	Teams []string `yaml:"teams"`
+}
+
+// IsOn reports whether anybody may log in by single sign-on.
+func (c SSOConfig) IsOn() bool { return c.Issuer != "" || len(c.Runners) > 0 }
+
+func splitGroup(entry config.Phrase) (team, group string) {
+	team, group, isRenamed := strings.Cut(string(entry), "=")
+	if !isRenamed {
+		group = team
+	}
+	return strings.ToLower(strings.TrimSpace(team)), strings.TrimSpace(group)
+}
+
+// TeamsOf returns the sorted teams of a person with these groups. Without any she is not admitted.
+func (c SSOConfig) TeamsOf(groups []string) (teams []string) {
+	for _, entry := range c.Groups {
+		if team, group := splitGroup(entry); slices.Contains(groups, group) {
+			teams = append(teams, team)
+		}
+	}
+	slices.Sort(teams)
+	return slices.Compact(teams)
+}
+
+// ListTeams returns all teams that a login can give.
+func (c SSOConfig) ListTeams() (teams []string) {
+	for _, entry := range c.Groups {
+		team, _ := splitGroup(entry)
+		teams = append(teams, team)
+	}
+	for _, r := range c.Runners {
+		teams = append(teams, r.ListTeams()...)
+	}
+	return teams
+}
+
+// ListTeams returns at least one team.
+func (r Runner) ListTeams() (teams []string) {
+	for _, team := range r.Teams {
+		teams = append(teams, strings.ToLower(strings.TrimSpace(team)))
+	}
+	if teams == nil {
+		return []string{"ci"}
+	}
+	return teams
+}
+
+func (c SSOConfig) check(isSub bool) error {
+	switch forPeople := c.Issuer != "" || c.ClientID != "" || len(c.Groups) > 0; {
+	case c.IsOn() && isSub:
+		return errors.New("operators log in at the top overlord, and their certificates are valid here too")
+	case c.RedirectPort < 0 || c.RedirectPort > 65535:
+		return fmt.Errorf("redirect_port: %d is no port", c.RedirectPort)
+	case !forPeople:
+	case openid.CheckURL(c.Issuer) != nil:
+		return fmt.Errorf("issuer: %w", openid.CheckURL(c.Issuer))
+	case c.ClientID == "":
+		return errors.New("client_id: it is missing")
+	case len(c.Groups) == 0:
+		return errors.New("groups: name those that are admitted, or the whole company could log in")
+	}
+	for _, team := range c.ListTeams() {
+		if _, err := policy.ParseTeam(team); err != nil {
+			return fmt.Errorf("%w; for a group with another name, write TEAM=GROUP", err)
+		}
+	}
+	for i, r := range c.Runners {
+		if err := r.check(); err != nil {
+			return fmt.Errorf("runners: entry %d: %w", i+1, err)
+		}
+	}
+	_, err := openid.ReadAuthorities(c.CAFile)
+	return err
+}
+
+func (r Runner) check() error {
+	if name, err := call.ParseName(r.Name); err != nil || name != r.Name || strings.Contains(name, ".") {
+		return fmt.Errorf("name: %q; use lower-case letters, digits and hyphens", r.Name)
+	}
+	if err := openid.CheckURL(r.Issuer); err != nil {
+		return fmt.Errorf("issuer: %w", err)
+	}
+	if r.Audience == "" || len(r.Claims) == 0 {
+		return errors.New("give audience and claims, or every job of that platform could log in")
+	}
+	for _, claim := range r.Claims {
+		if key, value, _ := strings.Cut(string(claim), "="); key == "" || strings.Trim(value, "*") == "" {
+			return fmt.Errorf("claims: %q would fit anybody; write CLAIM=VALUE", claim)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,209 @@
+// Package signon decides who gets a certificate for a token of OpenID Connect. Only a login waits for a provider.
+package signon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+	"golang.org/x/sync/semaphore"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/openid"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/phrase"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+)
+
+const (
+	// MaxRequest limits the bytes of a request.
+	MaxRequest = 2 * openid.MaxToken
+
+	maxWaiting  = 64 // So many logins may wait for one provider.
+	runnerLogin = time.Hour
+)
+
+// Service serves dominion.v1.SignOnService.
+type Service struct {
+	*core.Core
+	access *access.Control
+	setup  atomic.Pointer[setup]
+}
+
+// setup is a configuration in force.
+type setup struct {
+	settings.SSOConfig
+	authorities []byte
+	issuers     map[string]issuer
+}
+
+type issuer struct {
+	*openid.Issuer
+	waiting *semaphore.Weighted
+}
+
+// New returns a Service that admits nobody until Configure.
+func New(co *core.Core, ac *access.Control) *Service {
+	s := &Service{Core: co, access: ac}
+	s.setup.Store(new(setup))
+	return s
+}
+
+// Configure puts a checked configuration in force.
+func (s *Service) Configure(c settings.SSOConfig) error {
+	authorities, err := openid.ReadAuthorities(c.CAFile)
+	if err != nil {
+		return err
+	}
+	next := &setup{c, authorities, make(map[string]issuer)}
+	for _, r := range append([]settings.Runner{{Issuer: c.Issuer}}, c.Runners...) {
+		if r.Issuer != "" {
+			next.issuers[r.Issuer] = issuer{openid.NewIssuer(r.Issuer, authorities), semaphore.NewWeighted(maxWaiting)}
+		}
+	}
+	s.setup.Store(next)
+	return nil
+}
+
+// Refresh asks the providers that are due. It returns the problems that last.
+func (s *Service) Refresh(ctx context.Context) (err error) {
+	for _, i := range s.setup.Load().issuers {
+		i.Refresh(ctx)
+		err = errors.Join(err, i.Problem())
+	}
+	return err
+}
+
+// EmptyTeams warns of a team of the policy that nobody can be in. A sub-overlord does not know the teams of logins.
+func (s *Service) EmptyTeams() []string {
+	if s.Parent != nil {
+		return nil
+	}
+	return s.access.Policy().EmptyTeams(s.setup.Load().ListTeams())
+}
+
+// Notices says whether people can log in.
+func (s *Service) Notices() (out []*apipb.Notice) {
+	c := s.setup.Load()
+	if err := s.checkReady(c); err != nil && c.IsOn() {
+		return []*apipb.Notice{{Subject: "sso", Level: apipb.NoticeWarning, Text: call.DetailOf(err)}}
+	}
+	for _, url := range slices.Sorted(maps.Keys(c.issuers)) {
+		n := &apipb.Notice{Subject: "sso", Level: apipb.NoticeInfo, Text: url}
+		if c.issuers[url].Problem() != nil { // The error has port numbers, and each new text would be a new alert.
+			n.Level, n.Text = apipb.NoticeWarning, url+" cannot be asked, so new logins may fail; the overlord's log says why"
+		}
+		out = append(out, n)
+	}
+	return out
+}
+
+func (s *Service) checkReady(c *setup) error {
+	switch {
+	case s.Parent != nil:
+		return call.Errorf(call.Denied, "this is a sub-overlord; log in at overlord/%s", s.Parent.RootHost)
+	case !c.IsOn():
+		return call.Errorf(call.Denied, "this overlord has no single sign-on; it needs the key sso in overlord.yaml")
+	case s.access.Policy().Digest() == "":
+		return call.Errorf(call.Denied, "single sign-on is refused while no policy is in force; see: dominion help policy")
+	case s.Keys.Root == nil:
+		return call.Errorf(call.Unavailable, "logins wait until the host with the root key is active again")
+	}
+	return nil
+}
+
+// Provider implements SignOnServiceHandler.
+func (s *Service) Provider(
+	context.Context, *connect.Request[apipb.ProviderRequest],
+) (*connect.Response[apipb.ProviderResponse], error) {
+	c := s.setup.Load()
+	if err := s.checkReady(c); err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.ProviderResponse{
+		Issuer: c.Issuer, ClientId: c.ClientID, Scopes: c.Scopes, RedirectPort: uint32(c.RedirectPort),
+		Authorities: c.authorities,
+	}), nil
+}
+
+// SignOn implements SignOnServiceHandler.
+func (s *Service) SignOn(
+	ctx context.Context, r *connect.Request[apipb.SignOnRequest],
+) (*connect.Response[apipb.EnrolResponse], error) {
+	c, p := s.setup.Load(), s.access.Policy()
+	if err := s.checkReady(c); err != nil {
+		return nil, err
+	}
+	token, err := c.verify(ctx, r.Msg.Token)
+	if err != nil { // Anybody can cause this, so it stays off the audit log.
+		if more, ok := s.access.LogLimit.Take(); ok {
+			s.Log.Warn("login refused", "from", r.Peer().Addr, "error", err, "not_told_before", more)
+		}
+		return nil, err
+	}
+	login, err := c.identify(token)
+	login.CSR, login.From = r.Msg.Csr, r.Peer().Addr
+	var chain [][]byte
+	if err = cmp.Or(err, s.checkFresh(token, login.CSR), chooseLife(p, &login, r.Msg.LifeMs)); err == nil {
+		chain, err = s.Registrar.SignOn(ctx, login)
+	}
+	if err != nil {
+		stranger := caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: enrol.SignOnName}}
+		s.access.AuditDenied(ctx, stranger, "login", cmp.Or(login.Name, token.Subject),
+			call.DetailOf(err)+"; from "+login.From)
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.EnrolResponse{State: apipb.EnrolResponse_GRANTED, Chain: chain}), nil
+}
+
+// verify asks only a provider of the configuration.
+func (c *setup) verify(ctx context.Context, text string) (token openid.Token, _ error) {
+	claims, err := openid.Peek(text)
+	if err != nil {
+		return token, call.Errorf(call.Invalid, "%v", err)
+	}
+	i, ok := c.issuers[claims.Text("iss")]
+	if !ok {
+		return token, call.Errorf(call.Denied, "the token's issuer %.200q is not in overlord.yaml", claims.Text("iss"))
+	}
+	if !i.waiting.TryAcquire(1) {
+		return token, call.Errorf(call.Busy, "too many logins wait for the provider; try again")
+	}
+	defer i.waiting.Release(1)
+	if token, err = i.Verify(ctx, text); err != nil {
+		return token, call.Errorf(call.Denied, "the token was not accepted: %.400v", err)
+	}
+	return token, nil
+}
+
+func (s *Service) checkFresh(token openid.Token, csr []byte) error {
+	switch {
+	case token.Nonce != "" && token.Nonce != openid.NonceOf(csr):
+		return call.Errorf(call.Denied, "the token was made for another key")
+	case token.IssuedAt.Before(s.Storage.Restore().Ended.Truncate(time.Second)):
+		return call.Errorf(call.Denied, "the token is older than the last restore, and may have been used; get a new one")
+	}
+	return nil
+}
+
+// chooseLife replaces the usual life of a login by the one that was asked for, if the policy allows that.
+func chooseLife(p *policy.Policy, login *enrol.Login, askedMs uint64) error {
+	longest := p.LongestLogin(policy.Subject{Name: login.Name, Teams: login.Teams, SignedOn: true}, login.Life)
+	if askedMs > uint64(longest.Milliseconds()) {
+		return call.Errorf(call.Denied, "%s may log in for %s; a longer time needs a line with login in the policy",
+			login.Name, phrase.Duration(longest))
+	}
+	login.Life = cmp.Or(time.Duration(askedMs)*time.Millisecond, min(login.Life, longest))
+	return nil
+}
