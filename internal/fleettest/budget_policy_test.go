@@ -61,9 +61,9 @@ func TestBudgetsConditions(t *testing.T) {
 			lines += fmt.Sprintf(line, 0, `args.a == 1 && count > 1 && labels.rack != "x" && now.getFullYear() > 2000`)
 			rigs := []*rig{newPolicedRig(t, "- {teams: t0, methods: '*', targets: '*'}"), newPolicedRig(t, lines)}
 			var cost [2][]time.Duration
-			for round := range 2 * 15 {
+			for round := range 2 * 21 {
 				r := rigs[round%2]
-				_, cpu := r.measured(2, func() time.Duration {
+				_, cpu := r.measured(1, func() time.Duration {
 					return r.orderWith("*", "test.add", map[string]any{"a": 1, "b": 2})
 				})
 				cost[round%2] = append(cost[round%2], cpu)

@@ -55,7 +55,33 @@ type Decision struct {
 	Denied  []string // They keep the order of the question.
 	Allowed []Grant  // Each machine is under the first line that allows it.
 	Unmet   []Unmet  // These are the first lines that would allow a denied machine but for their condition.
-	Timed   bool     // The answer may be another at another time.
+	Timing  Timing
+}
+
+// Timing has the evaluations by which a decision depends on the time. It is nil if there are none.
+type Timing []timedOutcome
+
+type timedOutcome struct {
+	when         *where.CallCondition
+	call         where.Call
+	holds, fails bool
+}
+
+// IsSameAt reports whether the decision stands with these values of Request.At and Request.Until.
+func (t Timing) IsSameAt(at, until time.Time) bool {
+	return !slices.ContainsFunc(t, func(o timedOutcome) bool {
+		holds, err := judgeBetween(o.when, o.call, at, until)
+		return holds != o.holds || o.fails != (err != nil)
+	})
+}
+
+func judgeBetween(when *where.CallCondition, c where.Call, at, until time.Time) (holds bool, err error) {
+	c.Now = at
+	if holds, err = when.Judge(&c); !holds || until.IsZero() {
+		return holds, err
+	}
+	c.Now = until
+	return when.Judge(&c)
 }
 
 // Unmet is a condition that does not hold.
@@ -89,9 +115,8 @@ func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 	e := evaluation{Policy: p, Request: r, args: sync.OnceValue(func() []map[string]any { return p.decodeArgs(c) })}
 	lines := p.findCovering(r.Who, c.Method)
 	for _, l := range lines {
-		d.Timed = d.Timed || l.when != nil && l.when.ReadsTime
 		allowed := e.selectAllowed(l, d.Denied)
-		if len(allowed) == 0 {
+		if d.Timing = e.timing; len(allowed) == 0 {
 			continue
 		}
 		d.Allowed = append(d.Allowed, Grant{Line: l.number, Machines: allowed})
@@ -194,7 +219,8 @@ func decodeFuncArgs(method string, args map[string]any) map[string]any {
 type evaluation struct {
 	*Policy
 	Request
-	args func() []map[string]any
+	args   func() []map[string]any
+	timing Timing
 	// classes groups the machines that are left, for each set of label keys. A condition is evaluated once for a class.
 	classes map[string]map[string][]string
 }
@@ -215,6 +241,9 @@ func (e *evaluation) selectAllowed(l *line, machines []string) []string {
 		if holds, _ := e.judge(l.when, e.labelsOf(class[0])); holds {
 			fit = append(fit, class...)
 		}
+	}
+	if len(fit) == len(machines) {
+		return e.selectTargets(l, machines)
 	}
 	slices.Sort(fit)
 	return e.selectTargets(l, fit)
@@ -249,10 +278,10 @@ func (e *evaluation) labelsOf(machine string) map[string]string {
 
 func (e *evaluation) judge(when *where.CallCondition, labels map[string]string) (holds bool, err error) {
 	for _, args := range e.args() {
-		c := where.Call{Args: args, Count: e.Count, Labels: labels, Now: e.At}
-		if holds, err = when.Judge(&c); holds && when.ReadsTime && !e.Until.IsZero() {
-			c.Now = e.Until
-			holds, err = when.Judge(&c)
+		c := where.Call{Args: args, Count: e.Count, Labels: labels}
+		if holds, err = when.Judge(&c); err != nil && when.ReadsTime { // The other variables have not decided.
+			holds, err = judgeBetween(when, c, e.At, e.Until)
+			e.timing = append(e.timing, timedOutcome{when, c, holds, err != nil})
 		}
 		if !holds {
 			break

@@ -181,6 +181,27 @@ func TestConditionOnLabelsShowsOnlyItsMachines(t *testing.T) {
 	}
 }
 
+func TestTimingKnowsWhenADecisionChanges(t *testing.T) {
+	labels := map[string]label.Set{"a": {"env": "test"}, "b": {"env": "prod"}}
+	for _, when := range []string{
+		`now.getHours() < 9`, `now.getHours() < 9 && labels.env == "test"`, `now.getHours() < 9 || labels.env == "test"`,
+		`now.getHours() < (labels.env == "test" ? 12 : 6)`, `count > 5 && now.getHours() < 9`,
+	} {
+		p := withSchemas(t, "- {operators: ann, methods: a.b, targets: '*', when: '"+when+"'}").
+			WithLabels(func(m string) label.Set { return labels[m] })
+		at := func(hour int) time.Time { return time.Date(2027, 1, 1, hour, 0, 0, 0, time.UTC) }
+		decide := func(hour int) Decision {
+			return p.Decide(Request{Who: named("ann"), Count: 2, At: at(hour)}, Call{Method: "a.b"}, []string{"a", "b"})
+		}
+		for i := range 24 * 24 {
+			first, second := decide(i/24), decide(i%24)
+			if got := first.Timing.IsSameAt(at(i%24), time.Time{}); got != slices.Equal(first.Denied, second.Denied) {
+				t.Fatalf("%s from %d to %d o'clock: IsSameAt = %t", when, i/24, i%24, got)
+			}
+		}
+	}
+}
+
 func FuzzCondition(f *testing.F) {
 	f.Add(`args.name in ["a"] && labels["b"] == "" || now.getHours("+01:00") < count`, `{"name":"a"}`)
 	f.Add(`[labels, args][0].all(k, k in args)`, `{"args":"[1]"}`)

@@ -114,9 +114,8 @@ func TestFleetTeamSeesNothingOfTheOther(t *testing.T) {
 	streams := []*command{
 		f.auditor.start("audit", "list", "--follow", "--from", "0"), f.auditor.start("job", "watch", f.open),
 	}
-	for _, c := range streams {
-		c.awaitPrints(hiddenWord)
-	}
+	streams[0].awaitPrints(hiddenWord)
+	streams[1].awaitTells(hiddenWord)
 	f.setPolicy(`- {operators: auditor, read: "*", targets: "web1"}`)
 	f.root.do("call web1 test.ping")
 	for _, c := range streams {

@@ -139,6 +139,12 @@ func (c *CallCondition) Judge(call *Call) (bool, error) {
 // ClassOf returns a text that two machines share only if the condition cannot tell their labels apart.
 func (c *CallCondition) ClassOf(labels map[string]string) (class string) {
 	keys := c.Labels
+	if len(keys) == 1 && keys[0] != "" { // This is the usual case, and needs no new text.
+		if value, has := labels[keys[0]]; has {
+			return value
+		}
+		return "\n" // No value has a line end.
+	}
 	if len(keys) > 0 && keys[0] == "" {
 		keys = slices.Sorted(maps.Keys(labels))
 	}

@@ -121,22 +121,28 @@ func (j *Judge) findDenial(w *Work) *denial {
 		return nil
 	}
 	d := w.denied.Load()
-	if d != nil && d.policy == p && d.groups == groups && (!d.timed || d.second == time.Now().Unix()) {
+	isCurrent := d != nil && d.policy == p && d.groups == groups
+	if isCurrent && (d.timing == nil || d.second.Load() == time.Now().Unix()) {
 		return d
 	}
-	r := policy.Request{Who: policy.SubjectOf(w.Operator, w.Signer), Count: w.Count, At: time.Now()}
-	d = &denial{policy: p, groups: groups, second: r.At.Unix()}
-	if w.Starts.After(r.At) {
+	now := time.Now()
+	r := policy.Request{Who: policy.SubjectOf(w.Operator, w.Signer), Count: w.Count, At: now, Timeless: w.Kind == Rule}
+	if w.Starts.After(now) {
 		r.At = w.Starts
 	}
-	r.Until, r.Timeless = r.At.Add(lookAhead), w.Kind == Rule
+	if r.Until = r.At.Add(lookAhead); isCurrent && d.timing.IsSameAt(r.At, r.Until) {
+		d.second.Store(now.Unix())
+		return d
+	}
+	d = &denial{policy: p, groups: groups}
+	d.second.Store(now.Unix())
 	machines := w.Machines
 	if machines == nil {
 		machines = []string{Anywhere}
 	}
 	for _, right := range w.Rights {
 		one := p.Decide(r, right, machines)
-		d.timed, d.machines = d.timed || one.Timed, append(d.machines, one.Denied...)
+		d.timing, d.machines = append(d.timing, one.Timing...), append(d.machines, one.Denied...)
 		if one.Denied != nil && !slices.Contains(d.rights, right.Method) {
 			d.rights = append(d.rights, right.Method)
 		}

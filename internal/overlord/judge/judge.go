@@ -118,8 +118,8 @@ type denial struct {
 	machines []string // machines is sorted.
 	rights   []string // Each of these is denied somewhere.
 	unmet    int      // A condition fails in this line of the policy.
-	timed    bool     // It holds only within one second.
-	second   int64
+	timing   policy.Timing
+	second   atomic.Int64 // The timing was last checked in this second.
 }
 
 // departure caches the peers that are missing from one list of the fleet's members.
