@@ -16,6 +16,7 @@ import (
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion/journal"
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/session"
 )
 
@@ -300,7 +301,9 @@ func TestOlderListKeepsItsEntriesUntilANewerOneHasThem(t *testing.T) {
 		t.Errorf("a list without the entry is answered with %+v, %v", r, err)
 	}
 	a = restart()
-	wantErrorCode(t, a.mayRun("dc1", "alice", f.alice.cert, "test.ping"), call.Revoked)
+	wantErrorCode(t, a.mayRun("dc1", f.alice.cert, policy.Request{
+		Who: policy.Subject{Name: "alice"}, Calls: policy.CallsOf("test.ping"),
+	}), call.Revoked)
 	r, err := a.answerLists(toJSON(t, session.ListsArgs{Seen: [][]byte{pki.ListDigest(newer)}}))
 	if err != nil || string(r.List) != string(older) {
 		t.Errorf("the overlord does not get the list that it lacks: %v", err)
