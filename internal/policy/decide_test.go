@@ -15,7 +15,8 @@ import (
 
 var testSchemas = []module.Schema{
 	{Name: "service.restart", Fields: []module.Field{
-		{Name: "name", Type: "string", Required: true}, {Name: "dry_run", Type: "bool"},
+		{Name: "name", Type: "string", Required: true},
+		{Name: "dry_run", Type: "bool"},
 		{Name: "wait", Type: "duration", Default: "5s"},
 	}},
 	{Name: "file.write", Fields: []module.Field{{Name: "path", Type: "string"}, {Name: "content", Type: "bytes"}}},
@@ -79,11 +80,17 @@ func TestLinesCoverOnlyTheirPeopleAndMethods(t *testing.T) {
 		method string
 		want   bool
 	}{
-		{named("ann"), "service.status", true}, {named("ann"), "func.test_ping", true},
-		{named("ann"), "file.read", false}, {named("ann"), "log.tail", false}, {named("ann"), "site.peek", false},
-		{named("ann"), "func.service_restart", false}, {named("ann"), "groups.set", false},
-		{named("web"), "test.ping", false}, {named("my-web"), "test.ping", true},
-		{Subject{"sso.my-web", nil, true}, "test.ping", false}, {Subject{"sso.guest", nil, true}, "test.ping", true},
+		{named("ann"), "service.status", true},
+		{named("ann"), "func.test_ping", true},
+		{named("ann"), "file.read", false},
+		{named("ann"), "log.tail", false},
+		{named("ann"), "site.peek", false},
+		{named("ann"), "func.service_restart", false},
+		{named("ann"), "groups.set", false},
+		{named("web"), "test.ping", false},
+		{named("my-web"), "test.ping", true},
+		{Subject{"sso.my-web", nil, true}, "test.ping", false},
+		{Subject{"sso.guest", nil, true}, "test.ping", true},
 		{Subject{"sso.eve", []string{"db"}, true}, "test.ping", true},
 		{named("bob"), "func.service_restart", false}, // A released line gains nothing.
 	} {

@@ -251,7 +251,8 @@ func (f *twoTeams) tryConsole() {
 	noError(f.t, json.Unmarshal(console.out.Bytes(), &door))
 	jar, _ := cookiejar.New(nil)
 	hc := &http.Client{Jar: jar, Transport: &http.Transport{DialContext: func(context.Context, string,
-		string) (net.Conn, error) {
+		string,
+	) (net.Conn, error) {
 		return net.Dial("tcp", fmt.Sprint("127.0.0.1:", door.Port))
 	}}}
 	site, entry, _ := strings.Cut(door.Link, "/enter")

@@ -2,10 +2,11 @@ package routes
 
 import (
 	"context"
+	"slices"
+
 	"dominion/internal/overlord/caller"
 	"dominion/internal/policy"
 	"dominion/target"
-	"slices"
 )
 
 // Hints explains what a target misses when an order does not use the map.
