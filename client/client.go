@@ -15,6 +15,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/roster"
 	"dominion/module"
 	"dominion/target"
 )
@@ -127,7 +128,8 @@ type Resolved struct {
 	// Maintenance has the machines that ResolveFor has left out of Names.
 	Maintenance []Maintenance
 
-	plan plan
+	plan          plan
+	needsApproval bool
 }
 
 // Resolve asks the overlord which machines the target matches, and checks the answer as far as the
@@ -256,7 +258,8 @@ func without(names, some []string) []string {
 // json.RawMessage is sent as it is. Call checks args against the method's schema before it sends anything.
 // The error has the code Invalid if they do not fit, and NotFound if there is no such method.
 //
-// If the guard requires a confirmed number of machines, Call asks Options.Confirm.
+// If the guard requires a confirmed number of machines, Call asks Options.Confirm. If a roster wants a second
+// person, see Options.Approval.
 //
 // The end of ctx ends the job's events, but not the job; Job.Cancel stops it. If the connection breaks
 // before the overlord has accepted the order, Call still returns the job, and reading its events resends
@@ -293,6 +296,17 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if err := c.opt.checkSupported(ctx, c.conn); err != nil {
 		return nil, err
 	}
+	return c.startJob(ctx, job, schema, raw, r)
+}
+
+// startJob has an order confirmed, signed and approved, and sends it.
+func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, raw []byte, r Resolved) (*Job, error) {
+	method := schema.Name
+	cleared, err := c.clearOrder(ctx, method, raw, r.Names)
+	if err != nil {
+		return nil, err
+	}
+	r.needsApproval = cleared.needsApproval
 	confirmed, err := c.confirm(ctx, schema, r)
 	if err != nil {
 		return nil, err
@@ -302,6 +316,10 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 		return nil, err
 	}
 	req.TimeoutMs = uint64(c.timeout(schema).Milliseconds())
+	request, err := c.vouchForOrder(ctx, cleared, req)
+	if err != nil {
+		return nil, err
+	}
 	job.ID, job.Timeout = id, c.timeout(schema)
 	job.line = c.conn.newLine(ctx, id, c.opt.Reconnect, false)
 	job.line.recent, job.onScreen = c.opt.Recent || method == MethodSteps, c.opt.OnScreen
@@ -311,7 +329,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 		}
 		return c.conn.Fleet.Call(ctx, connect.NewRequest(req))
 	}
-	if err := job.start(job.line.order); err != nil {
+	if err := job.startApproved(ctx, request); err != nil {
 		return nil, &JobError{ID: id, What: Ordering, Err: err}
 	}
 	return job, nil
@@ -343,6 +361,9 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	start, expiry, err := c.opt.times(now, cert)
 	if err != nil {
 		return nil, call.JobID{}, err
+	}
+	if r.needsApproval && c.opt.Wait == 0 && start.Equal(now) && expiry.Sub(now) < roster.MaxWait {
+		expiry = now.Add(roster.MaxWait)
 	}
 	o := &call.Order{
 		Job: call.NewJobID(now), Method: method, ArgsDigest: call.Digest(salt, args),

@@ -81,6 +81,7 @@ type Conn struct {
 	Inventory   apipbconnect.InventoryServiceClient
 	Moves       apipbconnect.MoveServiceClient
 	Access      apipbconnect.AccessServiceClient
+	Rosters     apipbconnect.RosterServiceClient
 	scheduler   apipbconnect.ScheduleServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
@@ -105,6 +106,10 @@ type Conn struct {
 	learnt     map[string]bool            // modules and methods whose schemas were requested
 	schemas    map[string]module.Schema   // by method
 	versions   map[string][]module.Schema // of site methods, the most common version first
+
+	known           knownRoster
+	believedSchemas atomic.Bool // Some came while no roster was known.
+	onNotice        func(string)
 
 	watchers apipbconnect.WatcherServiceClient
 }
@@ -237,6 +242,7 @@ func openContext(oc *Context) (*Conn, error) {
 	alert := func(ctx context.Context) error { return readAlert(ctx, d, active(), cfg) }
 	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: addresses, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
+		c.shelveRosters(oc)
 		if oc.Overlord == oc.home {
 			c.transports.onAnnounced = func(announced string) { learnAddresses(oc.dir, oc.home, addresses, active(), announced) }
 		}
@@ -292,6 +298,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.scheduler = apipbconnect.NewScheduleServiceClient(hc, base, opts...)
 	c.Access = apipbconnect.NewAccessServiceClient(hc, base, opts...)
+	c.Rosters = apipbconnect.NewRosterServiceClient(hc, base, opts...)
 	c.Moves = apipbconnect.NewMoveServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)

@@ -235,7 +235,8 @@ func (r *section) Read(p []byte) (int, error) {
 // content uploads src unless the overlord has it, and returns its digest.
 func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err error) {
 	src.sum = sha256.New()
-	defers := s.opt.Defer && len(s.paths) == 1 && src.size >= minDeferred
+	// An approver must be able to read the file before the order starts.
+	defers := s.opt.Defer && len(s.paths) == 1 && src.size >= minDeferred && !s.c.mayHaveRoster()
 	if src.size > smallFile && !defers {
 		have, err := s.c.fileRequest(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
 		if err != nil {

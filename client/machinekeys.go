@@ -81,6 +81,9 @@ func (c *Conn) checkMachineKey(ctx context.Context, k machineKey, opt StreamOpti
 	if known != "" && overlord == "" {
 		return refuse("you have pinned " + known)
 	}
+	if known != "" && c.mayHaveRoster() {
+		return refuse("it had " + known + ", and with a roster the overlord's word is not enough")
+	}
 	memories, err := readMemories(d)
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ func (c *Conn) Catalogue(ctx context.Context, name string) (Catalogue, error) {
 	if err != nil {
 		return Catalogue{}, fmt.Errorf("ask for the modules: %w", err)
 	}
-	return catalogueOf(resp.Msg)
+	return c.readCatalogue(resp.Msg)
 }
 
 func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {

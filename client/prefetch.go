@@ -48,7 +48,7 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 	if resp.Msg.Modules == nil { // the first release sends none
 		return nil
 	}
-	cat, err := catalogueOf(resp.Msg.Modules)
+	cat, err := c.conn.readCatalogue(resp.Msg.Modules)
 	if err == nil {
 		c.conn.remember(method, cat)
 	}

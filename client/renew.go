@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/roster"
 )
 
 const (
@@ -223,6 +225,7 @@ type transports struct {
 	// onAnnounced gets the first apipb.AddressHeader, even an empty one, and each that differs. It may be nil.
 	onAnnounced func(addresses string)
 	announced   atomic.Value
+	roster      atomic.Pointer[string] // It is the last roster.Header, and nil before the first answer.
 
 	mu     sync.Mutex
 	newest *http.Transport
@@ -243,6 +246,9 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 	newest := t.newest
 	t.mu.Unlock()
 	resp, err := newest.RoundTrip(r)
+	if err == nil && resp.StatusCode == http.StatusOK && strings.HasPrefix(r.URL.Path, "/dominion.") {
+		t.roster.Store(new(resp.Header.Get(roster.Header)))
+	}
 	if err == nil && t.onAnnounced != nil {
 		if addresses := resp.Header.Get(apipb.AddressHeader); t.announced.Swap(addresses) != addresses {
 			t.onAnnounced(addresses)

@@ -139,6 +139,9 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	} else if old.signed.Args == nil {
 		return old, call.Errorf(call.NotFound, "%s was stopped, and its steps are gone; see: dominion schedule set", name)
 	}
+	if err := c.checkOwnSchedule(ctx, old); err != nil {
+		return old, err
+	}
 	cl, err := c.Target(old.Target, Options{
 		Exclude: old.Exclude, Comment: old.Comment, Private: call.Private(old.signed.Salt),
 		Confirm: opt.Confirm, Confirmed: opt.Confirmed,
@@ -173,8 +176,9 @@ func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTim
 	if err == nil {
 		err = doc.CheckSteps(plan)
 	}
+	var names []string
 	if err == nil {
-		err = c.chooseMachines(ctx, &doc, plan)
+		names, err = c.chooseMachines(ctx, &doc, plan)
 	}
 	if err != nil {
 		return old, err
@@ -189,6 +193,9 @@ func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTim
 		doc.From = doc.From.Add(-min(doc.Spread, doc.From.Sub(old.From)))
 	}
 	signed, err := schedules.Sign(doc, call.NewSalt(c.opt.Private), args, key, cert)
+	if err == nil {
+		err = c.vouchForSchedule(ctx, &signed, names)
+	}
 	text, invalid := json.Marshal(signed)
 	if err = cmp.Or(err, invalid); err != nil {
 		return old, err
@@ -207,19 +214,20 @@ func (s Schedule) hasSlotsOf(doc schedules.Document) bool {
 	return s.State == "active" && s.ScheduleTimes == doc.Times && s.Target == doc.Target && s.Exclude == doc.Exclude
 }
 
-// chooseMachines sets the document's target, and has today's machines confirmed as for an order.
-func (c *Client) chooseMachines(ctx context.Context, doc *schedules.Document, plan *steps.Plan) error {
+// chooseMachines sets the document's target, and returns today's machines, confirmed as for an order.
+func (c *Client) chooseMachines(ctx context.Context, doc *schedules.Document, plan *steps.Plan) ([]string, error) {
 	isPattern := !c.usesGroups() && !c.opt.Narrow && c.opt.Rerun == "" && !c.opt.Sample.on()
 	r, err := c.WithDelegate(true).ResolveTree(ctx)
 	if err != nil && (!isPattern || call.CodeOf(err) != call.NoMatch) {
-		return err
+		return nil, err
 	}
+	names := slices.Sorted(slices.Values(slices.Concat(r.Names, r.Unknown)))
 	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {
-		doc.Target, doc.Exclude = target.Fold(slices.Concat(r.Names, r.Unknown)), ""
+		doc.Target, doc.Exclude = target.Fold(names), ""
 	}
 	if plan.DryRun || len(r.Names) == 0 {
-		return nil
+		return names, nil
 	}
 	_, err = c.confirm(ctx, module.Schema{Name: "schedule " + doc.Name, Effect: plan.Effect}, r)
-	return err
+	return names, err
 }

@@ -74,6 +74,8 @@ type Options struct {
 	At time.Time
 	// DuringMaintenance includes the machines in maintenance in an order that changes something.
 	DuringMaintenance bool
+	// Approval matters only if a roster wants a second person.
+	Approval Approval
 }
 
 // checkNotes checks Comment and At.

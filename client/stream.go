@@ -64,7 +64,7 @@ func (c *Client) OpenStream(ctx context.Context, method string, args any, opt St
 	life, cut := context.WithCancel(context.WithoutCancel(ctx))
 	keep := context.AfterFunc(ctx, cut)
 	one := *c
-	one.opt.Limit, one.opt.Stream, one.opt.Reconnect = 1, true, -1
+	one.opt.Limit, one.opt.Stream, one.opt.Reconnect, one.opt.Approval = 1, true, -1, AskNobody
 	job, err := one.Call(life, method, args)
 	if err != nil {
 		cut()

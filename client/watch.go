@@ -53,11 +53,11 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 // Job returns the summary of one job. If the id is unknown, the error has the code NotFound.
 func (c *Conn) Job(ctx context.Context, id call.JobID) (JobInfo, error) {
 	jobs, err := c.jobs(ctx, &apipb.JobsRequest{Job: id.String()})
-	if err != nil {
-		return JobInfo{}, err
+	if err == nil && (len(jobs) != 1 || jobs[0].ID != id) {
+		err = call.Errorf(call.NotFound, "there is no job %s; list them with: dominion job list", id)
 	}
-	if len(jobs) != 1 || jobs[0].ID != id {
-		return JobInfo{}, call.Errorf(call.NotFound, "there is no job %s; list them with: dominion job list", id)
+	if err != nil {
+		return JobInfo{}, c.explainMissingJob(ctx, id, err)
 	}
 	return jobs[0], nil
 }

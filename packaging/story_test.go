@@ -23,7 +23,7 @@ var leave = []string{"@", "exit\n"}
 
 // story returns the pages in an order in which each one finds what it needs.
 func story() []page {
-	return slices.Concat(firstDay(), dailyWork(), olderSystems(), networkBoot(), largerFleets())
+	return slices.Concat(firstDay(), dailyWork(), olderSystems(), networkBoot(), largerFleets(), rosterPages())
 }
 
 func firstDay() []page {
@@ -449,6 +449,36 @@ func largerFleets() []page {
 				before: "until dominion ping web1,web2,db1 >/dev/null 2>&1; do sleep 0.2; done",
 				after:  "until dominion run '*' -- systemctl is-active -q dominion-minion && ! dominion run '*' -q -- systemctl is-active -q dominion-next; do sleep 0.2; done",
 			},
+		},
+	}}
+}
+
+// rosterPages come last, since root gives no orders afterwards. Alice and Bob share a laptop here.
+func rosterPages() []page {
+	const asAlice, asBob = "export DOMINION_CONTEXT=a DOMINION_SSH_KEY=a\n",
+		"export DOMINION_CONTEXT=b DOMINION_SSH_KEY=b\n"
+	const digest = `[0-9a-f]{64}`
+	yes := []string{"[y/N]", "y\n"}
+	return []page{{
+		path: "docs/roster.md",
+		on:   "laptop",
+		before: `new$ dominion pin >pin; (umask 077; dominion operator add alice >a.token; dominion operator add bob >b.token)
+			dominion login --context a --overlord new --pin "$(cat pin)" --token-file a.token alice
+			dominion login --context b --overlord new --pin "$(cat pin)" --token-file b.token bob
+			for key in a b s; do ssh-keygen -q -t ed25519 -N '' -f $key; done
+			` + asAlice,
+		notes: map[string]note{
+			"roster sign": {before: asBob, dialogue: yes}, "roster status": {varies: digest + `|\d+\s+more`},
+			"-Y verify": {says: "Good"},
+		},
+	}, {
+		path: "docs/approvals.md",
+		on:   "laptop",
+		notes: map[string]note{
+			"emergency": {after: `dominion roster show | sed '/^teams:/,$d' | cat - block | dominion roster edit --file -
+				` + asAlice + `dominion roster sign --yes $(dominion roster show --draft -o json | jq -r .digest)`},
+			"--show":  {before: asBob + "ID=$(dominion approve -o jsonl | jq -r .id)", varies: digest},
+			"$ID\"\n": {dialogue: yes, says: "approved by bob"},
 		},
 	}}
 }

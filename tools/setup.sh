@@ -86,6 +86,7 @@ for p in chromium npm; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 [ -d /usr/share/doc/fonts-inter ] || need="$need fonts-inter"
 # A key in hardware, behind ssh-agent.
 command -v softhsm2-util >/dev/null 2>&1 && command -v pkcs11-tool >/dev/null 2>&1 || need="$need softhsm2 opensc"
+[ -d /usr/lib/openssh/regress ] || need="$need openssh-tests" # a FIDO2 token without hardware
 # What the modules in examples/ are tried with.
 command -v nft >/dev/null 2>&1 || need="$need nftables"
 command -v snmpget >/dev/null 2>&1 || need="$need snmp"

@@ -2254,6 +2254,7 @@ type CallRequest struct {
 	Map               []byte                 `protobuf:"bytes,13,opt,name=map,proto3" json:"map,omitempty"`                                                       // with delegate: the map's file; empty: the overlord's own
 	Comment           string                 `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                                               // at most 256 bytes; not signed
 	DuringMaintenance bool                   `protobuf:"varint,15,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance get the call too
+	Evidence          []byte                 `protobuf:"bytes,16,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // the personal signature and the approvals, for a roster
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2391,6 +2392,13 @@ func (x *CallRequest) GetDuringMaintenance() bool {
 		return x.DuringMaintenance
 	}
 	return false
+}
+
+func (x *CallRequest) GetEvidence() []byte {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
 }
 
 type RollOutRequest struct {
@@ -8515,7 +8523,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12 \n" +
 	"\vunreachable\x18\x04 \x01(\x04R\vunreachable\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askipped\"\x98\x03\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\"\xb4\x03\n" +
 	"\vCallRequest\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -8533,7 +8541,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bdelegate\x18\f \x01(\bR\bdelegate\x12\x10\n" +
 	"\x03map\x18\r \x01(\fR\x03map\x12\x18\n" +
 	"\acomment\x18\x0e \x01(\tR\acomment\x12-\n" +
-	"\x12during_maintenance\x18\x0f \x01(\bR\x11duringMaintenance\"T\n" +
+	"\x12during_maintenance\x18\x0f \x01(\bR\x11duringMaintenance\x12\x1a\n" +
+	"\bevidence\x18\x10 \x01(\fR\bevidence\"T\n" +
 	"\x0eRollOutRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\"^\n" +

@@ -322,6 +322,7 @@ type SignedRules struct {
 	OperatorCert  []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
 	Revoked       bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                              // in an answer: its signer was revoked, and the rules have ended
 	Denied        bool                   `protobuf:"varint,5,opt,name=denied,proto3" json:"denied,omitempty"`                                // in an answer: the policy no longer lets its signer set rules, so they rest
+	Evidence      []byte                 `protobuf:"bytes,6,opt,name=evidence,proto3" json:"evidence,omitempty"`                             // the personal signature, for a roster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -389,6 +390,13 @@ func (x *SignedRules) GetDenied() bool {
 		return x.Denied
 	}
 	return false
+}
+
+func (x *SignedRules) GetEvidence() []byte {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
 }
 
 type RulesRequest struct {
@@ -547,13 +555,14 @@ const file_apipb_event_proto_rawDesc = "" +
 	" \x01(\x03R\asinceMs\x12\x1f\n" +
 	"\vreceived_ms\x18\v \x01(\x03R\n" +
 	"receivedMs\x12\x1a\n" +
-	"\bmachines\x18\f \x01(\tR\bmachines\"\x96\x01\n" +
+	"\bmachines\x18\f \x01(\tR\bmachines\"\xb2\x01\n" +
 	"\vSignedRules\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
 	"\roperator_cert\x18\x03 \x01(\fR\foperatorCert\x12\x18\n" +
 	"\arevoked\x18\x04 \x01(\bR\arevoked\x12\x16\n" +
-	"\x06denied\x18\x05 \x01(\bR\x06denied\"\x0e\n" +
+	"\x06denied\x18\x05 \x01(\bR\x06denied\x12\x1a\n" +
+	"\bevidence\x18\x06 \x01(\fR\bevidence\"\x0e\n" +
 	"\fRulesRequest\"G\n" +
 	"\rRulesResponse\x126\n" +
 	"\tdocuments\x18\x01 \x03(\v2\x18.dominion.v1.SignedRulesR\tdocuments\"+\n" +

@@ -104,6 +104,7 @@ type Hello struct {
 	Sharers           []*OverlordName `protobuf:"bytes,11,rep,name=sharers,proto3" json:"sharers,omitempty"`                                              // overlords that share this one's store
 	FormerName        string          `protobuf:"bytes,14,opt,name=former_name,json=formerName,proto3" json:"former_name,omitempty"`                      // minion: the name that it gave up for a new identity
 	RevocationsDigest []byte          `protobuf:"bytes,20,opt,name=revocations_digest,json=revocationsDigest,proto3" json:"revocations_digest,omitempty"` // minion with the feature "lists": SHA-256 of the signed lists that it holds; empty: none
+	Roster            []byte          `protobuf:"bytes,21,opt,name=roster,proto3" json:"roster,omitempty"`                                                // minion with the feature "roster": its state in JSON; empty: it has no roster
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -239,6 +240,13 @@ func (x *Hello) GetFormerName() string {
 func (x *Hello) GetRevocationsDigest() []byte {
 	if x != nil {
 		return x.RevocationsDigest
+	}
+	return nil
+}
+
+func (x *Hello) GetRoster() []byte {
+	if x != nil {
+		return x.Roster
 	}
 	return nil
 }
@@ -388,7 +396,8 @@ type Call struct {
 	LeafIndex     uint64                 `protobuf:"varint,8,opt,name=leaf_index,json=leafIndex,proto3" json:"leaf_index,omitempty"`         // of the minion's name among the order's sorted names
 	Proof         [][]byte               `protobuf:"bytes,9,rep,name=proof,proto3" json:"proof,omitempty"`                                   // RFC 6962 inclusion proof, hashes of 32 bytes
 	Stream        bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                               // send output as it is produced
-	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; not signed
+	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; only the evidence signs it
+	Evidence      []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                            // an encoded Evidence, for a machine with a roster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -496,6 +505,13 @@ func (x *Call) GetStream() bool {
 func (x *Call) GetComment() []byte {
 	if x != nil {
 		return x.Comment
+	}
+	return nil
+}
+
+func (x *Call) GetEvidence() []byte {
+	if x != nil {
+		return x.Evidence
 	}
 	return nil
 }
@@ -711,6 +727,7 @@ type Delegate struct {
 	Refused           []*Refusal             `protobuf:"bytes,18,rep,name=refused,proto3" json:"refused,omitempty"`                                               // machines of reach that may no longer run the order
 	DuringMaintenance bool                   `protobuf:"varint,19,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance at the receiver get the call too
 	Rights            []string               `protobuf:"bytes,20,rep,name=rights,proto3" json:"rights,omitempty"`                                                 // only in a store: the methods of steps, which outlast the arguments
+	Evidence          []byte                 `protobuf:"bytes,21,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // as in Call
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -881,6 +898,13 @@ func (x *Delegate) GetDuringMaintenance() bool {
 func (x *Delegate) GetRights() []string {
 	if x != nil {
 		return x.Rights
+	}
+	return nil
+}
+
+func (x *Delegate) GetEvidence() []byte {
+	if x != nil {
+		return x.Evidence
 	}
 	return nil
 }
@@ -1882,7 +1906,7 @@ var File_fleetpb_fleet_proto protoreflect.FileDescriptor
 
 const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x13fleetpb/fleet.proto\x12\x11dominion.fleet.v1\"\xb0\x04\n" +
+	"\x13fleetpb/fleet.proto\x12\x11dominion.fleet.v1\"\xc8\x04\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bfeatures\x18\x01 \x03(\tR\bfeatures\x12#\n" +
 	"\ragent_version\x18\x02 \x01(\tR\fagentVersion\x12\x17\n" +
@@ -1901,7 +1925,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\asharers\x18\v \x03(\v2\x1f.dominion.fleet.v1.OverlordNameR\asharers\x12\x1f\n" +
 	"\vformer_name\x18\x0e \x01(\tR\n" +
 	"formerName\x12-\n" +
-	"\x12revocations_digest\x18\x14 \x01(\fR\x11revocationsDigest\"@\n" +
+	"\x12revocations_digest\x18\x14 \x01(\fR\x11revocationsDigest\x12\x16\n" +
+	"\x06roster\x18\x15 \x01(\fR\x06roster\"@\n" +
 	"\fOverlordName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xa1\x01\n" +
@@ -1912,7 +1937,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xa5\x02\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xc1\x02\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -1927,7 +1952,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x05proof\x18\t \x03(\fR\x05proof\x12\x16\n" +
 	"\x06stream\x18\n" +
 	" \x01(\bR\x06stream\x12\x18\n" +
-	"\acomment\x18\v \x01(\fR\acomment\"\xfd\x01\n" +
+	"\acomment\x18\v \x01(\fR\acomment\x12\x1a\n" +
+	"\bevidence\x18\f \x01(\fR\bevidence\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\fR\x03job\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1f\n" +
@@ -1945,7 +1971,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xc5\x04\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xe1\x04\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -1969,7 +1995,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\acomment\x18\x11 \x01(\tR\acomment\x124\n" +
 	"\arefused\x18\x12 \x03(\v2\x1a.dominion.fleet.v1.RefusalR\arefused\x12-\n" +
 	"\x12during_maintenance\x18\x13 \x01(\bR\x11duringMaintenance\x12\x16\n" +
-	"\x06rights\x18\x14 \x03(\tR\x06rights\"Q\n" +
+	"\x06rights\x18\x14 \x03(\tR\x06rights\x12\x1a\n" +
+	"\bevidence\x18\x15 \x01(\fR\bevidence\"Q\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +

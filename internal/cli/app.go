@@ -167,6 +167,7 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 	if w := conn.Warning(); w != "" {
 		a.Note("dominion: %s", w)
 	}
+	conn.OnNotice(func(text string) { fmt.Fprintln(a.Stderr, "dominion:", ui.EscapeLine(text)) })
 	return conn, nil
 }
 

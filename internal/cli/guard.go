@@ -100,6 +100,9 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 			f.async = true
 		}
 	}
+	if f.async {
+		o.Approval = client.LeaveRequest
+	}
 	if err = f.stages.set(cmd, o); err != nil {
 		return err
 	}

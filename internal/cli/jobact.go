@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/signal"
 	"strings"
@@ -124,7 +125,9 @@ command ran. Steps with always still run, unless you cancel the job again.`,
 		v := &JobView{App: a, Name: cmd.CommandPath(), Bar: a.Bar()}
 		defer v.Bar.Clear()
 		info, err := conn.FindJob(ctx, words[0])
-		if err != nil {
+		if waiting, ok := errors.AsType[*client.WaitingError](err); ok {
+			return a.reportRequest(conn.Reject(ctx, waiting.ID, ""))
+		} else if err != nil {
 			return err
 		}
 		return a.cancelJob(ctx, conn, v, &info, noWait)
@@ -254,7 +257,10 @@ again if the job had one.`,
 		dash := cmd.ArgsLenAtDash()
 		r.words, r.command, r.mixed = words[1:], dash == 1, dash > 1
 		o := a.newOrdering(cmd.CommandPath(), &how, order.Request{Options: opt, Arguments: r.arguments})
-		return o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
+		return o.follow(ctx, func(ctx context.Context) (none order.Outcome, err error) {
+			if r.isPersonal, err = o.sender.Conn.SignsPersonally(ctx); err != nil {
+				return none, err
+			}
 			if r.steps != "" {
 				o.request.Arguments = func(module.Schema) ([]byte, error) { return r.prepareSteps(ctx, &o.sender) }
 			}
@@ -283,12 +289,14 @@ type rerun struct {
 
 	steps      string
 	fromFailed bool
+	isPersonal bool            // The order gets a personal signature.
 	job        *client.JobInfo // check sets it.
 }
 
 // check refuses a rerun whose arguments are missing.
 func (r *rerun) check(info *client.JobInfo) error {
 	shell := strings.HasPrefix(info.Method, "command.")
+	isRun := info.Method == "command.run" || info.Method == "command.shell"
 	switch r.job = info; {
 	case schedules.IsRun(info.ID) && r.steps == "":
 		return Usagef("job %s is a run of a schedule; give --steps FILE, or order it with dominion run or call", info.ID)
@@ -297,6 +305,9 @@ func (r *rerun) check(info *client.JobInfo) error {
 	case info.Method == client.MethodSteps:
 	case r.steps != "" || r.fromFailed:
 		return Usagef("job %s has no steps; leave out --steps and --from-failed", info.ID)
+	case r.isPersonal && (!isRun || !r.command && (len(r.words) > 0 || r.raw != "")):
+		return Usagef("with a roster the overlord must not choose the method; name it: dominion call '*' METHOD --rerun %s",
+			info.ID)
 	case len(r.words) == 0 && r.raw == "" && !info.Bare && shell:
 		return Usagef("the command of a job is not kept; give it again: dominion job rerun %s -- COMMAND", info.ID)
 	case len(r.words) == 0 && r.raw == "" && !info.Bare:

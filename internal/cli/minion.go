@@ -17,7 +17,8 @@ type MinionFlags struct {
 	Config, Name, pin, tokenFile, listen, logLevel string
 	overlords                                      []string
 	proxy                                          proxyFlags
-	newIdentity                                    bool // only for setup
+	newIdentity                                    bool   // only for setup
+	roster                                         string // Only setup has it.
 }
 
 func (a *App) minionCmd() *cobra.Command {
@@ -69,8 +70,8 @@ func (a *App) StartMinion(ctx context.Context, f *MinionFlags) error {
 		return runAsInit()
 	}
 	return a.runAgent(ctx, func() (minion.Config, error) {
-		cfg, _, err := LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
-		if err != nil {
+		cfg, path, err := LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
+		if cfg.File = path; err != nil {
 			return cfg, err
 		}
 		if err := a.MinionConfig(&cfg, f); err != nil {

@@ -43,6 +43,7 @@ func (o *ordering) connect(ctx context.Context) (err error) {
 	if o.sender.Conn, err = o.view.App.Dial(ctx); err != nil {
 		return err
 	}
+	o.sender.Conn.OnNotice(func(text string) { o.view.Tell("%s", ui.EscapeLine(text)) })
 	if login := o.sender.Conn.Login(); login.SignOn && o.request.Options.Rollout.On() {
 		o.view.App.Note("%s: no stage begins after %s, when your login ends", o.view.Name, phrase.StampOf(&login.Until))
 	}
@@ -66,7 +67,11 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	defer o.sender.Conn.Close()
 	out, err := start(ctx)
 	v.App.sentDryRun = out.IsDryRun
-	switch {
+	switch waiting, _ := errors.AsType[*client.WaitingError](err); {
+	case waiting != nil && waiting.IsNew && v.App.Output == OutText:
+		return v.App.Text("%s\n", waiting.Job)
+	case waiting != nil && waiting.IsNew:
+		return v.App.Document(map[string]string{"job": waiting.Job, "request": waiting.ID})
 	case err != nil:
 		return InterruptedOr(ctx, err)
 	case out.Preview != nil:

@@ -87,6 +87,7 @@ them.`,
 	root.AddCommand(InGroup(GroupFleet, a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.labelCmd(), a.mapCmd(), a.statusCmd(), a.consoleCmd())...)
 	root.AddCommand(InGroup(GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd())...)
 	root.AddCommand(InGroup(GroupTrust, a.policyCmd(), a.whoamiCmd(), a.logoutCmd())...)
+	root.AddCommand(InGroup(GroupTrust, a.rosterCmd(), a.approveCmd(), a.rejectCmd(), a.requestCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.configCmd(), a.storeCmd(), a.recoverCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.backupCmd(), a.restoreCmd())...)
 	root.AddCommand(InGroup(GroupFleet, a.maintenanceCmd(), a.inventoryCmd(), a.changesCmd(), a.moveCmd(), a.installCmd())...)

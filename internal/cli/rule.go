@@ -57,7 +57,9 @@ func readRules(ctx context.Context, conn *client.Conn) (docs []groupRules, err e
 		return nil, err
 	}
 	for _, d := range resp.Msg.GetDocuments() {
-		doc, err := rules.Signed{Body: d.GetBody(), Signature: d.GetSignature(), Cert: d.GetOperatorCert()}.Open(trust)
+		doc, err := rules.Signed{
+			Body: d.GetBody(), Signature: d.GetSignature(), Cert: d.GetOperatorCert(), Evidence: d.GetEvidence(),
+		}.Open(trust)
 		if err != nil {
 			return nil, err
 		}
@@ -81,6 +83,13 @@ func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, 
 	if at := slices.IndexFunc(docs, func(d groupRules) bool { return d.Group == doc.Group }); at >= 0 {
 		doc = docs[at]
 	}
+	v, err := conn.Roster(ctx)
+	if err != nil {
+		return err
+	}
+	if v != nil && v.Has(conn.Login().Operator) && len(doc.Rules) > 0 && v.CheckAuthor(doc.Claim) != nil {
+		doc.revoked = true // The overlord may have written them.
+	}
 	if err := change(&doc); err != nil {
 		return err
 	}
@@ -93,10 +102,15 @@ func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, 
 		return err
 	}
 	signed, err := rules.Sign(doc.Document, key, cert)
+	if err == nil {
+		signed.Evidence, err = conn.SignRules(ctx, signed.Body)
+	}
 	if err != nil {
 		return err
 	}
-	resp, err := conn.Rules.SetRules(ctx, connect.NewRequest(&apipb.SignedRules{Body: signed.Body, Signature: signed.Signature, OperatorCert: cert}))
+	resp, err := conn.Rules.SetRules(ctx, connect.NewRequest(&apipb.SignedRules{
+		Body: signed.Body, Signature: signed.Signature, OperatorCert: cert, Evidence: signed.Evidence,
+	}))
 	if err != nil {
 		return err
 	}

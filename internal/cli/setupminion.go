@@ -49,6 +49,7 @@ the overlord, and the exit status is 3.`,
 	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
 	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
 	f.proxy.register(fl, "through which the agent connects (or "+proxyVariable+")")
+	fl.StringVar(&f.roster, "roster", "", "obey only the roster with this `DIGEST`; dominion roster status prints it")
 	fl.BoolVar(&f.newIdentity, "new-identity", false, "for a clone: delete the key and history, and enrol under --name")
 	fl.StringVar(&a.state, "state", "", "state `DIR` (default /var/lib/dominion/minion)")
 	return cmd
@@ -57,7 +58,8 @@ the overlord, and the exit status is 3.`,
 // minionFile returns the configuration that the flags ask for.
 func (s *setupRun) minionFile(f *MinionFlags, token string, proxy dial.Proxy) (*setup.Config[minion.Config], error) {
 	keys := []setup.Key{{Name: "pin", Value: f.pin}, {Name: "state", Value: absolute(s.a.state)}}
-	keys = append(keys, setup.Key{Name: "proxy", Value: proxy.URL})
+	keys = append(keys, setup.Key{Name: "proxy", Value: proxy.URL},
+		setup.Key{Name: "roster", Value: f.roster, Yield: true})
 	login, _ := proxy.Login() // It reads no file.
 	if login != "" {
 		keys = append(keys, setup.Key{Name: "proxy_login_file", Value: proxyLoginFile})

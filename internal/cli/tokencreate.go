@@ -13,7 +13,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/document"
-	"dominion/internal/install"
 	"dominion/internal/label"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
@@ -131,7 +130,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	}
 	doc := document.TokenOf(resp.Msg.GetToken(), resp.Msg.GetInfo())
 	if c.line {
-		invitation, err := invite(doc.Token, where)
+		invitation, err := order.Invite(ctx, conn, doc.Token, where)
 		if err != nil {
 			return err
 		}
@@ -155,10 +154,6 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 		return nil
 	}
 	return c.a.Text("%s\n", text)
-}
-
-func invite(secret string, where *apipb.Install) (install.Invitation, error) {
-	return install.NewInvitation(secret, where.GetKeyPin(), where.GetHosts())
 }
 
 // lineTerms describes the limits of an install line.

@@ -160,6 +160,7 @@ func (c *Console) newRoutes() http.Handler {
 		"/audit/{index}": c.showRecord, "/joining": c.showJoining, "/frame": showFrame, "/": showNotFound,
 		"/inventory": c.showInventory, "/changes": c.showInventory,
 		"/schedules": c.showSchedules, "/schedules/{name}": c.showSchedule,
+		"/requests": c.showRequests, "/requests/{digest}": c.showRequest,
 	} {
 		mux.Handle("GET "+pattern, c.servePage(show))
 	}
@@ -177,5 +178,7 @@ func (c *Console) listActions() map[string]action {
 		"/joining/line": c.makeInstallLine, "/audit/verify": c.startVerification,
 		"/labels": c.setLabel, "/maintenance": c.beginMaintenance, "/maintenance/end": c.endMaintenance,
 		"/schedules/{name}/stop": c.stopSchedule,
+
+		"/requests/{digest}/approve": c.approveRequest, "/requests/{digest}/reject": c.refuseRequest,
 	}
 }

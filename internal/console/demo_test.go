@@ -53,7 +53,6 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	steps := strings.TrimSpace(runProgram(t, state, "steps", dir+"/steps.yaml", "web*", "--async", "-q"))
-	runProgram(t, state, "schedule", "set", "look", "web0[1-3]", "--every", "10s", "test.ping")
 	for _, p := range [][]string{
 		{"steps", "/jobs/" + steps, "1. command.run uname", "running", "not run", "skipped"},
 		{"machines", "/machines", "22 machines", "tokyo-app4", "away"},
@@ -74,6 +73,9 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		{"joining", "/joining", "No request waits"},
 		{"error", "/machines/nosuch", "no machine is named"},
 	} {
+		if p[0] == "record" { // Earlier, its runs could push the expected orders off the first pages.
+			runProgram(t, state, "schedule", "set", "look", "web0[1-3]", "--every", "10s", "test.ping")
+		}
 		b.open(p[1])
 		b.await("main", p[2:]...)
 		if b.text(".graph") != "" {

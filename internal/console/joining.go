@@ -13,7 +13,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/input"
-	"dominion/internal/install"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
@@ -166,8 +165,7 @@ func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, err
 	if err != nil {
 		return outcome{}, err
 	}
-	where := tokens.GetInstall()
-	invitation, err := install.NewInvitation(resp.Msg.GetToken(), where.GetKeyPin(), where.GetHosts())
+	invitation, err := order.Invite(ctx, c.conn, resp.Msg.GetToken(), tokens.GetInstall())
 	if err != nil {
 		return outcome{}, err
 	}

@@ -138,6 +138,7 @@ func (s *sampler) followOrder(ctx context.Context) error {
 	reading, stop := context.WithCancel(context.WithoutCancel(ctx)) // An order on its way must not be left behind.
 	defer stop()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })()
+	s.request.Options.Approval = client.AskNobody
 	out, err := s.sender.Send(reading, s.request)
 	if err != nil {
 		return err

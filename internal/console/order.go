@@ -214,7 +214,9 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 		return out, fmt.Errorf("the order reaches %s; type that number to confirm it", phrase.Count(d.Count, "machine"))
 	}
 	job, err := c.sendDraft(ctx, d)
-	if err != nil {
+	if waiting, ok := errors.AsType[*client.WaitingError](err); ok {
+		return outcome{next: "/requests/" + waiting.Digest}, nil
+	} else if err != nil {
 		if now, again := c.readDraft(ctx, r, form, false); again == nil { // The question may have waited for minutes.
 			out.regions = c.render("preview", now)
 		}
@@ -240,7 +242,7 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 			return nil, err
 		}
 	}
-	d.request.Options.Confirmed = d.Count
+	d.request.Options.Confirmed, d.request.Options.Approval = d.Count, client.LeaveRequest
 	s := order.Sender{Conn: c.conn, Face: new(notes), Reconnect: 30 * time.Second}
 	out, err := s.Send(ctx, d.request)
 	if err != nil {

@@ -48,6 +48,8 @@ type Simulation struct {
 	Facts bool
 	// Inventory gives each machine 900 packages.
 	Inventory bool
+	// Roster is the digest of the version that each machine waits for. It may be empty.
+	Roster string
 }
 
 // syncing limits the journals of a crowd that sync at once. More would only queue for the disk, each
@@ -85,6 +87,7 @@ func (s Simulation) Run(ctx context.Context) error {
 	}
 	shared := minion.Options{
 		Trust: trust, Table: table, Overlords: []string{cmp.Or(s.Name, "overlord")}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0), Version: "simulated",
+		Roster: s.Roster,
 	}
 	var doc []byte
 	if s.Facts {

@@ -52,6 +52,7 @@ type Invitation struct {
 	token, keyPin string
 	hosts         []string
 	proxy         string // This URL may have a login. It is empty for a direct connection.
+	roster        string // It is a digest, or empty.
 }
 
 // NewInvitation validates its arguments, because they end up in a root shell. Hosts are HOST:PORT.
@@ -74,13 +75,26 @@ func (i Invitation) Through(proxy string) Invitation {
 	return i
 }
 
+// Under returns the invitation for machines that obey the roster with a digest, which may be empty.
+func (i Invitation) Under(roster string) Invitation {
+	i.roster = roster
+	return i
+}
+
+func (i Invitation) passRoster() string {
+	if i.roster == "" {
+		return ""
+	}
+	return " -s -- --roster " + Quote(i.roster)
+}
+
 // Line returns the command that an administrator pastes. printf is a shell built-in, so the token appears
 // in no process's arguments.
-func (i Invitation) Line() string { return i.fetch("") + " | sudo sh" }
+func (i Invitation) Line() string { return i.fetch("") + " | sudo sh" + i.passRoster() }
 
 // CloudInit returns user data that does the same at a machine's first boot.
 func (i Invitation) CloudInit() string {
-	return "#cloud-config\nruncmd:\n  - |\n    " + i.fetch(" --retry 5 --retry-connrefused") + " | sh"
+	return "#cloud-config\nruncmd:\n  - |\n    " + i.fetch(" --retry 5 --retry-connrefused") + " | sh" + i.passRoster()
 }
 
 // fetch returns the curl command, which asks each host. The script exits the shell, so only the first
@@ -104,7 +118,8 @@ func (i Invitation) fetch(options string) string {
 // Script returns the script that installs and enrols the agent. rootPin pins the fleet's root.
 func (i Invitation) Script(rootPin string) string {
 	return strings.NewReplacer("'@TOKEN@'", Quote(i.token), "'@KEY@'", Quote(i.keyPin), "'@PIN@'", Quote(rootPin),
-		"'@HOSTS@'", Quote(strings.Join(i.hosts, " ")), "'@PROXY@'", Quote(i.proxy)).Replace(script)
+		"'@HOSTS@'", Quote(strings.Join(i.hosts, " ")), "'@PROXY@'", Quote(i.proxy),
+		"'@ROSTER@'", Quote(i.roster)).Replace(script)
 }
 
 // Refusal returns a script that only prints why nothing is installed. curl -f would hide the text of an

@@ -8,6 +8,7 @@
 	token='@TOKEN@'
 	key='@KEY@'
 	pin='@PIN@'
+	roster='@ROSTER@'
 	hosts='@HOSTS@'
 	proxy=${DOMINION_PROXY:-'@PROXY@'}
 	[ -z "$proxy" ] || export DOMINION_PROXY="$proxy" https_proxy="$proxy" no_proxy='' NO_PROXY=''
@@ -63,6 +64,7 @@
 	for host in $hosts; do
 		set -- "$@" --overlord "$host"
 	done
+	[ -z "$roster" ] || set -- "$@" --roster "$roster"
 	printf '%s\n' "$token" | $program setup minion --pin "$pin" --token-file - "$@"
 	exit
 }

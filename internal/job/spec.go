@@ -8,6 +8,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/mask"
+	"dominion/internal/roster"
 	"dominion/internal/truncate"
 )
 
@@ -34,6 +35,8 @@ type Spec struct {
 	Wait bool
 	// DuringMaintenance gives machines in maintenance the call too.
 	DuringMaintenance bool
+	// Evidence has the personal signature and the approvals, for machines with a roster.
+	Evidence []byte
 }
 
 const (
@@ -46,6 +49,9 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 	if req.TimeoutMs > maxMillis {
 		return Spec{}, call.Errorf(call.Invalid, "a timeout of %d ms is too long", req.TimeoutMs)
 	}
+	if len(req.Evidence) > roster.MaxEvidence {
+		return Spec{}, call.Errorf(call.Invalid, "the evidence has more than %d bytes", roster.MaxEvidence)
+	}
 	return Spec{
 		Signed:  call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert},
 		Salt:    req.Salt,
@@ -57,6 +63,7 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 		Wait:    req.Wait,
 
 		DuringMaintenance: req.DuringMaintenance,
+		Evidence:          req.Evidence,
 	}, nil
 }
 
@@ -76,6 +83,7 @@ func (s *Spec) ToDelegate() *fleetpb.Delegate {
 		Wait:         s.Wait,
 
 		DuringMaintenance: s.DuringMaintenance,
+		Evidence:          s.Evidence,
 	}
 }
 
@@ -93,6 +101,7 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 		Wait:    d.Wait,
 
 		DuringMaintenance: d.DuringMaintenance,
+		Evidence:          d.Evidence,
 	}
 }
 
@@ -100,6 +109,7 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 func SpecFromParent(d *fleetpb.Delegate) Spec {
 	s := SpecFromDelegate(d)
 	s.Target, s.Comment = truncate.Bytes(s.Target, maxTarget), cleanComment(s.Comment)
+	s.Evidence = s.Evidence[:min(len(s.Evidence), roster.MaxEvidence)]
 	s.Timeout, s.Nominal = min(s.Timeout, call.MaxLife), min(s.Nominal, call.MaxLife)
 	return s
 }
@@ -114,6 +124,7 @@ func (s *Spec) toCall(method string) *fleetpb.Call {
 		Salt:         s.Salt,
 		Args:         s.Args,
 		Comment:      []byte(s.Comment),
+		Evidence:     s.Evidence,
 		Stream:       s.Stream,
 	}
 }

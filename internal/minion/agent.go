@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/minion/journal"
 	"dominion/internal/minion/observer"
 	"dominion/internal/pki"
@@ -48,6 +49,8 @@ type Options struct {
 	Overlords []string
 	// Policy is this machine's own; nil allows everything.
 	Policy *policy.Policy
+	// Roster is the digest of the version that the machine waits for, unless Saved has a roster. It may be empty.
+	Roster string
 	// Own is this machine's log of the calls that it ran; nil: none is kept.
 	Own ownLog
 	// Journal records on disk which jobs were started and how they ended; nil: only the Agent's memory
@@ -195,7 +198,9 @@ func New(opt Options) (*Agent, error) {
 	a.workers.running = cmp.Or(a.workers.running, defaultRunning)
 	a.workers.queued = cmp.Or(a.workers.queued, defaultQueued)
 	a.verifier.name, a.verifier.trust, a.verifier.methods, a.verifier.jobs = name, opt.Trust, opt.Table, &a.states
-	a.verifier.policy = opt.Policy
+	a.verifier.policy, a.features = opt.Policy, append(a.features, session.FeatureRoster)
+	a.verifier.roster.now.Store(restoreRoster(opt.Saved[fileRoster], opt.Saved[fileRosterDigest], opt.Roster))
+	a.verifier.roster.isUnpinned.Store(opt.Roster == "")
 	for _, o := range opt.Overlords {
 		a.AddOverlord(o)
 	}
@@ -233,6 +238,7 @@ func (a *Agent) AddOverlord(name string) {
 func (a *Agent) VerifyPeer(cs tls.ConnectionState) error {
 	v, err := a.trust.Verify(cs.PeerCertificates, a.now())
 	if err != nil {
+		await.Notify(a.verifier.roster.doubted)
 		return err
 	}
 	return a.admit(v.Identity, v.Leaf)

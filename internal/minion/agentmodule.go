@@ -79,6 +79,8 @@ func modules(p parts) []module.Module {
 				p.daemon.rename, module.MethodOptions{}),
 			module.Func("move", "Learns new addresses of an overlord; see dominion move.", module.Change,
 				p.daemon.move, module.MethodOptions{Timeout: 5 * time.Minute}),
+			module.Func("adopt", "Takes its first roster; see dominion roster adopt.", module.Change,
+				p.daemon.adopt, module.MethodOptions{}),
 			steps.Declare(),
 		}, p.upgrader.methods()...),
 	})

@@ -48,6 +48,11 @@ type Config struct {
 	// but must still match.
 	// Default: none. Example: `sha256:…`.
 	Pin string `yaml:"pin"`
+	// Digest of the roster that this machine waits for, unless it has one. `dominion roster adopt` writes the key,
+	// so that no older agent starts. See docs/roster.md.
+	// Default: none. Example: `sha256:…`.
+	Roster string `yaml:"roster"`
+
 	// File with a join token, read only while there is no valid certificate. Without a token the agent waits
 	// for `dominion cert sign`.
 	// Default: none. Example: `/etc/dominion/minion.token`.
@@ -117,6 +122,9 @@ type Config struct {
 	Confd Confd `yaml:"confd"`
 	// The XML-RPC interface for programs written for Func. See docs/func.md.
 	Func Func `yaml:"func"`
+
+	// File is where the keys were read from. It is empty without a file.
+	File string `yaml:"-"`
 
 	// Token is a join token. It takes precedence over TokenFile.
 	Token string `yaml:"-"`
@@ -205,6 +213,8 @@ type settings struct {
 	configured    []string        // These are the overlords before any move.
 	moves         map[string]move // The key is an overlord. A daemon's mu guards moves and overlords.
 	renamed       renamed
+	newRoot       newRoot
+	roster        string
 	pin           string // empty: taken from root.crt
 	dialer        dial.Dialer
 	token         string
@@ -299,7 +309,8 @@ func (c Config) check() (settings, error) {
 	if s.queued, err = bound("max_queued", c.MaxQueued, defaultQueued, 100_000); err != nil {
 		return settings{}, err
 	}
-	err = cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c), s.applyRename(), s.loadMoves())
+	err = cmp.Or(s.setProxy(c), s.setStreams(c), s.setModules(c), s.setInventory(c), s.setRoster(c), s.applyRename(),
+		s.applyNewRoot(), s.loadMoves())
 	if err != nil {
 		return settings{}, err
 	}
@@ -307,6 +318,13 @@ func (c Config) check() (settings, error) {
 		return settings{}, err
 	}
 	return s, nil
+}
+
+func (s *settings) setRoster(c Config) error {
+	if s.roster = input.Lower(c.Roster); s.roster != "" && pki.CheckPin(s.roster) != nil {
+		return fmt.Errorf("roster: %.80q is not the whole digest that dominion roster status prints", c.Roster)
+	}
+	return nil
 }
 
 func (s *settings) setProxy(c Config) error {

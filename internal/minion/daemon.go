@@ -151,6 +151,9 @@ func (d *daemon) open() error {
 	if d.key, err = d.dir.LoadOrCreateKey("minion.key"); err != nil {
 		return err
 	}
+	if err := d.followNewRoot(); err != nil {
+		return fmt.Errorf("follow the roster to its new root: %w", err)
+	}
 	if err := d.loadTrust(); err != nil {
 		return err
 	}
@@ -202,7 +205,9 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	if err != nil {
 		return fmt.Errorf("make table of modules: %w", err)
 	}
-	saved := make(map[string][]byte)
+	saved := map[string][]byte{
+		fileRoster: d.readRosterFile(fileRoster), fileRosterDigest: d.readRosterFile(fileRosterDigest),
+	}
 	for _, name := range []string{FileRevocations, fileOtherLists, FileCheckpoints, FileSharers, FileLater} {
 		b, err := d.dir.ReadFile(name)
 		switch {
@@ -221,7 +226,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	}
 	d.agent, err = New(Options{
 		Name: d.cfg.name, Trust: d.trust, Table: table, Overlords: d.enrolledWith(), Policy: pol, Own: d.own, Journal: d.jobs,
-		Save: d.dir.WriteFile, Saved: saved, Credit: session.NewPool(0), Heartbeat: d.clock, Log: d.log,
+		Save: d.dir.WriteFile, Saved: saved, Credit: session.NewPool(0), Heartbeat: d.clock, Log: d.log, Roster: d.cfg.roster,
 		Version: d.cfg.version, Now: d.cfg.now, MaxRunning: d.cfg.running, MaxQueued: d.cfg.queued, OnRevocations: d.newList, Host: d.host,
 		Replica: d.replica, Forward: d.forwards(), Events: d.feed, Inventory: d.openInventory(), upgrader: &d.upgrader,
 	})
@@ -232,6 +237,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop, session.FeatureSchedules,
 		session.FeatureConditions)
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
+	d.agent.verifier.roster.changed, d.agent.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
 	if d.spool != nil {
@@ -304,6 +310,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	for _, addr := range d.undialled() {
 		g.Go(func() error { d.enrolsAgain(accept, addr); return nil })
 	}
+	g.Go(func() error { d.tendRoster(accept); return nil })
 	g.Go(func() error { d.renewals(accept); return nil })
 	g.Go(func() error { d.gatherFacts(accept); return nil })
 	g.Go(func() error { d.agent.inventory.Run(work); return nil })

@@ -35,6 +35,8 @@ type Embed struct {
 	Certificate func() *tls.Certificate
 	// OnRevocations is as in Options.
 	OnRevocations func(signed []byte, list *pki.RevocationList)
+	// KeepRoster gets each version of the roster, or nil, and returns the newest serial. It may be nil.
+	KeepRoster func(encoded []byte) uint64
 	// OnRefused is called when the parent refuses the certificate. It must not block, and may be nil.
 	OnRefused     func()
 	Host          Host             // answers the parent; required
@@ -88,6 +90,7 @@ func NewEmbedded(e Embed) (*Embedded, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("the overlord's own agent: %w", err), d.close())
 	}
+	d.agent.verifier.roster.keepBelow = e.KeepRoster
 	d.agent.AddOverlord(e.Parent)
 	return m, nil
 }

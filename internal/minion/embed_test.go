@@ -11,6 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/session"
 )
 
@@ -90,7 +91,7 @@ func TestEmbeddedAgentStopsWorkWhenItsOverlordIsRevoked(t *testing.T) {
 	wantErrorCode(t, m.TakeRevocations([]byte("noise")), call.Invalid)
 	wantNil(t, m.TakeRevocations(f.revoking(t, 2, e.Certificate().Leaf)))
 	wantNil(t, m.TakeRevocations(f.revoking(t, 1)))
-	wantErrorCode(t, m.d.agent.mayRun("dc1", f.alice.cert, policy.Request{
+	wantErrorCode(t, m.d.agent.mayRun("dc1", f.alice.cert, roster.Claim{}, policy.Request{
 		Who: policy.Subject{Name: "alice"}, Calls: policy.CallsOf("test.ping"),
 	}), call.Revoked)
 	if told != 2 {

@@ -152,11 +152,12 @@ func (d *daemon) request(ctx context.Context, addr string, attempts int) (*enrol
 	return g, err
 }
 
-// enrolledAt reports whether this machine once had a certificate from the overlord at an address.
+// enrolledAt reports whether this machine once had a certificate from the overlord at an address, or from one
+// that a roster has replaced.
 func (d *daemon) enrolledAt(addr string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.overlords[addr] != ""
+	return d.overlords[addr] != "" || d.cfg.newRoot.Pin != ""
 }
 
 // askWith asks until it gets an answer, finds that it already has a certificate from that overlord, or

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 )
 
 func (o *office) requests() int {
@@ -119,7 +120,7 @@ func TestMachineThatEnrolsAgainLearnsOfItsRevocation(t *testing.T) {
 	} {
 		s := newStation(t).enrolled()
 		mayRun := func() error {
-			return s.agent.mayRun("dc1", s.f.alice.cert, policy.Request{
+			return s.agent.mayRun("dc1", s.f.alice.cert, roster.Claim{}, policy.Request{
 				Who: policy.Subject{Name: "alice"}, Calls: policy.CallsOf("test.ping"),
 			})
 		}

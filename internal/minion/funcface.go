@@ -61,6 +61,9 @@ func (a *Agent) admitAny(certs []*x509.Certificate) (pki.Verified, error) {
 	if err != nil {
 		return pki.Verified{}, err
 	}
+	if a.verifier.roster.now.Load() != nil {
+		return pki.Verified{}, call.Errorf(call.Denied, "this machine has a roster, and XML-RPC has no signatures")
+	}
 	if a.listLost.Load() {
 		return pki.Verified{}, call.Errorf(call.Unavailable, "this machine's revocation list is damaged, and no overlord has sent a new one yet")
 	}

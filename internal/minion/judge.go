@@ -8,13 +8,14 @@ import (
 	"dominion/call"
 	"dominion/internal/maintenance"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/stream"
 	"dominion/module"
 )
 
 // mayRun returns why an operator's work, which came by an overlord, may not run on this machine now, or nil. It is
 // asked before every start, and for all waiting work when one of its grounds changes. The error is a *call.Error.
-func (a *Agent) mayRun(overlord string, signer *x509.Certificate, r policy.Request) error {
+func (a *Agent) mayRun(overlord string, signer *x509.Certificate, claim roster.Claim, r policy.Request) error {
 	list := a.verifier.revocations()
 	if reason, revoked := list.Revoked(signer); revoked {
 		return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked while the call waited: %s",
@@ -33,11 +34,11 @@ func (a *Agent) mayRun(overlord string, signer *x509.Certificate, r policy.Reque
 			return call.Errorf(call.Revoked, "this machine or overlord/%s was revoked: %s", overlord, reason)
 		}
 	}
-	return a.verifier.allowed(r, a.verifier.name)
+	return a.verifier.allowed(claim, r, a.verifier.name)
 }
 
 func (a *Agent) mayRunCall(w *work) error {
-	return a.mayRun(w.overlord, w.verdict.cert, w.verdict.request(a.now()))
+	return a.mayRun(w.overlord, w.verdict.cert, w.verdict.claim, w.verdict.request(a.now()))
 }
 
 // mayStart is mayRunCall with the machine's own maintenance. A list asks it before each step.

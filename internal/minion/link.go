@@ -217,6 +217,10 @@ func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		l.delegate(s, id, c)
 		return
 	}
+	if c.Method == session.MethodRoster {
+		l.answerRoster(id, c.Args)
+		return
+	}
 	if strings.HasPrefix(c.Method, "session.") {
 		l.ask(s, id, c)
 		return
@@ -257,7 +261,10 @@ func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	if err := b.Receive(d.order.Job, d.order.Expiry, l.peer, d.order.Method, now); err != nil {
 		return err
 	}
-	w := &work{link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream, timeout: millis(c.TimeoutMs)}
+	w := &work{
+		link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream,
+		timeout: d.timeout,
+	}
 	l.remember(w)
 	if err := a.workers.add(l.ctx, w); err != nil { // only if several sessions raced for the last slot
 		l.forget(id)
@@ -467,7 +474,7 @@ func (l *link) answer(id uint64, c *fleetpb.Call) (any, error) {
 		}
 		fallthrough
 	case session.MethodMap, session.MethodGroups, session.MethodLate, session.MethodEnrolment, session.MethodStop,
-		session.MethodOutputs, session.MethodPings, session.MethodInventories, session.MethodLimits:
+		session.MethodOutputs, session.MethodPings, session.MethodInventories, session.MethodLimits, session.MethodRosters:
 		if a.host == nil {
 			break
 		}

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/minion/journal"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/session"
 )
 
@@ -301,7 +302,7 @@ func TestOlderListKeepsItsEntriesUntilANewerOneHasThem(t *testing.T) {
 		t.Errorf("a list without the entry is answered with %+v, %v", r, err)
 	}
 	a = restart()
-	wantErrorCode(t, a.mayRun("dc1", f.alice.cert, policy.Request{
+	wantErrorCode(t, a.mayRun("dc1", f.alice.cert, roster.Claim{}, policy.Request{
 		Who: policy.Subject{Name: "alice"}, Calls: policy.CallsOf("test.ping"),
 	}), call.Revoked)
 	r, err := a.answerLists(toJSON(t, session.ListsArgs{Seen: [][]byte{pki.ListDigest(newer)}}))

@@ -102,6 +102,9 @@ func (d *daemon) reloadConfig() reload.Outcome {
 		d.log.Error("configuration not reloaded", "error", err)
 		return reload.Outcome{Refused: []string{"the configuration was refused, and the old one stays in use: " + err.Error()}}
 	}
+	if h := &d.agent.verifier.roster; h.now.Load() != nil { // The key counts only before the first version.
+		c.Roster = d.started.Roster
+	}
 	// Only an enrolment reads token_file.
 	if keys := config.Changed(d.started, c, "log_level", "token_file"); len(keys) > 0 {
 		return reload.Outcome{Warnings: []string{"changes of " + strings.Join(keys,

@@ -21,7 +21,7 @@ import (
 const fileRenamed = "renamed" // It holds a renamed in JSON.
 
 // errRenamed stops the daemon, which Run then starts again.
-var errRenamed = errors.New("the agent restarts under its new name")
+var errRenamed = errors.New("the agent restarts under its new name or root")
 
 // renamed is the name that an order has given this machine. One write of it decides the rename.
 type renamed struct {
@@ -177,5 +177,5 @@ func (d *daemon) obtainName(ctx context.Context, overlord, name string, job call
 // mayTakeName reports whether this machine's policy would allow a running order under another name too.
 func (a *Agent) mayTakeName(job call.JobID, name string) bool {
 	w := a.workers.find(job)
-	return w != nil && a.verifier.allowed(w.verdict.request(a.now()), name) == nil
+	return w != nil && a.verifier.allowed(w.verdict.claim, w.verdict.request(a.now()), name) == nil
 }

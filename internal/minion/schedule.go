@@ -59,7 +59,7 @@ func timedFile(job call.JobID) string { return dirTimed + "/" + job.String() }
 // its result may wait a long time for an overlord.
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*work, error) {
 	states := s.agent.states.of(module.Change)
-	w := &work{overlord: overlord, timed: true, verdict: d, states: states, args: c.Args, timeout: millis(c.TimeoutMs)}
+	w := &work{overlord: overlord, timed: true, verdict: d, states: states, args: c.Args, timeout: d.timeout}
 	return w, states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/await"
+	"dominion/internal/event"
 	"dominion/internal/minion/rules"
 	"dominion/internal/policy"
 )
@@ -93,7 +94,7 @@ func (s *sharedRules) open(overlord string, signed rules.Signed) (rules.Opened, 
 	if err != nil {
 		return doc, err
 	}
-	return doc, s.agent.mayRun(overlord, doc.Signer.Leaf, policy.Request{
+	return doc, s.agent.mayRun(overlord, doc.Signer.Leaf, doc.Claim, policy.Request{
 		Who: policy.SubjectOf(doc.Signer.Identity.Name, doc.Signer.Leaf), Calls: policy.CallsOf("metric.read"),
 		Timeless: true,
 	})
@@ -139,6 +140,11 @@ func (d *daemon) watchRules(ctx context.Context) {
 		set, version, refused := d.agent.shared.inForce(d.cfg.rules)
 		if refused != nil {
 			d.log.Warn("rules not used", "error", refused)
+		}
+		if d.agent.verifier.roster.version() != nil && refused != nil { // No overlord can foresee this for each machine.
+			d.spool.Report(rules.OwnPrefix+"rules", event.Warning, refused.Error())
+		} else {
+			d.spool.Report(rules.OwnPrefix+"rules", event.OK, "all rules are in force")
 		}
 		if version != running {
 			stop()

@@ -90,7 +90,7 @@ func (a *Agent) keep(name string, content []byte) {
 func (a *Agent) hello(remembered audit.Memories) *fleetpb.Hello {
 	_, digest := a.currentFacts()
 	return &fleetpb.Hello{
-		Features: a.features, FormerName: a.former,
+		Features: a.features, FormerName: a.former, Roster: a.describeRoster().Encode(),
 		Offer: a.offerDigest(), RevocationsDigest: pki.ListDigest(a.heldLists().Signed()...),
 		AgentVersion: a.version, TimeMs: a.now().UnixMilli(), RevocationNumber: a.verifier.revocations().Number(),
 		JournalId: a.states.id, JournalBirthMs: a.bornMs(), Checkpoints: remembered.Notes(), FactsDigest: digest, Cluster: a.replica != nil && a.replica.Holds(),

@@ -112,6 +112,9 @@ func (a *Agent) serveStream(ctx context.Context, env *module.Env, to stream.Targ
 	// Nobody can revoke a certificate that has expired.
 	ctx, cancel := context.WithTimeoutCause(ctx, w.verdict.cert.NotAfter.Add(call.Tolerance).Sub(a.now()), errors.New("the operator's certificate has expired"))
 	defer cancel()
+	if e := w.verdict.claim.Evidence; e != nil && e.Right != nil {
+		defer time.AfterFunc(e.Right.Until().Sub(a.now())+timedLook, a.review).Stop()
+	}
 	carrier, err := awaitOperator(ctx, env.Stdout, requests)
 	if err != nil {
 		return err

@@ -147,7 +147,8 @@ func (t *timetable) prepareLocked(h *heldSchedule, slot time.Time) (w *work, err
 		}
 	}()
 	a, doc := t.agent, h.doc
-	if err := a.mayRun(h.Via, doc.Signer.Leaf, policy.Request{Who: policy.Subject{Name: doc.Operator()}}); err != nil {
+	who := policy.Request{Who: policy.Subject{Name: doc.Operator()}}
+	if err := a.mayRun(h.Via, doc.Signer.Leaf, doc.Claim, who); err != nil {
 		return nil, err
 	}
 	signed, err := t.readDocument(doc.ID)
@@ -156,7 +157,7 @@ func (t *timetable) prepareLocked(h *heldSchedule, slot time.Time) (w *work, err
 	}
 	w, err = a.newStepWork(trailHead{
 		Order: doc.OrderOf(slot), Operator: doc.Operator(), Cert: signed.Cert, Comment: "schedule " + doc.Name,
-		Salt: signed.Salt, Args: signed.Args, Overlord: h.Via,
+		Salt: signed.Salt, Args: signed.Args, Overlord: h.Via, Evidence: doc.Claim.Keep(),
 		Slot: &slotRun{Schedule: doc.ID, Name: doc.Name, Owner: doc.Overlord, Slot: slot, Output: h.Output},
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"dominion/call"
 	"dominion/internal/diskfree"
 	"dominion/internal/fileop"
+	"dominion/internal/roster"
 	"dominion/internal/seal"
 	"dominion/internal/steps"
 	"dominion/module"
@@ -53,6 +54,7 @@ type trailHead struct {
 	Began    time.Time     `json:"began"`
 	Timeout  time.Duration `json:"timeout_ns"`
 	Slot     *slotRun      `json:"slot,omitempty"`
+	Evidence []byte        `json:"evidence,omitempty"`
 }
 
 func (s *schedule) newTrail(job string) *trail {
@@ -71,6 +73,7 @@ func (s *schedule) beginTrail(w *work) (*trail, error) {
 		err = errors.Join(fileop.SyncDir(t.root.Open, dirSteps), t.write(trailHead{
 			Order: d.order, Operator: d.operator, Cert: d.cert.Raw, Comment: d.comment, Salt: d.salt,
 			Args: d.steps.call.Args, Overlord: w.overlord, Began: d.steps.began, Timeout: w.timeout, Slot: d.steps.slot,
+			Evidence: d.claim.Keep(),
 		}))
 	}
 	if err != nil {
@@ -214,6 +217,6 @@ func (a *Agent) newStepWork(h trailHead) (*work, error) {
 	method, _ := a.verifier.table().Lookup(steps.Method)
 	return &work{overlord: h.Overlord, timeout: h.Timeout, states: a.states.of(module.Change), verdict: verdict{
 		order: h.Order, operator: h.Operator, cert: cert, method: method, line: s.Line(h.Salt), comment: h.Comment,
-		salt: h.Salt, steps: s,
+		salt: h.Salt, steps: s, claim: roster.Restore(h.Evidence),
 	}}, nil
 }

@@ -31,6 +31,7 @@ func UpgradeSettings(c Config) (upgrade.Settings, error) {
 	state, err := filepath.Abs(s.state)
 	return upgrade.Settings{
 		State: state, Overlords: s.overlords, Proxy: s.dialer.Proxy, Listen: s.listen, LogFormat: string(c.LogFormat),
+		KnowsRosters: true,
 	}, err
 }
 

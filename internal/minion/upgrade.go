@@ -117,6 +117,9 @@ func (u *upgrader) begin(
 	if err != nil {
 		return err
 	}
+	if !settings.KnowsRosters && u.d.agent.verifier.roster.now.Load() != nil {
+		return errors.New("the new program would ignore this machine's roster")
+	}
 	pool := &u.d.agent.workers
 	if err := pool.stopWhenIdle(ctx, env.Job, patience); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/private"
+	"dominion/internal/roster"
 	"dominion/internal/steps"
 	"dominion/internal/truncate"
 	"dominion/module"
@@ -28,6 +29,7 @@ type verifier struct {
 	trust     *pki.Trust
 	jobs      memory
 	keepsTime bool // the agent keeps timed orders until their time
+	roster    heldRoster
 
 	mu        sync.RWMutex
 	methods   *module.Table
@@ -70,6 +72,8 @@ type verdict struct {
 	salt          []byte            // it marks a private order
 	args          []byte
 	steps         *stepList // It is nil unless the order has steps.
+	claim         roster.Claim
+	timeout       time.Duration // Zero means none.
 }
 
 // verify runs every check. The error is a *call.Error.
@@ -103,7 +107,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if known {
 		d.line, d.comment = m.Line(c.Salt, c.Args), truncate.Line(mask.Text(string(c.Comment)), call.MaxComment)
 	}
-	if known && o.Method == steps.Method {
+	if d.bindEvidence(c); known && o.Method == steps.Method {
 		if d.steps, err = v.planSteps(c); err != nil {
 			return d, private.Error(c.Salt, err)
 		}
@@ -122,7 +126,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if s.audit != nil {
 		return d, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is not accepted: %v", s.peer, s.audit)
 	}
-	if err := v.allowed(d.request(now), v.name); err != nil {
+	if err := v.allowed(d.claim, d.request(now), v.name); err != nil {
 		return d, err
 	}
 	if !known {
@@ -157,8 +161,15 @@ func (v *verifier) checkIssuedAfterBirth(m module.Method, o *call.Order) error {
 	return nil
 }
 
-// allowed checks this machine's policy, as it holds for a name.
-func (v *verifier) allowed(r policy.Request, machine string) error {
+// allowed checks this machine's roster and policy, as they hold for a name.
+func (v *verifier) allowed(claim roster.Claim, r policy.Request, machine string) error {
+	if now := v.roster.now.Load(); now != nil {
+		if err := v.judge(now, claim, r, machine); err != nil {
+			return err
+		}
+		// The overlord could put any team into a certificate.
+		r.Who.Teams = now.version.SubjectOf(r.Who.Name).Teams
+	}
 	p := v.currentPolicy().WithSchemas(v.versionsOf)
 	if d := p.Check(r, []string{machine}); d.Denied != nil {
 		return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s%s",

@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/install"
 )
 
 // The defaults of a token in an install line.
@@ -27,4 +29,15 @@ func InstallTokens(ctx context.Context, conn *client.Conn) (*apipb.TokensRespons
 		return nil, errors.New("the running overlord is too old for an install line; upgrade and restart it")
 	}
 	return resp.Msg, nil
+}
+
+// Invite returns the invitation with a token. If the fleet has a roster, new machines obey it from their first order
+// on.
+func Invite(ctx context.Context, conn *client.Conn, token string, where *apipb.Install) (install.Invitation, error) {
+	invitation, err := install.NewInvitation(token, where.GetKeyPin(), where.GetHosts())
+	v, unread := conn.Roster(ctx)
+	if v != nil {
+		invitation = invitation.Under(v.Digest)
+	}
+	return invitation, cmp.Or(err, unread)
 }

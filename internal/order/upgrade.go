@@ -136,8 +136,12 @@ func (u *Upgrade) ask(
 		return nil, nil
 	}
 	opt := u.Request.Options
+	approval := client.AwaitApproval
+	if method == upgrade.MethodProgram { // The upgrade can do without its answer.
+		approval = client.AskNobody
+	}
 	c, err := u.Sender.Conn.Target(u.Request.Target, u.narrow(client.Options{
-		Delegate: opt.Delegate, MapFile: opt.MapFile, Comment: opt.Comment, Timeout: timeout,
+		Delegate: opt.Delegate, MapFile: opt.MapFile, Comment: opt.Comment, Timeout: timeout, Approval: approval,
 		Reconnect: u.Sender.Reconnect, DuringMaintenance: true, // resolve has chosen the machines.
 	}, names))
 	if err != nil {

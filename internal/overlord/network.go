@@ -26,11 +26,13 @@ import (
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/reading"
 	"dominion/internal/overlord/rights"
+	"dominion/internal/overlord/rosters"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/signon"
 	"dominion/internal/pki"
 	"dominion/internal/provision/wire"
+	"dominion/internal/roster"
 	"dominion/internal/session"
 	"dominion/internal/stream"
 )
@@ -40,7 +42,8 @@ import (
 func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
-	operator := o.access.OperatorsOnly(reading.Guard{Access: o.access}.Handler(o.hosts.WithAnnounced(h)))
+	announcing := o.rosters.WithHeader(o.hosts.WithAnnounced(h))
+	operator := o.access.OperatorsOnly(reading.Guard{Access: o.access}.Handler(announcing))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
@@ -48,7 +51,8 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		switch held := o.Storage.CheckNotHeld(); {
 		case held != nil && (enrols || joins): // tokens and rules of approval are the backup's
 			serving.RefuseRequest(w, r, held)
-		case enrols, r.URL.Path == install.Path, hosts.ProgramPath().MatchString(r.URL.Path):
+		case enrols, r.URL.Path == install.Path, hosts.ProgramPath().MatchString(r.URL.Path),
+			roster.PathShape().MatchString(r.URL.Path):
 			stranger.ServeHTTP(w, r)
 		case r.URL.Path == hosts.PathKeys:
 			o.hosts.ServeKeys(w, r)
@@ -156,6 +160,9 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewHistoryServiceHandler(o.jobs, opts...))
 	mux.Handle(apipbconnect.NewRecoveryServiceHandler(o.recovery, append(opts, connect.WithReadMaxBytes(2*pki.MaxHeldLists*pki.MaxRevocations))...))
 	mux.Handle(apipbconnect.NewBackupServiceHandler(backups.API{Core: o.Core}, opts...))
+	mux.Handle(apipbconnect.NewRosterServiceHandler(o.rosters,
+		append(opts, connect.WithReadMaxBytes(rosters.MaxRequest))...))
+	mux.HandleFunc("GET "+roster.Path, o.rosters.ServeSuccessor)
 	mux.Handle("GET /metrics", o.metricsHandler())
 	mux.Handle(serving.PathFiles, o.files.Handler())
 	mux.Handle(stream.Path, o.streams.Handler())
@@ -269,6 +276,7 @@ func (o *Overlord) startPolling(ctx context.Context, g *errgroup.Group) {
 	every(time.Second, "apply conditions on the time", o.jobs.ReviewTime)
 	every(time.Second, "ask the providers of single sign-on", o.signOn.Refresh)
 	every(time.Second, "tell sub-overlords of the policy", o.access.TellLimits)
+	every(time.Second, "tend the roster and its requests", o.rosters.Tend)
 	every(time.Second, "send rules", o.rules.Distribute)
 	every(time.Second, "tend the schedules", o.schedules.Tend)
 	every(time.Second, "forward the results of schedules", o.schedules.Forward)

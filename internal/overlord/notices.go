@@ -15,6 +15,7 @@ func (o *Overlord) notices() []*apipb.Notice {
 		o.recovery.Notices(),
 		o.access.PolicyNotices(),
 		o.access.LimitNotices(),
+		o.rosters.Notices(),
 		o.signOn.Notices(),
 		o.reloads.Notices(),
 		o.events.HookNotices(),

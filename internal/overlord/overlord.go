@@ -28,6 +28,7 @@ import (
 	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/recovery"
+	"dominion/internal/overlord/rosters"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
@@ -59,6 +60,7 @@ type Overlord struct {
 	schedules *scheduler.Keeper
 	files     *files.Service
 	jobs      *jobs.Manager
+	rosters   *rosters.Keeper
 	machines  *machines.Service
 	streams   *streams.Service
 	presence  *presence.Watcher
@@ -86,6 +88,9 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.schedules = scheduler.New(co, scheduler.Parts{Access: o.access, Events: o.events, Methods: m, Routes: o.routes})
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
+	o.rosters = rosters.New(co, rosters.Parts{
+		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs, Routes: o.routes,
+	})
 	o.machines = machines.New(co, o.access, o.routes, o.jobs)
 	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
@@ -98,7 +103,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	})
 	o.tree = tree.New(co, tree.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
-		Rules: o.rules, Schedules: o.schedules, Streams: o.streams,
+		Rules: o.rules, Schedules: o.schedules, Streams: o.streams, Rosters: o.rosters,
 	})
 	o.recovery = recovery.New(co, recovery.Parts{Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Presence: o.presence, Tree: o.tree})
 
@@ -107,7 +112,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.targets.OnGroupChange = o.jobs.Review
 	o.files.Readable, o.files.OpenNodeFile = o.jobs.FilesOf, o.nodes.OpenBelow
 	o.certs.OnOtherLists = o.recovery.AskForLists
-	o.jobs.OnAnswer = o.presence.Answered
+	o.jobs.OnAnswer, o.jobs.AdmitOrder = o.presence.Answered, o.rosters.AdmitOrder
 
 	o.prepareSessions()
 	o.registerMetrics()

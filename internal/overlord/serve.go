@@ -38,6 +38,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 	peer := s.Peer()
 	var reason string
 	var revoked bool // since the handshake
+	o.rosters.Learn(s, s.PeerHello().Roster)
 	old := o.Fleet.Join(s, time.Now(), func() bool {
 		reason, revoked = o.access.PeerRevoked(s)
 		return revoked
@@ -127,6 +128,9 @@ func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *
 	switch c.Method {
 	case session.MethodLists:
 		o.recovery.AskForLists(s)
+		return struct{}{}, nil
+	case session.MethodRoster:
+		o.rosters.Learn(s, c.Args)
 		return struct{}{}, nil
 	case session.MethodFacts:
 		var doc map[string]json.RawMessage

@@ -39,6 +39,7 @@ var (
 	Schedules           = Action{"overlord.schedules", "for another operator's schedule", nil, "stops or replaces it, and reads its arguments"}
 	ShowPolicy          = Action{"overlord.policy", "for other operators", nil, "shows and tries the whole policy"}
 	Readmit             = Action{"operator.add", "for single sign-on", nil, "lets a revoked name in again, or frees it"}
+	BeginRoster         = Action{"overlord.roster", "", nil, "proposes the first roster; later ones need keepers"}
 	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did and printed; its method, its digest and the removal stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
@@ -68,6 +69,7 @@ func Actions() []Action {
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
 		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance, Move, Schedules, ShowPolicy, Readmit,
+		BeginRoster,
 	}
 }
 

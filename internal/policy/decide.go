@@ -47,6 +47,9 @@ type Request struct {
 	Until time.Time
 	// Timeless lets each condition on the time hold. A freeze must not end the rules that watch the machines.
 	Timeless bool
+	// Approvers, who are distinct, and IsEmergency open further lines of a roster.
+	Approvers   []string
+	IsEmergency bool
 }
 
 // Decision is the answer for one call.
@@ -113,7 +116,7 @@ func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 		return Decision{Method: c.Method}
 	}
 	e := evaluation{Policy: p, Request: r, args: sync.OnceValue(func() []map[string]any { return p.decodeArgs(c) })}
-	lines := p.findCovering(r.Who, c.Method)
+	lines := slices.DeleteFunc(p.findCovering(r.Who, c.Method), func(l *line) bool { return p.isClosed(l, r) })
 	for _, l := range lines {
 		allowed := e.selectAllowed(l, d.Denied)
 		if d.Timing = e.timing; len(allowed) == 0 {

@@ -121,7 +121,7 @@ func Parse(text []byte) (*Policy, error) {
 	}
 	language := sync.OnceValue(func() *where.Calls { return where.NewCalls(nil) })
 	for _, n := range root.Content {
-		l, err := parseLine(n, language)
+		l, err := parseLine(n, keys, language)
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +147,7 @@ func (p *Policy) add(l line) {
 // keys has all keys of a line, in the order in which they are shown.
 var keys = []string{"team", "members", "operators", "teams", "methods", "read", "targets", "when", "login"}
 
-func parseLine(n *yaml.Node, language func() *where.Calls) (line, error) {
+func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line, error) {
 	l := line{number: n.Line, written: make(map[string]string)}
 	if n.Kind != yaml.MappingNode {
 		return l, wrong(n, "wants a line with the keys operators, methods and targets")
@@ -160,10 +160,15 @@ func parseLine(n *yaml.Node, language func() *where.Calls) (line, error) {
 			return l, err
 		case l.has(name):
 			return l, wrong(key, fmt.Sprintf("key %.60q appears twice", name))
+		case !slices.Contains(keys, name) && slices.Contains(rosterKeys, name):
+			return l, wrong(key, fmt.Sprintf("key %q is valid only in a roster, since an overlord can make people; "+
+				"see: dominion roster --help", name))
 		case !slices.Contains(keys, name):
 			return l, wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, keys)))
 		}
-		if l.written[name], err = joined(value); err != nil {
+		if value.Kind == yaml.ScalarNode && (name == "approvals" || name == "emergency") {
+			l.written[name] = value.Value
+		} else if l.written[name], err = joined(value); err != nil {
 			return l, fmt.Errorf("%w (key %q)", err, name)
 		}
 		if err := l.set(name, l.written[name], language); err != nil {
@@ -235,6 +240,8 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 		if l.login, err = input.Duration(text); err == nil && (l.login < time.Minute || l.login > MaxLogin) {
 			err = errors.New("a login lasts between 1m and 30d")
 		}
+	default:
+		err = l.setRosterKey(name, text)
 	}
 	return err
 }

@@ -43,7 +43,7 @@ var guarded = []string{"audit.redact", "cert", "cluster.key", "operator", "overl
 
 // spelledOut lists the actions that came after policies with their guarded prefix were written. Such a policy must
 // not gain them, so the prefix is not enough.
-var spelledOut = []string{AlertsSet.Name, Maintenance.Name, Schedules.Name, ShowPolicy.Name}
+var spelledOut = []string{AlertsSet.Name, Maintenance.Name, Schedules.Name, ShowPolicy.Name, BeginRoster.Name}
 
 // Policy is a checked policy file. A nil *Policy stands for a missing file and allows everything. A Policy
 // is immutable and safe for concurrent use.
@@ -60,6 +60,7 @@ type Policy struct {
 	readsTime            bool
 	schemas              func(method string) []module.Schema
 	labels               func(machine string) label.Set // It is nil on a machine.
+	members              *Members                       // It is nil outside a roster.
 }
 
 // line is one entry of the file.
@@ -75,6 +76,11 @@ type line struct {
 	when      *where.CallCondition
 	read      Reading
 	login     time.Duration
+
+	// Only a roster's lines have the rest.
+	approvals   int
+	approvers   []string // They are teams or people. Nil stands for everybody.
+	isEmergency bool
 }
 
 // method is one alternative of a line's methods.

@@ -19,7 +19,9 @@ const (
 
 // powers names each built-in method, except for most of module func.
 var powers = map[Power]string{ //nolint:gosec // user.password is the name of a method
-	Root: `agent.move agent.rename agent.upgrade check.run command.run command.script command.shell copy.put file.append file.block file.chmod file.chown file.download file.link
+	Root: `agent.adopt
+		agent.move agent.rename agent.upgrade check.run command.run command.script
+		command.shell copy.put file.append file.block file.chmod file.chown file.download file.link
 		file.mkdir file.remove file.write group.add group.join group.modify module.install mount.fstab_add mount.mount
 		package.install sysctl.set terminal.open tunnel.connect user.add user.key_add user.modify user.password user.unlock`,
 	Secrets: `copy.get file.read func.filetracker_grep func.filetracker_inventory func.getfile_getchunk log.tail terminal.replay track.add track.check`,

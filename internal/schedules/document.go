@@ -19,6 +19,7 @@ import (
 	"dominion/call"
 	"dominion/internal/lazyregexp"
 	"dominion/internal/pki"
+	"dominion/internal/roster"
 	"dominion/internal/steps"
 	"dominion/module"
 	"dominion/target"
@@ -51,7 +52,8 @@ type Signed struct {
 	Signature []byte `json:"signature"` // It is ECDSA in ASN.1.
 	Cert      []byte `json:"cert"`      // It is in DER.
 	Salt      []byte `json:"salt,omitempty"`
-	Args      []byte `json:"args,omitempty"` // These are the arguments of steps.Method.
+	Args      []byte `json:"args,omitempty"`     // These are the arguments of steps.Method.
+	Evidence  []byte `json:"evidence,omitempty"` // It is for machines with a roster.
 }
 
 func (s Signed) sum() []byte {
@@ -61,7 +63,7 @@ func (s Signed) sum() []byte {
 
 // WithoutSteps returns the part that holds no secret.
 func (s Signed) WithoutSteps() Signed {
-	return Signed{Body: s.Body, Signature: s.Signature, Cert: s.Cert}
+	return Signed{Body: s.Body, Signature: s.Signature, Cert: s.Cert, Evidence: s.Evidence}
 }
 
 // Sign signs a document for some steps.
@@ -80,6 +82,7 @@ type Opened struct {
 	*Calendar
 	ID     string // It is a digest of the document and its certificate, in hex.
 	Signer pki.Verified
+	Claim  roster.Claim
 
 	target *target.Expr
 }
@@ -87,7 +90,7 @@ type Opened struct {
 // Open verifies a document, and its steps if it has them. The lease stands in for the certificate's dates. The caller
 // checks it, and the revocations.
 func (s Signed) Open(trust *pki.Trust) (o *Opened, err error) {
-	if len(s.Body) > MaxBody || len(s.Args) > MaxArgs {
+	if len(s.Body) > MaxBody || len(s.Args) > MaxArgs || len(s.Evidence) > roster.MaxEvidence {
 		return nil, fmt.Errorf("a schedule has at most %d KiB of names and %d KiB of steps", MaxBody>>10, MaxArgs>>10)
 	}
 	id := sha256.Sum256(slices.Concat(s.sum(), s.Cert))
@@ -116,6 +119,7 @@ func (s Signed) Open(trust *pki.Trust) (o *Opened, err error) {
 	if o.target.UsesGroups() {
 		return nil, errors.New("the target of a schedule has no groups")
 	}
+	o.Claim = roster.Bind(s.Evidence, roster.Schedule, s.Body, o.Signer.Leaf)
 	return o, CheckName(o.Name)
 }
 

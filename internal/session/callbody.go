@@ -65,7 +65,7 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 
 // copyIfPadded copies the fields of c if they use only the smaller part of a body of size bytes.
 func copyIfPadded(c *fleetpb.Call, size int) {
-	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment}
+	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment, &c.Evidence}
 	used := 0
 	for _, f := range fields {
 		used += len(*f)
@@ -108,6 +108,8 @@ func callBytes(c *fleetpb.Call, num protowire.Number, b []byte) bool {
 		c.OperatorCert = b
 	case 11:
 		c.Comment = b
+	case 12:
+		c.Evidence = b
 	case 9:
 		if c.Proof == nil {
 			c.Proof = make([][]byte, 0, 16) // enough for 65,536 machines

@@ -9,6 +9,7 @@ const (
 	FeatureLists = "lists" // it forgets no revocation, and answers MethodLists
 
 	FeatureConditions = "conditions" // its own policy may have teams and conditions
+	FeatureRoster     = "roster"     // it can have a roster, and passes evidence on
 )
 
 // PeerHas reports whether the peer's HELLO named a feature.
@@ -30,3 +31,9 @@ type LateArgs struct {
 
 // LateResult answers MethodLate, by machine. The parent asks again for results that did not fit.
 type LateResult map[string]JobResult
+
+// MethodRoster brings an agent one version of the roster. In the other direction it carries the agent's state.
+const MethodRoster = "session.roster"
+
+// MethodRosters asks a sub-overlord for the states of its branch, as a list of roster.Holders.
+const MethodRosters = "session.rosters"

@@ -64,7 +64,7 @@ func (k *Key) SignMessage(_ io.Reader, message []byte, opts crypto.SignerOpts) (
 		return nil, fmt.Errorf("a key in ssh-agent cannot sign with %v", opts.HashFunc())
 	}
 	var numbers struct{ R, S *big.Int }
-	err := withAgent(signTime, func(a agent.Agent) error {
+	err := withAgent(signTime, func(a agent.ExtendedAgent) error {
 		signature, err := a.Sign(k.public, message)
 		if err != nil {
 			return fmt.Errorf("ssh-agent did not sign with %s (%v); is its token plugged in and unlocked?",
@@ -80,7 +80,7 @@ func (k *Key) SignMessage(_ io.Reader, message []byte, opts crypto.SignerOpts) (
 
 // CheckLoaded returns an error unless the agent has the key. TLS would report that as a broken connection.
 func (k *Key) CheckLoaded() error {
-	return withAgent(listTime, func(a agent.Agent) error {
+	return withAgent(listTime, func(a agent.ExtendedAgent) error {
 		keys, err := a.List()
 		if err != nil {
 			return fmt.Errorf("ssh-agent does not list its keys: %w", err)
@@ -93,7 +93,7 @@ func (k *Key) CheckLoaded() error {
 }
 
 // withAgent connects anew each time, so that a long command outlasts a restart of the agent.
-func withAgent(limit time.Duration, use func(agent.Agent) error) error {
+func withAgent(limit time.Duration, use func(agent.ExtendedAgent) error) error {
 	socket := os.Getenv("SSH_AUTH_SOCK")
 	if socket == "" {
 		return errors.New("the key is in ssh-agent, and SSH_AUTH_SOCK is not set; start one, and run: ssh-add")

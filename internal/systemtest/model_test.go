@@ -32,10 +32,13 @@ type modelMachine struct {
 }
 
 type modelOperator struct {
-	name    string
-	targets string // The policy gives it "*", "@web", or with "" nothing.
-	revoked bool
+	name     string
+	targets  string // The policy gives it "*", "@web", or with "" nothing.
+	revoked  bool
+	unlisted bool // The roster has no line for it.
 }
+
+func (o *modelOperator) hasRights() bool { return !o.revoked && !o.unlisted && o.targets != "" }
 
 type modelOrder struct {
 	tag, kind, job string
@@ -73,6 +76,8 @@ func (w *model) whyNot(by *modelOperator, m *modelMachine) string {
 	switch {
 	case by.revoked:
 		return "its operator is revoked"
+	case by.unlisted:
+		return "the roster denies it"
 	case m.removed:
 		return "its machine is removed"
 	case by.targets == "" || by.targets == "@web" && !m.inWeb:

@@ -29,6 +29,7 @@ var lifeActions = []struct {
 	{2, (*life).revokeOperator},
 	{3, (*life).removeMachine},
 	{3, (*life).changeRights},
+	{2, (*life).changeRoster},
 	{2, (*life).cancelJob},
 	{2, (*life).takeBackup},
 	{2, (*life).restoreBackup},
@@ -86,19 +87,21 @@ func (l *life) orderTimed() {
 }
 
 func (l *life) addOperator() bool {
-	if len(slices.DeleteFunc(slices.Clone(l.operators), func(o *modelOperator) bool { return o.revoked })) >= 3 {
+	if len(slices.DeleteFunc(slices.Clone(l.operators), func(o *modelOperator) bool {
+		return o.revoked || o.unlisted
+	})) >= 3 {
 		return false
 	}
 	o := &modelOperator{name: fmt.Sprint("op", len(l.operators)), targets: []string{"*", "@web"}[l.rand.IntN(2)]}
 	l.tell("add %s, for %s", o.name, o.targets)
-	l.operators, l.users[o] = append(l.operators, o), l.login(o.name)
+	l.operators, l.users[o] = append(l.operators, o), l.loginPerson(o.name)
 	l.setPolicy(l.policy())
 	return true
 }
 
 func (l *life) giveOrder() bool {
 	anybody := l.rand.IntN(8) == 0 // The overlord has to refuse some orders.
-	by := pick(l, l.operators, func(o *modelOperator) bool { return anybody || !o.revoked && o.targets != "" })
+	by := pick(l, l.operators, func(o *modelOperator) bool { return anybody || o.hasRights() })
 	var on []*modelMachine
 	for _, m := range l.machines {
 		if by != nil && !m.removed && (anybody || l.whyNot(by, m) == "") && l.rand.IntN(3) > 0 {
@@ -147,6 +150,7 @@ func (l *life) order(by *modelOperator, on []*modelMachine, kind string) {
 	c := l.users[by].run(words...)
 	if refused == "" {
 		o.job = c.exits(0).word()
+		refused = l.answerRequest(c)
 	} else if c.cmd.ProcessState.Success() {
 		l.t.Errorf("%s was taken, although %s", c.line, refused)
 	}
@@ -180,7 +184,7 @@ func (l *life) queueOrder() bool {
 	if !m.busy {
 		l.tell("%s gets busy", m.name)
 		blocker := l.ledger(fmt.Sprint("busy", len(l.story)))
-		l.root.do("run --delegate --async --timeout 1h --wait-for 3d --shell "+m.name+" --", blocker.held())
+		l.admin.do("run --delegate --async --timeout 1h --wait-for 3d --shell "+m.name+" --", blocker.held())
 		l.until(m.name+" is busy", func() bool { return len(blocker.lines()) > 0 })
 		l.blockers[m], m.busy = blocker, true
 	}
@@ -207,7 +211,7 @@ func (l *life) freeAllMachines() {
 }
 
 func (l *life) setRules() bool {
-	by := pick(l, l.operators, func(o *modelOperator) bool { return !o.revoked && o.targets != "" })
+	by := pick(l, l.operators, func(o *modelOperator) bool { return o.hasRights() })
 	if by == nil {
 		return false
 	}
@@ -222,7 +226,7 @@ func (l *life) setRules() bool {
 }
 
 func (l *life) changeSchedule() bool {
-	by := pick(l, l.operators, func(o *modelOperator) bool { return !o.revoked && o.targets != "" })
+	by := pick(l, l.operators, func(o *modelOperator) bool { return o.hasRights() })
 	if by == nil {
 		return false
 	}
@@ -443,6 +447,7 @@ func (l *life) restoreOverlord(s *site, name string) bool {
 	if s == l.site {
 		l.applyRights()
 		l.tryRevoked()
+		l.admin.do("roster status")
 		l.rulesBy, l.scheduleBy = l.backedUpRulesBy, nil
 	}
 	for _, c := range l.allCalls {

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
+	"dominion/internal/roster"
 	"dominion/target"
 )
 
@@ -29,7 +30,7 @@ func TestFleetRandomLife(t *testing.T) {
 			t.Parallel()
 			for n := uint64(0); !t.Failed() && (n == 0 || time.Now().Before(end)); n++ {
 				t.Run(fmt.Sprint("fleet ", n), func(t *testing.T) {
-					newLife(t, rand.New(rand.NewPCG(seed, 100*n+lane))).live(steps)
+					newLife(t, rand.New(rand.NewPCG(seed, 100*n+lane)), lane == 3).live(steps)
 				})
 			}
 		})
@@ -51,13 +52,15 @@ type life struct {
 	streams  map[*modelCall]func() bool // Each function reports whether its terminal or tunnel is open.
 	blockers map[*modelMachine]*ledger  // Each holds the command that keeps its machine busy.
 	backups  map[*site]func()           // Each function puts the newest backup in place of a dead overlord's state.
+	roster   *roster.Version            // It may be nil.
+	admin    *user                      // Machines always obey this user.
 	story    []string
 }
 
 // witness is never away, so that no revocation is lost with the store.
 const witness = "a-0"
 
-func newLife(t *testing.T, r *rand.Rand) *life {
+func newLife(t *testing.T, r *rand.Rand, hasRoster bool) *life {
 	l := &life{
 		rand: r, clock: clock.New(t, 1), agents: map[*modelMachine]*daemon{}, networks: map[*modelMachine]*network{},
 		users: map[*modelOperator]*user{}, streams: map[*modelCall]func() bool{}, backups: map[*site]func(){},
@@ -78,6 +81,9 @@ func newLife(t *testing.T, r *rand.Rand) *life {
 	l.settle()
 	l.root.do("map build")
 	l.applyRights()
+	if l.admin = l.root; hasRoster {
+		l.beginRoster()
+	}
 	l.addOperator()
 	l.addOperator()
 	l.backUpBy(l.site, "the top", 1+r.IntN(2))
@@ -129,9 +135,9 @@ func (l *life) live(steps int) {
 		l.settle()
 	}
 	// Any call that was wrongly started has had its turn once this one has run everywhere.
-	l.root.run("run", "--delegate", l.namesOf(func(m *modelMachine) bool { return !m.removed }), "--", "true").exits(0)
+	l.admin.run("run", "--delegate", l.namesOf(func(m *modelMachine) bool { return !m.removed }), "--", "true").exits(0)
 	l.checkLedger()
-	l.root.do("audit verify --fleet")
+	l.admin.do("audit verify --fleet")
 }
 
 func (l *life) namesOf(fits func(*modelMachine) bool) string {
@@ -257,7 +263,7 @@ func (l *life) checkLedger() {
 }
 
 func (l *life) policy() string {
-	text := "- {operators: nobody, methods: '*', targets: '*'}\n"
+	text := "- {operators: alice, methods: '*', targets: '*'}\n"
 	for _, o := range l.operators {
 		if o.targets != "" {
 			text += fmt.Sprintf("- {operators: %s, methods: '*', targets: '%s'}\n", o.name, o.targets)
@@ -277,7 +283,7 @@ func (l *life) applyRights() {
 
 func (l *life) switchOn(m *modelMachine) {
 	s := *l.siteOf(m)
-	if m.narrow {
+	if s.config = s.write(m.name+".yaml", ""); m.narrow {
 		s.config = s.write(m.name+".yaml", "max_running: 1\n")
 	}
 	l.agents[m] = s.agent(m.name, "--overlord", l.networks[m].address())

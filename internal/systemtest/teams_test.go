@@ -229,10 +229,12 @@ func (f *twoTeams) tryRoutes() {
 		f.t.Errorf("even the auditor sees the other team only in %v", telling)
 	}
 	source, _ := os.ReadFile("../overlord/network.go")
-	if plain := regexp.MustCompile(`mux\.Handle(Func)?\([^a]`).FindAll(source, -1); len(plain) != 7 {
+	if plain := regexp.MustCompile(`mux\.Handle(Func)?\([^a]`).FindAll(source, -1); len(plain) != 8 {
 		f.t.Errorf("%d routes are no generated service; give a new one a decision, and try it here", len(plain))
 	}
-	for _, path := range []string{stream.Path + f.open, serving.PathFiles + "sizes/1", "/metrics", "/undecided"} {
+	for _, path := range []string{
+		stream.Path + f.open, serving.PathFiles + "sizes/1", "/metrics", "/undecided", "/roster/x",
+	} {
 		answer := ann("GET", path, "", nil)
 		if f.wantHidden(path, answer); strings.Count(path, "/") == 1 && !strings.Contains(answer, "lacks the right") {
 			f.t.Errorf("%s answers %.200q", path, answer)
@@ -288,7 +290,7 @@ const localCommands = `backup boot completion confd config console demo help imp
 
 const remoteCommands = `audit call cert changes check cluster connect copy events fetch forward group hook inventory job
 	label maintenance map minions module modules move node operator pin ping policy recover rule run schedule script shell
-	ssh-config status steps token upgrade watch whoami`
+	ssh-config status steps token upgrade watch whoami approve reject request roster`
 
 // listCommands finds subcommands by their descriptions in the completion.
 func (f *twoTeams) listCommands(parent string) (names []string) {

@@ -17,6 +17,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/await"
 	"dominion/internal/overlord/judge"
+	rt "dominion/internal/roster/rostertest"
 	"dominion/target"
 )
 
@@ -127,6 +128,14 @@ var changes = []change{
 		},
 	},
 	{
+		title: "roster", ground: judge.RosterChanged, code: "denied", hits: hitsSubjects,
+		apply: func(f *waitingFleet) []*command {
+			const lines = "[{operators: bob, methods: '*', targets: '*by*'}, {operators: alice, methods: '*', targets: '*'}]"
+			f.publish(rt.Next(rt.First(f.pin, openLine), "policy", lines))
+			return nil
+		},
+	},
+	{
 		title: "maintenance", ground: judge.Maintenance, code: "denied",
 		hits:  func(k judge.Kind, m *member) bool { return k != judge.Rule && !k.Interactive() && !m.bystander },
 		apply: once("maintenance --delegate *-* -x *by* --for 1h"),
@@ -228,7 +237,7 @@ var works = []struct {
 	}},
 	{kind: judge.QueuedCall, begin: func(f *waitingFleet) *work {
 		on, busy := f.where(takesOrders), f.ledger("busy")
-		f.root.do("run --delegate --async --timeout 1h --shell "+listOf(on)+" --", busy.held())
+		f.admin.do("run --delegate --async --timeout 1h --shell "+listOf(on)+" --", busy.held())
 		f.until("the machines are busy", func() bool { return len(busy.lines()) == len(on) })
 		w := f.order(on, "--wait-for 2h") // Waiting keeps the job open while its machines are away.
 		w.held = true
@@ -354,6 +363,11 @@ type trial struct {
 }
 
 func (x *trial) begin() {
+	if x.ground == judge.RosterChanged {
+		x.admin = x.loginPerson("alice")
+		x.publish(rt.First(x.pin, openLine))
+		x.admin.do("roster adopt --delegate * -x *old*")
+	}
 	for _, away := range []bool{false, true} {
 		for _, row := range works {
 			if row.away != away {

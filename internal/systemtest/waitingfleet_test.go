@@ -73,6 +73,7 @@ type waitingFleet struct {
 	clock    *clock.Clock
 	low, far *site
 	bob      *user
+	admin    *user // admin keeps machines busy. With a roster, root cannot.
 	members  []*member
 	networks map[*site]*network // networks has those of the machines that are cut off, by their overlord.
 	uplink   *network           // uplink joins far to the top.
@@ -81,6 +82,7 @@ type waitingFleet struct {
 const bobsPolicy = `
 - {operators: bob, methods: '*', targets: '@web'}
 - {operators: bob, methods: rules.set, targets: '*'}
+- {operators: alice, methods: '*', targets: '*'}
 `
 
 func newWaitingFleet(t *testing.T) *waitingFleet {
@@ -111,7 +113,7 @@ func newWaitingFleet(t *testing.T) *waitingFleet {
 	f.join(&member{name: "a-oldon", at: f.site, place: connected, released: true})
 	f.join(&member{name: "a-oldcut", at: f.site, place: cutOff, released: true})
 	f.join(&member{name: "a-oldoff", at: f.site, place: switchedOff, released: true})
-	f.bob = f.login("bob")
+	f.bob, f.admin = f.loginPerson("bob"), f.root
 	f.awaitSessions(f.members, true)
 	f.root.do("map build")
 	f.root.do("group set web " + listOf(f.members))
@@ -132,7 +134,7 @@ func (f *waitingFleet) switchOn(m *member) {
 	if m.released {
 		s.binary = timedRelease(f.t)
 	}
-	if !m.streams {
+	if s.config = s.write(m.name+".yaml", ""); !m.streams {
 		s.config = s.write(m.name+".yaml", "max_running: 1\n")
 	}
 	m.agent = s.agent(m.name, "--overlord", address)

@@ -36,6 +36,8 @@ type Settings struct {
 	Proxy     dial.Proxy `json:"proxy,omitzero"`
 	Listen    string     `json:"listen"`
 	LogFormat string     `json:"log_format"`
+	// KnowsRosters is false in the answer of a program that would ignore a roster.
+	KnowsRosters bool `json:"knows_rosters,omitempty"`
 }
 
 // plan is the state of a trial. It survives a reboot.

@@ -7,6 +7,9 @@
 # The fingerprint of the fleet's root. "dominion pin" prints it on the overlord.
 #pin: sha256:0000000000000000000000000000000000000000000000000000000000000000
 
+# The digest of the roster that this machine obeys. "dominion roster adopt" writes it.
+#roster: sha256:0000000000000000000000000000000000000000000000000000000000000000
+
 # The name of this machine. Default: the host name.
 #name: web1.example.org
 

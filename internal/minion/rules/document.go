@@ -13,6 +13,7 @@ import (
 
 	"dominion/internal/config"
 	"dominion/internal/pki"
+	"dominion/internal/roster"
 	"dominion/target"
 )
 
@@ -72,7 +73,12 @@ type Signed struct {
 	Cert      []byte `json:"cert"`      // DER
 	// Members gives a sub-overlord the members of the parent's group, as a target. It is not signed.
 	Members string `json:"members,omitempty"`
+	// Evidence is for machines with a roster.
+	Evidence []byte `json:"evidence,omitempty"`
 }
+
+// Size counts the bytes that grow with a document.
+func (s Signed) Size() int { return len(s.Body) + len(s.Cert) + len(s.Evidence) }
 
 func (s Signed) sum() []byte {
 	sum := sha256.Sum256(append([]byte(documentPrefix), s.Body...))
@@ -93,6 +99,7 @@ type Opened struct {
 	Document
 	Signed Signed
 	Signer pki.Verified
+	Claim  roster.Claim
 }
 
 // Open verifies that an operator signed the document. Rules outlive the signer's certificate, so its dates
@@ -114,6 +121,6 @@ func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
 	if name, err := target.GroupName(o.Group); o.Group != Everybody && (err != nil || name != o.Group) {
 		return o, fmt.Errorf("%.80q is not a group", o.Group)
 	}
-	o.Signed = s
+	o.Signed, o.Claim = s, roster.Bind(s.Evidence, roster.Rules, s.Body, o.Signer.Leaf)
 	return o, nil
 }

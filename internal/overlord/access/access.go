@@ -21,6 +21,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/truncate"
 )
 
@@ -29,6 +30,10 @@ type Control struct {
 	*core.Core
 	Shares   shares
 	LogLimit *audit.Meter // rate limit for log lines that peers can provoke
+	// Roster is the newest version, or nil. Package rosters sets it.
+	Roster atomic.Pointer[roster.Version]
+	// EndedRequests has the reason for each request that was rejected or has ended, by its id.
+	EndedRequests sync.Map
 
 	methods     *methods.Catalogue
 	uid         uint32

@@ -9,6 +9,7 @@ import (
 	"dominion/internal/modules/site"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/policy"
+	"dominion/module"
 	"dominion/target"
 )
 
@@ -60,3 +61,6 @@ func (ac *Control) Policy() *policy.Policy { return ac.policy.Load() }
 func (ac *Control) UnknownMethods() []string {
 	return ac.Policy().Unknown(ac.methods.Schemas(), site.Names(cmp.Or(ac.Config.ModulesDir, site.DefaultDir)))
 }
+
+// Versions returns every version of a method.
+func (ac *Control) Versions(method string) []module.Schema { return ac.methods.Versions(method) }

@@ -28,6 +28,8 @@ import (
 	"dominion/internal/overlord/overlordtest"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
+	"dominion/internal/roster/rostertest"
 	"dominion/module"
 )
 
@@ -76,6 +78,9 @@ func attempts(job string) []attempt {
 		{policy.Schedules, "ScheduleService/ListSchedules", &apipb.ListSchedulesRequest{Name: "roots", Steps: true}},
 		{policy.ShowPolicy, "AccessService/ShowPolicy", &apipb.ShowPolicyRequest{Operator: "eve"}},
 		{policy.ShowPolicy, "AccessService/CheckPolicy", &apipb.CheckPolicyRequest{Operator: "eve"}},
+		{policy.BeginRoster, "RosterService/ProposeRoster", &apipb.SignedRoster{
+			Version: rostertest.Seal(rostertest.First(roster.DigestOf(nil), "").Text).Encode(),
+		}},
 		{policy.Readmit, "AccessService/Readmit", &apipb.ReadmitRequest{Operator: "sso.eve"}},
 		{policy.AuditRedact, "HistoryService/Redact", &apipb.RedactRequest{}},
 		{policy.ClusterSet, "ClusterService/SetMaster", &apipb.ClusterSetMasterRequest{Node: "m01"}},
@@ -114,7 +119,9 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
 	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
 	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule
-	SignOnService/Provider SignOnService/SignOn`
+	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster
+	RosterService/RosterStates RosterService/AskApproval RosterService/ListRequests RosterService/AnswerRequest
+	RosterService/ReadRequestFile`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

@@ -66,7 +66,8 @@ func (c Caller) MayUse(path string) error {
 	switch strings.TrimPrefix(path, "/dominion.v1.") {
 	case "FleetService/Status", "FleetService/Resolve", "FleetService/Modules", "FleetService/Call", "FleetService/RollOut", "FleetService/Steer",
 		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator",
-		"WatcherService/Heartbeat", "AccessService/ShowPolicy":
+		"WatcherService/Heartbeat", "AccessService/ShowPolicy", "RosterService/ReadRoster", "RosterService/RosterStates",
+		"RosterService/AskApproval", "RosterService/ListRequests", "RosterService/AnswerRequest":
 		return nil
 	}
 	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript || method == upgrade.MethodUpgrade) {

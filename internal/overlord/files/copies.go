@@ -140,12 +140,19 @@ func (c *Copy) End() {
 
 // openCopied opens a file that an open order lets a peer read.
 func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Digest, text string) (io.ReadSeekCloser, int64, error) {
-	var denied error = call.Errorf(call.Denied, "%s may not read %s now: no open order names it", peer, d)
 	id, err := call.ParseJobID(text)
 	if err != nil {
 		return nil, 0, call.Errorf(call.Invalid, "%v", err)
 	}
-	for _, c := range sv.Readable(id, peer) {
+	return Copies(sv.Readable(id, peer)).Open(ctx, peer, d, text)
+}
+
+// Open opens one of the files for a peer, and returns its size. text is the id of their order.
+func (all Copies) Open(
+	ctx context.Context, peer pki.Identity, d blob.Digest, text string,
+) (io.ReadSeekCloser, int64, error) {
+	var denied error = call.Errorf(call.Denied, "%s may not read %s now: no open order names it", peer, d)
+	for _, c := range all {
 		listed, ok, err := c.findFile(ctx, d, text)
 		if err != nil && blob.Lasting(denied) {
 			denied = err // The next copy may still have the file: the script of a step is no manifest.

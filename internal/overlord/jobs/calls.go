@@ -307,9 +307,15 @@ func (jm *Manager) checkConfirmed(e module.Effect, order *call.Order) *call.Erro
 
 // begin starts a job for an operator. The job outlives the request and runs until it or the overlord ends.
 func (jm *Manager) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Output) (*Running, error) {
+	if jm.AdmitOrder != nil {
+		if err := jm.AdmitOrder(ctx, p); err != nil {
+			return nil, err
+		}
+	}
 	c := caller.From(ctx)
 	return jm.Start(ctx, p, live, &auditpb.Record{
-		Actor: c.Actor(), Action: "order", Subject: p.ID.String(), Detail: audit.OrderDetail(p.Order.Method, c.Address),
+		Statement: p.Evidence,
+		Actor:     c.Actor(), Action: "order", Subject: p.ID.String(), Detail: audit.OrderDetail(p.Order.Method, c.Address),
 		Order: &auditpb.Order{
 			Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert,
 			Names: p.Folded(), Unknown: target.Fold(p.Unknown),

@@ -2,6 +2,7 @@
 package jobs
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 
@@ -27,6 +28,8 @@ type Manager struct {
 	Table    Table
 	Methods  *methods.Catalogue
 	OnAnswer func(*session.Session, call.Code) // runs for each result of a machine
+	// AdmitOrder applies the roster to the order of an operator. It may be nil.
+	AdmitOrder func(ctx context.Context, p *job.Plan) error
 
 	access  *access.Control
 	judge   *judge.Judge

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/steps"
 	"dominion/internal/store"
 	"dominion/internal/stream"
@@ -61,6 +62,7 @@ func (r *Running) describeWork(ctx context.Context) *judge.Work {
 		Rights: rightsOf(p.PolicyRequest().Calls, p.Operator, p.Part), Count: p.Order.Count, Machines: p.Machines(),
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
 		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, reads), Starts: startOf(p.Order),
+		Claim: roster.Bind(p.Evidence, roster.Order, p.Signed.Order, r.Signer),
 	}
 }
 
@@ -217,6 +219,7 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 	}
 	w := &judge.Work{
 		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer,
+		Claim:  roster.Bind(spec.Evidence, roster.Order, j.Order, signer),
 		Rights: rightsOf(policy.CallsOf(rights...), j.Operator, fromParent), Count: o.Count,
 		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() }, Starts: startOf(o),
 		Yields: !spec.DuringMaintenance && maintenance.Stops(o.Method, known && m.Effect() == module.Read),

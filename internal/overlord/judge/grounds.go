@@ -22,6 +22,7 @@ const (
 	OperatorRevoked Ground = "operator revoked"
 	RightWithdrawn  Ground = "right withdrawn" // The policy, one of its groups, a label or the time has changed.
 	Maintenance     Ground = "maintenance"
+	RosterChanged   Ground = "roster changed"
 )
 
 // grounds is in the order of precedence. A cancellation also ends running commands, so only the grounds that leave
@@ -35,6 +36,7 @@ var grounds = []struct {
 	{Cancellation, (*Judge).refuseCancelled},
 	{OperatorRevoked, (*Judge).refuseRevokedOperator},
 	{RightWithdrawn, (*Judge).refuseDenied},
+	{RosterChanged, (*Judge).refuseByRoster},
 	{Maintenance, (*Judge).refuseMaintained},
 }
 

@@ -12,6 +12,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 )
 
 // Kind is a kind of work that waits. Its text is shown to users.
@@ -44,6 +45,7 @@ type Work struct {
 	Kind     Kind
 	Operator string
 	Signer   *x509.Certificate // Signer is nil if the certificate cannot be parsed.
+	Claim    roster.Claim
 	// Rights are the methods or actions that the policy must allow. There are none if the policy does not apply.
 	Rights []policy.Call
 	Count  int // Count is that of the whole order, which may have more machines than the work.
@@ -64,6 +66,7 @@ type Work struct {
 
 	denied   atomic.Pointer[denial]
 	reviewed atomic.Pointer[denial] // HasTimeChanged compares with it.
+	rostered atomic.Pointer[rosterVerdict]
 	departed atomic.Pointer[departure]
 }
 

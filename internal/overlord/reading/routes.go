@@ -36,6 +36,8 @@ var decisions = []struct {
 		MaintenanceService/ListMaintenance ScheduleService/ListSchedules ScheduleService/SetSchedule
 		ScheduleService/StopSchedule`},
 
+	// The roster itself says who is concerned. Its people read all of it.
+	{routes: `RosterService/`},
 	{ofAll: policy.Everything, routes: `AuditService/List AuditService/Verify AuditService/Recover
 		RecoveryService/Recover BackupService/RecordBackup`},
 	{ofAll: policy.Facts, routes: `/metrics NodeService/Nodes NodeControlService/Boots ClusterService/Show

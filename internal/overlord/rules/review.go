@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 )
 
 // whyNot returns why a group's rules are not in force, or nil. Inherited rules answer to the parent's policy.
@@ -35,6 +36,11 @@ func (k *Keeper) Notices() (out []*apipb.Notice) {
 	for _, group := range slices.Sorted(maps.Keys(k.own)) {
 		d := k.own[group]
 		err := k.whyNot(d, true)
+		if r := k.access.Roster.Load(); err == nil && len(d.Rules) > 0 && r != nil && r.CheckAuthor(d.Claim) != nil {
+			out = append(out, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
+				"machines with the roster ignore the rules for %s; to keep them: dominion rule sign %s",
+				group, install.Quote(group))})
+		}
 		if err == nil || len(d.Rules) == 0 {
 			continue
 		}

@@ -143,7 +143,7 @@ func (k *Keeper) Rules(
 		code := call.CodeOf(k.whyNot(d, true))
 		out.Documents = append(out.Documents, &apipb.SignedRules{
 			Body: d.Signed.Body, Signature: d.Signed.Signature, OperatorCert: d.Signed.Cert,
-			Revoked: code == call.Revoked, Denied: code == call.Denied,
+			Revoked: code == call.Revoked, Denied: code == call.Denied, Evidence: d.Signed.Evidence,
 		})
 	}
 	return connect.NewResponse(out), nil
@@ -168,7 +168,9 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	if err != nil {
 		return nil, err
 	}
-	doc, err := rules.Signed{Body: r.Msg.Body, Signature: r.Msg.Signature, Cert: r.Msg.OperatorCert}.Open(k.Trust)
+	doc, err := rules.Signed{
+		Body: r.Msg.Body, Signature: r.Msg.Signature, Cert: r.Msg.OperatorCert, Evidence: r.Msg.Evidence,
+	}.Open(k.Trust)
 	if err == nil {
 		_, err = doc.Compile()
 	}
@@ -185,9 +187,9 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old, known := k.own[doc.Group]
-	size := len(doc.Signed.Body) + len(doc.Signed.Cert) - len(old.Signed.Body) - len(old.Signed.Cert)
+	size := doc.Signed.Size() - old.Signed.Size()
 	for _, d := range k.own {
-		size += len(d.Signed.Body) + len(d.Signed.Cert)
+		size += d.Signed.Size()
 	}
 	switch {
 	case err != nil && !known:

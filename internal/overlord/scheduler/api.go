@@ -21,6 +21,7 @@ import (
 	"dominion/internal/phrase"
 	"dominion/internal/policy"
 	"dominion/internal/private"
+	"dominion/internal/roster"
 	"dominion/internal/schedules"
 	"dominion/internal/steps"
 	"dominion/internal/store"
@@ -127,13 +128,21 @@ func (k *Keeper) readRequest(ctx context.Context, r *apipb.SetScheduleRequest) (
 		return nil, call.Errorf(call.Denied, "the schedule is not signed with a valid certificate of %s", c.Identity)
 	case e.Overlord != k.Config.Name:
 		return nil, call.Errorf(call.Invalid, "the schedule is for another overlord, %.80q", e.Overlord)
-	case now.Sub(e.From).Abs() > call.Tolerance+e.Spread || e.Serial > 1<<53:
+	case now.Sub(e.From).Abs() > call.Tolerance+e.Spread+e.timeForApproval() || e.Serial > 1<<53:
 		return nil, call.Errorf(call.ClockSkew, "it was signed at %s, and the overlord's clock shows %s",
 			phrase.StampOf(&e.From), phrase.StampOf(&now))
 	}
 	e.Comment = truncate.Line(mask.Text(r.Comment), call.MaxComment)
 	e.Lease, err = schedules.SignLease(k.Keys.Root, e.ID, time.Now())
 	return e, cmp.Or(err, k.Access.NotRevoked(e.Signer), private.Error(signed.Salt, e.CheckSteps(plan)))
+}
+
+// timeForApproval returns how long the schedule may have waited since it was signed.
+func (e *entry) timeForApproval() time.Duration {
+	if e.Claim.Evidence == nil || len(e.Claim.Signed.Approvals) == 0 {
+		return 0
+	}
+	return roster.MaxWait
 }
 
 func (k *Keeper) checkIsTop() error {

@@ -10,6 +10,7 @@ import (
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/schedules"
 	"dominion/target"
 )
@@ -20,6 +21,7 @@ type grounds struct {
 	groups      uint64
 	members     *string
 	maintenance *storage.Maintenance
+	roster      *roster.Version
 }
 
 func (k *Keeper) replanLocked() { k.grounds = grounds{} }
@@ -33,7 +35,7 @@ func (k *Keeper) isInUseLocked() bool {
 func (k *Keeper) planLocked() {
 	names := k.Fleet.Names()
 	now := grounds{policy: k.Access.Policy(), groups: k.Storage.Groups.Version(), maintenance: k.Storage.Maintenance()}
-	if len(names) > 0 {
+	if now.roster = k.Access.Roster.Load(); len(names) > 0 {
 		now.members = &names[0]
 	}
 	if now == k.grounds || !k.isInUseLocked() {
@@ -95,6 +97,7 @@ func (k *Keeper) judgeLocked(e *entry, machines []string) {
 	}
 	machines = without(machines, e.denied)
 	w := &judge.Work{Kind: judge.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
+	w.Claim = e.Claim
 	if e.Operator() != caller.Root || k.Parent != nil {
 		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.
 		seen, hidden := k.Access.Policy().ViewOf(policy.SubjectOf(w.Operator, w.Signer)).Split(policy.Names, machines)

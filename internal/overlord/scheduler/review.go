@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
+	"dominion/internal/roster"
 	"dominion/internal/schedules"
 	"dominion/internal/store"
 	"dominion/internal/truncate"
@@ -225,6 +226,10 @@ func (k *Keeper) publishNoticesLocked() {
 		if e.MayRun != "" && time.Since(e.strayedAt) > confirmTime {
 			warn("%s may still run on %s, not reached, until %s", e.Name, truncate.Marked(e.MayRun, 200),
 				e.MayRunUntil.Format(time.DateOnly))
+		}
+		if k.Access.Roster.Load() != nil && e.State == active && e.Claim.Evidence == nil {
+			list = append(list, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
+				"machines with the roster refuse the schedule %s; set it again: dominion schedule set %[1]s", e.Name)})
 		}
 		unable := 0
 		for _, machines := range e.unable {

@@ -33,6 +33,8 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 		return h.l.Jobs.StopForParent(ctx, h.l.Parent.Name, args)
 	case session.MethodLimits:
 		return struct{}{}, h.l.Access.InheritLimits(ctx, args)
+	case session.MethodRosters:
+		return h.l.Rosters.Survey(ctx), nil
 	case session.MethodRules:
 		return struct{}{}, h.l.Rules.Inherit(ctx, args)
 	case session.MethodSchedules:

@@ -113,7 +113,8 @@ func (l *Link) StartAgent(ctx context.Context) error {
 		Name: l.Config.Name, State: filepath.Join(l.Dir.Path(), statedir.Agent), Parent: p.Name, Addresses: strings.Split(p.Address, ","), Trust: l.Trust, Key: l.Keys.Sub.TLS,
 		Certificate: l.Keys.Server.Load, OnRevocations: l.onParentList, Host: parentHandler{l}, Fleet: parentHandler{l}, Events: l.Events.ParentFeed(), Confd: l.Config.Confd, Terminal: l.Config.Terminal,
 		ModulesDir: l.Config.ModulesDir, ModulesPush: l.Config.ModulesPush, ModulesMemory: l.Config.ModulesMemory, Checks: l.Config.Checks, Version: l.Config.Version, Log: l.Log.With("part", "agent"),
-		Inventory: l.Config.Inventory, OnRefused: func() { await.Notify(l.refused) }, Dialer: l.Config.ParentDialer(),
+		KeepRoster: l.Rosters.Inherit,
+		Inventory:  l.Config.Inventory, OnRefused: func() { await.Notify(l.refused) }, Dialer: l.Config.ParentDialer(),
 	})
 	if err != nil {
 		return err

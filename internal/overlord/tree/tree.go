@@ -13,6 +13,7 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/rosters"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
@@ -35,6 +36,7 @@ type Link struct {
 
 // Parts are the components that serve a parent's requests. All are required.
 type Parts struct {
+	Rosters   *rosters.Keeper
 	Access    *access.Control
 	Certs     *certs.Manager
 	Events    *events.Keeper

@@ -1,0 +1,166 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/mask"
+	"dominion/internal/pki"
+	"dominion/internal/roster"
+	"dominion/internal/sshsig"
+	"dominion/internal/truncate"
+)
+
+const (
+	keyVariable = "DOMINION_SSH_KEY"
+	keyListFile = "keys" // It is in rostersDir, and has the paths of the keys that this user has named.
+)
+
+// OnNotice sets the function that gets messages for the user, such as the request to touch a key. They are not escaped.
+// Call it before the first order.
+func (c *Conn) OnNotice(tell func(message string)) { c.onNotice = tell }
+
+func (c *Conn) notify(format string, args ...any) {
+	if c.onNotice != nil {
+		c.onNotice(fmt.Sprintf(format, args...))
+	}
+}
+
+// findSigner finds one of the wanted keys. file is the user's choice, and may be empty.
+func (c *Conn) findSigner(wanted []sshsig.Key, file string) (none sshsig.Signer, _ error) {
+	home, _ := findHome() // Without a home there are no files.
+	named, _ := readFile(c.known.shelf.dir, keyListFile)
+	public, _ := filepath.Glob(filepath.Join(home, ".ssh", "*.pub"))
+	private, _ := filepath.Glob(filepath.Join(home, ".ssh", "id_*"))
+	files := slices.Concat(strings.Split(string(named), "\n"), public, private)
+	if file = cmp.Or(file, os.Getenv(keyVariable)); file != "" {
+		key, err := sshsig.KeyOf(file)
+		if err != nil {
+			return none, fmt.Errorf("read the ssh key %s: %w", file, err)
+		} else if !slices.Contains(wanted, key) {
+			return none, call.Errorf(call.Denied, "the key %s cannot sign this; see: dominion roster show", file)
+		}
+		wanted, files = []sshsig.Key{key}, []string{file}
+	}
+	if s, found := sshsig.Find(wanted, files); found {
+		return s, nil
+	}
+	return none, call.Errorf(call.Denied,
+		"the roster wants your ssh key %s, which is neither in ssh-agent nor in ~/.ssh; "+
+			"run ssh-add, or name its file in %s", wanted[0].Fingerprint(), keyVariable)
+}
+
+// signPersonally signs with one of the wanted keys, of which there is at least one.
+func (c *Conn) signPersonally(
+	ctx context.Context, wanted []sshsig.Key, file, space string, text []byte,
+) ([]byte, error) {
+	s, err := c.findSigner(wanted, file)
+	if err != nil {
+		return nil, err
+	}
+	if s.NeedsTouch() {
+		c.notify("touch your security key")
+	}
+	return s.Sign(ctx, space, text)
+}
+
+// RememberKey lets later commands find a private ssh key outside ~/.ssh. It ignores a file without one beside it.
+func (c *Conn) RememberKey(file string) error {
+	dir := c.known.shelf.dir
+	path, err := filepath.Abs(strings.TrimSuffix(file, ".pub"))
+	named, _ := readFile(dir, keyListFile) // It may be the first.
+	if _, missing := os.Stat(path); missing != nil || dir == "" || strings.Contains(string(named), path+"\n") {
+		return err
+	}
+	return writeFile(dir, keyListFile, append(named, path+"\n"...))
+}
+
+// SignRoster adds this operator's signatures to the version after previous, as far as she is a keeper. With the file
+// of a key, it signs as that key's keeper.
+func (c *Conn) SignRoster(ctx context.Context, previous, v *Roster, file string) (*Roster, error) {
+	var keepers []sshsig.Key
+	var missing error
+	name, before := c.Login().Operator, v
+	add := func(wanted []sshsig.Key) error {
+		signature, err := c.signPersonally(ctx, wanted, file, roster.KeeperSpace, v.Text)
+		if err == nil {
+			v, err = v.With(signature)
+		}
+		return err
+	}
+	for _, r := range v.ListJudges(previous) {
+		keepers = append(keepers, r.KeysOf(r.Keepers...)...)
+		if file != "" || !slices.Contains(r.Keepers, name) || v.SignedBy(r)[name] != nil {
+			continue
+		}
+		if missing = add(r.KeysOf(name)); missing != nil && call.CodeOf(missing) != call.Denied {
+			return nil, missing
+		}
+	}
+	if file != "" {
+		missing = add(keepers)
+	}
+	if v != nil && v != before { // A keeper who replaces a lost key has only the new one.
+		return v, nil
+	}
+	return v, missing
+}
+
+// findOwnRoster returns nil unless this operator is one of a roster's people.
+func (c *Conn) findOwnRoster(ctx context.Context) (*Roster, error) {
+	if c.context == nil {
+		return nil, nil
+	}
+	v, err := c.Roster(ctx)
+	if v == nil || !v.Has(c.context.Operator) {
+		return nil, err
+	}
+	return v, c.checkBelievedSchemas()
+}
+
+// SignsPersonally reports whether this operator is one of a roster's people.
+func (c *Conn) SignsPersonally(ctx context.Context) (bool, error) {
+	v, err := c.findOwnRoster(ctx)
+	return v != nil, err
+}
+
+// signStatement completes a statement about some signed bytes, which a right lacks. right may be nil.
+func (c *Conn) signStatement(
+	ctx context.Context, v *Roster, s roster.Statement, body []byte, right *roster.Evidence,
+) (*roster.Evidence, error) {
+	if s.Fleet, s.Serial, s.Author = v.Fleet, v.Serial, c.context.Operator; body != nil {
+		s.Key, s.Body = pki.FingerprintOf(c.context.certificate().Leaf), roster.DigestOf(body)
+	}
+	signature, err := c.signPersonally(ctx, v.KeysOf(s.Author), "", roster.AuthorSpace, s.Encode())
+	if err != nil {
+		return nil, err
+	}
+	return roster.NewEvidence(&fleetpb.Evidence{
+		Statement: s.Encode(), Signature: signature, Right: roster.Claim{Evidence: right}.Keep(),
+	})
+}
+
+// SignRules returns the evidence for the body of apipb.SignedRules. It is nil for an operator outside a roster.
+func (c *Conn) SignRules(ctx context.Context, body []byte) ([]byte, error) {
+	v, err := c.findOwnRoster(ctx)
+	if v == nil || err != nil {
+		return nil, err
+	}
+	e, err := c.signStatement(ctx, v, roster.Statement{Kind: roster.Rules}, body, nil)
+	return roster.Claim{Evidence: e}.Keep(), err
+}
+
+// settleComment returns a comment that no overlord's cleaning changes, since machines compare it with the signed one.
+func settleComment(comment string) string {
+	for range 4 {
+		comment = truncate.Line(mask.Text(comment), call.MaxComment)
+	}
+	return comment
+}

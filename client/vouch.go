@@ -1,0 +1,222 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/approval"
+	"dominion/internal/phrase"
+	"dominion/internal/roster"
+	"dominion/internal/schedules"
+	"dominion/internal/steps"
+	"dominion/module"
+	"dominion/target"
+)
+
+// Approval says what becomes of an order for which the roster wants a second person.
+type Approval uint8
+
+// The values of Options.Approval.
+const (
+	AwaitApproval Approval = iota // Call waits for the answer. The end of its context withdraws the request.
+	LeaveRequest                  // Call returns a *WaitingError. The overlord starts the order once it is approved.
+	AskNobody                     // Call fails with the code Denied.
+)
+
+// clearance is what the roster says of an order before it is signed. It is zero for an operator outside a roster.
+type clearance struct {
+	roster        *Roster
+	right         *roster.Evidence // It stands for the approvals, and may be nil.
+	needsApproval bool
+}
+
+func (c *Conn) lookUpVersions(ctx context.Context) steps.Catalogue {
+	return func(method string) []module.Schema {
+		versions, _ := c.Versions(ctx, method) // The caller has checked the methods.
+		return versions
+	}
+}
+
+// clearOrder refuses a hopeless order before it costs a touch.
+func (c *Client) clearOrder(ctx context.Context, method string, args []byte, names []string) (cl clearance, err error) {
+	if cl.roster, err = c.conn.findOwnRoster(ctx); cl.roster == nil || err != nil {
+		return cl, err
+	}
+	if err := c.checkNames(cl.roster, names); err != nil {
+		return cl, err
+	}
+	order := &call.Order{Count: len(names), IssuedAt: time.Now(), NotBefore: c.opt.At}
+	request := approval.Request{Order: order, Names: names, Method: method, Args: args}
+	work := request.DescribeWork(c.conn.lookUpVersions(ctx), nil)
+	verdict := cl.roster.Decide(roster.Unsigned(roster.Order, c.conn.context.Operator), work)
+	if verdict.Denied == nil && verdict.IsEmergency {
+		c.conn.notify("this uses the roster's line for emergencies, and raises a critical event")
+	}
+	if verdict.Denied == nil {
+		return cl, nil
+	}
+	if err := c.conn.checkApprovable(ctx, cl.roster, verdict); err != nil {
+		return cl, err
+	}
+	cl.right, err = c.conn.findRight(ctx, cl.roster, work)
+	if cl.needsApproval = cl.right == nil; err == nil && cl.needsApproval && c.opt.Approval == AskNobody {
+		err = call.Errorf(call.Denied, "%s; ask for it with: dominion request '%s' %s --for 1h", verdict.Why,
+			target.Fold(verdict.Denied), method)
+	}
+	return cl, err
+}
+
+// checkNames shows the machines that rest on the overlord's word, unless the roster's own groups confirm them.
+func (c *Client) checkNames(v *Roster, names []string) error {
+	if !c.usesGroups() && c.opt.Rerun == "" {
+		return nil
+	}
+	expr := c.expr
+	if c.except != nil {
+		expr = expr.Without(c.except)
+	}
+	group := func(name string) ([]string, bool) { return v.FindGroup(name, names) }
+	own, err := expr.Resolve(target.Env{Known: names, Group: group})
+	if extra := without(names, own.Names); err == nil && len(extra) > 0 {
+		return call.Errorf(call.Denied,
+			"the overlord says that %q names %s, and the roster's groups do not; nothing was sent",
+			c.target, target.Fold(extra))
+	}
+	if err != nil || c.opt.Where != "" || c.opt.Rerun != "" {
+		c.conn.notify("signing for %s", target.Fold(names))
+	}
+	return nil
+}
+
+// checkApprovable returns nil if approvals would help, and each denied machine can count them.
+func (c *Conn) checkApprovable(ctx context.Context, v *Roster, verdict *roster.Verdict) error {
+	if verdict.IsHopeless {
+		return call.Errorf(call.Denied, "%s: %s", phrase.FoldedNames(verdict.Denied), verdict.Why)
+	}
+	states, err := c.RosterStates(ctx)
+	for _, s := range states {
+		if !s.IsTooOld {
+			continue
+		}
+		names, _ := expand(s.Machines) // The overlord makes this check too.
+		if old := slices.DeleteFunc(without(names, without(names, verdict.Denied)), v.IsExempt); len(old) > 0 {
+			return call.Errorf(call.Denied, "%s, and the agent or sub-overlord of %s is too old to check that; upgrade it, "+
+				"or name the machine under exempt in the roster", verdict.Why, phrase.FoldedNames(old))
+		}
+	}
+	return err
+}
+
+// RosterState is what the overlord says of the roster on some machines.
+type RosterState = roster.Holders
+
+// RosterStates asks the whole tree.
+func (c *Conn) RosterStates(ctx context.Context) (states []RosterState, _ error) {
+	resp, err := c.Rosters.RosterStates(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
+	if err == nil {
+		err = json.Unmarshal(resp.Msg.States, &states)
+	}
+	return states, err
+}
+
+// findRight returns the longest of this operator's rights that allows some work, or nil.
+func (c *Conn) findRight(ctx context.Context, v *Roster, work roster.Work) (best *roster.Evidence, _ error) {
+	all, err := c.Requests(ctx)
+	for _, r := range all {
+		if r.Kind != roster.Right || r.State != roster.Approved || best != nil && best.UntilMs > r.evidence.UntilMs {
+			continue
+		}
+		with := roster.Unsigned(roster.Order, c.context.Operator)
+		if with.Right = r.evidence; v.Decide(with, work).Denied == nil {
+			best = r.evidence
+		}
+	}
+	return best, err
+}
+
+// vouchForOrder gives a finished request its evidence. If that took an approval, it returns the id of that request.
+func (c *Client) vouchForOrder(ctx context.Context, cl clearance, req *apipb.CallRequest) (id string, _ error) {
+	if cl.roster == nil {
+		return "", nil
+	}
+	req.Comment = settleComment(req.Comment)
+	s := roster.Statement{Kind: roster.Order, Comment: roster.HideComment(req.Salt, req.Comment), TimeoutMs: req.TimeoutMs}
+	if c.opt.Rollout.On() {
+		s.Stages = c.opt.Rollout.String()
+	}
+	e, err := c.conn.signStatement(ctx, cl.roster, s, req.Order, cl.right)
+	if err != nil {
+		return "", err
+	} else if !cl.needsApproval {
+		req.Evidence = e.Encoded
+		return "", nil
+	}
+	r, err := c.conn.obtainApproval(ctx, e, &apipb.ApprovalRequest{Call: req, Comment: req.Comment}, c.opt.Approval)
+	req.Evidence = roster.Claim{Evidence: r.evidence}.Keep()
+	return e.ID(), err
+}
+
+// startApproved starts a job that the overlord starts by itself if its author is slow.
+func (j *Job) startApproved(ctx context.Context, request string) error {
+	err := j.start(j.line.order)
+	switch {
+	case err == nil || request == "":
+	case call.CodeOf(err) == call.Repeated:
+		j.first = append(j.first, j.lost(call.Errorf(call.Unavailable, "the overlord has started the approved order")))
+		return nil
+	default: // An order whose author has seen it fail must not start later.
+		j.conn.withdrawRequest(ctx, request)
+	}
+	return err
+}
+
+// vouchForSchedule gives a schedule its evidence, and waits for the approvals that today's machines need.
+func (c *Client) vouchForSchedule(ctx context.Context, signed *schedules.Signed, names []string) error {
+	v, err := c.conn.findOwnRoster(ctx)
+	if v == nil || err != nil {
+		return err
+	}
+	opened, err := signed.Open(c.conn.trust)
+	if err != nil {
+		return err
+	}
+	request := approval.Request{Schedule: opened, Method: MethodSteps, Args: signed.Args}
+	work := request.DescribeWork(c.conn.lookUpVersions(ctx), names)
+	verdict := v.Decide(roster.Unsigned(roster.Schedule, opened.Operator()), work)
+	if err = c.checkNames(v, names); err == nil && verdict.Denied != nil {
+		err = c.conn.checkApprovable(ctx, v, verdict)
+	}
+	if err != nil {
+		return err
+	}
+	m := &apipb.ApprovalRequest{Comment: settleComment(c.opt.Comment)}
+	s := roster.Statement{Kind: roster.Schedule, Comment: roster.HideComment(signed.Salt, m.Comment)}
+	var r Request
+	if r.evidence, err = c.conn.signStatement(ctx, v, s, signed.Body, nil); err == nil && verdict.Denied != nil {
+		m.Schedule, _ = json.Marshal(signed) // Bytes always encode.
+		r, err = c.conn.obtainApproval(ctx, r.evidence, m, AwaitApproval)
+	}
+	signed.Evidence = roster.Claim{Evidence: r.evidence}.Keep()
+	return err
+}
+
+// checkOwnSchedule keeps an operator of a roster from signing steps that she has never seen.
+func (c *Conn) checkOwnSchedule(ctx context.Context, s Schedule) error {
+	v, err := c.findOwnRoster(ctx)
+	if v == nil || err != nil {
+		return err
+	}
+	doc, err := s.signed.Open(c.trust)
+	if err == nil && (v.CheckAuthor(doc.Claim) != nil || s.Signer != c.context.Operator) {
+		err = fmt.Errorf("%s lacks your personal signature, so the overlord may have chosen its steps; "+
+			"give them again with: dominion schedule set %[1]s", s.Name)
+	}
+	return err
+}

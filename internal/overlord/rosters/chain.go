@@ -1,0 +1,288 @@
+// Package rosters keeps the versions of the roster and the requests for an approval, and carries both. No machine and
+// no client relies on its checks: they serve honest mistakes, and machines without a roster.
+package rosters
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/policy"
+	"dominion/internal/roster"
+	"dominion/internal/store"
+)
+
+// keyOf returns where the store has a version in base64. The draft has the serial 0.
+func keyOf(serial uint64) string { return fmt.Sprint("roster/", serial) }
+
+// Parts are the earlier parts that a Keeper uses.
+type Parts struct {
+	Access *access.Control
+	Events *events.Keeper
+	Files  *files.Service
+	Jobs   *jobs.Manager
+	Routes *routes.Router
+}
+
+// Keeper serves dominion.v1.RosterService.
+type Keeper struct {
+	*core.Core
+	Parts
+	judge    *judge.Judge
+	requests requests
+
+	changing sync.Mutex // It is held while the chain or the draft changes, and guards the draft.
+	draft    *roster.Version
+
+	mu    sync.Mutex
+	chain []link           // Version n is at n-1.
+	peers map[string]*peer // It has the sub-overlords, and the machines that have a roster.
+}
+
+// link is one version of the chain.
+type link struct {
+	digest  string
+	home    string // It differs between versions that send machines to different places.
+	encoded []byte
+}
+
+// New returns a Keeper. Load reads its state.
+func New(co *core.Core, p Parts) *Keeper {
+	return &Keeper{Core: co, Parts: p, judge: judge.New(co, p.Access), peers: make(map[string]*peer)}
+}
+
+func (k *Keeper) newest() *roster.Version { return k.Access.Roster.Load() }
+
+func (k *Keeper) readStored(ctx context.Context, serial uint64) ([]byte, error) {
+	text, _, err := storage.Found(k.db().Meta(ctx, keyOf(serial)))
+	encoded, _ := base64.StdEncoding.DecodeString(text) // A damaged one does not verify.
+	return encoded, err
+}
+
+// Load reads the chain up to its first fault. People's programs bring the rest again.
+func (k *Keeper) Load(ctx context.Context) error {
+	for {
+		encoded, err := k.readStored(ctx, k.newest().Number()+1)
+		if err != nil {
+			return err
+		}
+		v, err := roster.Follow(k.newest(), encoded)
+		if err != nil {
+			if len(encoded) > 0 {
+				k.Log.Error("a stored version of the roster is not used", "error", err)
+			}
+			break
+		}
+		k.extend(v)
+	}
+	encoded, err := k.readStored(ctx, 0)
+	if draft, bad := roster.Open(encoded); bad == nil && draft.CheckPlace(k.newest()) == nil {
+		k.draft = draft
+	}
+	return cmp.Or(err, k.loadRequests(ctx))
+}
+
+// extend sends a version to the machines before clients can learn of it, since their orders will name it.
+func (k *Keeper) extend(v *roster.Version) {
+	k.mu.Lock()
+	k.chain = append(k.chain, link{v.Digest, fmt.Sprint(v.Roots, v.Address, v.Stay), v.Encode()})
+	peers := slices.Collect(maps.Values(k.peers))
+	k.mu.Unlock()
+	for _, p := range peers {
+		p.catchUp()
+	}
+	k.Access.Roster.Store(v)
+}
+
+// links returns the chain, of which no part ever changes.
+func (k *Keeper) links() []link {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.chain
+}
+
+func findDigest(chain []link, digest string) (serial uint64) {
+	return uint64(1 + slices.IndexFunc(chain, func(l link) bool { return l.digest == digest }))
+}
+
+// save writes a version or the draft. It may use the disk's reserve, since a version may lock a thief out.
+func (k *Keeper) save(ctx context.Context, actor string, v *roster.Version, isDraft bool) error {
+	signers := make(map[string][]byte)
+	for _, r := range v.ListJudges(k.newest()) {
+		maps.Copy(signers, v.SignedBy(r))
+	}
+	key, record := keyOf(0), &auditpb.Record{
+		Actor: actor, Action: "roster.draft",
+		Subject: fmt.Sprint("roster/", v.Serial),
+	}
+	record.Detail = v.Digest + ", signed by " + cmp.Or(strings.Join(slices.Sorted(maps.Keys(signers)), ", "), "nobody")
+	if ctx = store.Urgent(context.WithoutCancel(ctx)); !isDraft {
+		key, record.Action, record.Statement = keyOf(v.Serial), "roster.set", v.Encode()
+	}
+	return k.db().Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Audit(record)
+		return errors.Join(err, tx.SetMeta(ctx, key, base64.StdEncoding.EncodeToString(v.Encode())))
+	})
+}
+
+// Inherit takes a version from the parent, or nil, and returns the newest serial.
+func (k *Keeper) Inherit(encoded []byte) uint64 {
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	if v, err := roster.Follow(k.newest(), encoded); err == nil { // Others are for the embedded agent.
+		if err := k.save(k.Life, "overlord/"+k.Parent.Name, v, false); err != nil {
+			k.Log.Error("roster not stored; the parent sends it again after a restart", "error", err)
+		}
+		k.extend(v)
+		k.Background.Go(k.Jobs.Review)
+	}
+	return k.newest().Number()
+}
+
+// ProposeRoster implements RosterServiceHandler.
+func (k *Keeper) ProposeRoster(
+	ctx context.Context, r *connect.Request[apipb.SignedRoster],
+) (*connect.Response[apipb.SignedRoster], error) {
+	v, err := roster.Open(r.Msg.Version)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	if serial := findDigest(k.links(), v.Digest); serial > 0 {
+		return connect.NewResponse(&apipb.SignedRoster{Version: k.links()[serial-1].encoded}), nil
+	}
+	v = v.Trim(k.newest())
+	if err := k.admitVersionLocked(ctx, v); err != nil {
+		return nil, err
+	}
+	if k.draft != nil && k.draft.Digest == v.Digest {
+		v, _ = k.draft.With(v.Signatures()...) // They are for this text.
+		v = v.Trim(k.newest())
+	}
+	isDraft := v.CheckQuorums(k.newest()) != nil
+	if isDraft && k.Parent != nil {
+		return nil, call.Errorf(call.Invalid, "the top overlord keeps the roster's drafts; give the command there")
+	}
+	if err := k.save(ctx, caller.From(ctx).Actor(), v, isDraft); err != nil {
+		return nil, err
+	}
+	if k.draft = v; !isDraft {
+		k.draft = nil
+		k.extend(v)
+		k.Jobs.Review()
+	}
+	return connect.NewResponse(&apipb.SignedRoster{Version: v.Encode()}), nil
+}
+
+func (k *Keeper) admitVersionLocked(ctx context.Context, v *roster.Version) (err error) {
+	newest := k.newest()
+	if err := v.CheckPlace(newest); err != nil {
+		if errors.Is(err, roster.ErrFork) {
+			k.raiseFork(ctx, err.Error())
+		}
+		return call.Errorf(call.Conflict, "%v; see: dominion roster show", err)
+	}
+	switch {
+	case k.draft != nil && k.draft.Digest == v.Digest && len(v.Signatures()) > 0:
+	case newest == nil && k.Parent != nil:
+		err = call.Errorf(call.Invalid, "the roster comes from the top overlord; give the command there")
+	case newest == nil:
+		_, err = k.Access.Admit(ctx, policy.BeginRoster, v.Digest)
+	case len(v.SignedBy(newest.Roster)) == 0 && !slices.Contains(newest.Keepers, caller.From(ctx).Name):
+		err = call.Errorf(call.Denied, "only a keeper may propose a version")
+	}
+	return err
+}
+
+// mayRead reports whether the caller may see a roster, which names people and machines.
+func mayRead(ctx context.Context, v *roster.Version) bool {
+	c := caller.From(ctx)
+	return v != nil && (v.Has(c.Name) || !c.Limited() && caller.ViewOf(ctx).HasAll(policy.Names))
+}
+
+// ReadRoster implements RosterServiceHandler.
+func (k *Keeper) ReadRoster(
+	ctx context.Context, r *connect.Request[apipb.ReadRosterRequest],
+) (*connect.Response[apipb.SignedRoster], error) {
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	out, serial := new(apipb.SignedRoster), r.Msg.Serial
+	switch chain := k.links(); {
+	case !mayRead(ctx, k.newest()) && !mayRead(ctx, k.draft):
+	case serial == 0 && k.draft != nil:
+		out.Version = k.draft.Encode()
+	case serial > 0 && serial <= uint64(len(chain)):
+		out.Version = chain[serial-1].encoded
+	}
+	return connect.NewResponse(out), nil
+}
+
+// ForgetRoster implements RosterServiceHandler.
+func (k *Keeper) ForgetRoster(
+	ctx context.Context, _ *connect.Request[apipb.RosterEmpty],
+) (*connect.Response[apipb.RosterEmpty], error) {
+	if !caller.From(ctx).Local {
+		return nil, call.Errorf(call.Denied, "only root on the overlord's host may remove its roster")
+	}
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	ctx = context.WithoutCancel(ctx)
+	if err := k.db().Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Audit(&auditpb.Record{Actor: caller.From(ctx).Actor(), Action: "roster.forget", Subject: "roster"})
+		for serial := range k.newest().Number() + 1 {
+			err = errors.Join(err, tx.DeleteMeta(ctx, keyOf(serial)))
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.chain, k.draft = nil, nil
+	k.Access.Roster.Store(nil)
+	return connect.NewResponse(new(apipb.RosterEmpty)), nil
+}
+
+// WithHeader names the newest version in each response, so that an order needs no further request.
+func (k *Keeper) WithHeader(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if v := k.newest(); mayRead(r.Context(), v) {
+			w.Header().Set(roster.Header, fmt.Sprint(v.Serial, " ", v.Digest))
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// ServeSuccessor answers anybody who knows a digest, if the fleet has moved since that version.
+func (k *Keeper) ServeSuccessor(w http.ResponseWriter, r *http.Request) {
+	chain := k.links()
+	serial := findDigest(chain, strings.TrimPrefix(r.URL.Path, roster.Path))
+	if serial == 0 || !slices.ContainsFunc(chain[serial:], func(l link) bool { return l.home != chain[serial-1].home }) {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	_, _ = w.Write(chain[serial].encoded) // It fails only if the machine has left.
+}

@@ -1,0 +1,213 @@
+package rosters
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/roster"
+	"dominion/internal/session"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+const (
+	// maxInFlight limits the unanswered bytes of one session, whose queue would overflow at 4 MiB.
+	maxInFlight = 2 << 20
+	surveyTime  = 8 * time.Second
+)
+
+// peer is the newest session of a machine, and the session.Waiter of its versions.
+type peer struct {
+	k        *Keeper
+	session  *session.Session
+	state    atomic.Pointer[roster.State]
+	inFlight atomic.Int64 // It counts calls.
+	hasMore  atomic.Bool
+
+	sending sync.Mutex
+	sent    string // The version with this digest was the last.
+}
+
+// Learn notes what a machine says of its roster, and sends the versions that it lacks. A new session must come here
+// before it gets a call.
+func (k *Keeper) Learn(s *session.Session, state []byte) {
+	k.mu.Lock()
+	if delete(k.peers, s.Peer().Name); !s.PeerHas(session.FeatureRoster) || len(state) == 0 && s.Peer().
+		Role != pki.Overlord {
+		k.mu.Unlock()
+		return
+	}
+	p := &peer{k: k, session: s}
+	p.state.Store(new(roster.ParseState(state)))
+	k.peers[s.Peer().Name] = p
+	k.mu.Unlock()
+	p.catchUp()
+}
+
+func (p *peer) catchUp() {
+	p.sending.Lock()
+	defer p.sending.Unlock()
+	chain, state := p.k.links(), p.state.Load()
+	has := uint64(len(chain))
+	if serial := findDigest(chain, state.Digest); serial > 0 && state.Serial == 0 {
+		has = serial - 1
+	} else if serial > 0 {
+		has = serial
+	}
+	if p.session.Peer().Role == pki.Overlord {
+		has = min(has, state.Kept)
+	}
+	for _, l := range chain[max(has, findDigest(chain, p.sent)):] {
+		if p.hasMore.Store(true); p.inFlight.Load()*int64(len(l.encoded)) > maxInFlight {
+			return
+		}
+		// These are the fields method and args of a Call, without a copy of the version for each machine.
+		head := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), session.MethodRoster)
+		head = protowire.AppendVarint(protowire.AppendTag(head, 2, protowire.BytesType), uint64(len(l.encoded)))
+		if p.inFlight.Add(1); p.session.Start(p.k.CallID.Add(1), p, head, l.encoded) != nil {
+			p.inFlight.Add(-1)
+			return
+		}
+		p.sent = l.digest
+	}
+	p.hasMore.Store(false)
+}
+
+// Result implements session.Waiter.
+func (p *peer) Result(s *session.Session, _ uint64, body []byte) {
+	if r, err := session.DecodeResult(body); err == nil && len(r.Output) > 0 {
+		p.state.Store(new(roster.ParseState(r.Output)))
+	}
+	if why := fleet.ResultError(body); why != "" {
+		p.k.Log.Warn("a machine refuses a version of the roster", "machine", s.Peer().Name, "why", why)
+	}
+	p.inFlight.Add(-1)
+}
+
+// Lost implements session.Waiter.
+func (*peer) Lost(*session.Session, uint64, error) {}
+
+// listPeers returns a copy of the map.
+func (k *Keeper) listPeers() map[string]*peer {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return maps.Clone(k.peers)
+}
+
+// groupOwn returns the machines that are directly below this overlord, by their states.
+func (k *Keeper) groupOwn() map[roster.State][]string {
+	peers, by := k.listPeers(), make(map[roster.State][]string)
+	for _, name := range k.Fleet.Names() {
+		var state roster.State
+		p, s := peers[name], k.Fleet.Session(name)
+		if p != nil {
+			state = *p.state.Load()
+		}
+		state.Kept, state.IsAway, state.IsTooOld = 0, s == nil, s != nil && !s.PeerHas(session.FeatureRoster)
+		state.IsUnknown = state.IsUnknown || p == nil && s == nil
+		by[state] = append(by[state], name)
+	}
+	return by
+}
+
+// Survey returns the states of the whole branch, as far as the caller may know its machines.
+func (k *Keeper) Survey(ctx context.Context) (all []roster.Holders) {
+	limit := surveyTime
+	if end, ok := ctx.Deadline(); ok { // The parent must still get the rest.
+		limit = min(limit, time.Until(end)*3/4)
+	}
+	ctx, stop := context.WithTimeout(ctx, limit)
+	defer stop()
+	by, subs := k.groupOwn(), k.Fleet.Subs()
+	answers := make([][]roster.Holders, len(subs))
+	var asking sync.WaitGroup
+	for i, sub := range subs {
+		asking.Go(func() { answers[i] = k.askBranch(ctx, sub) })
+	}
+	asking.Wait()
+	for _, h := range slices.Concat(answers...) {
+		names, _ := target.Unfold(h.Machines) // The client names the machines of which it hears nothing.
+		by[h.State] = append(by[h.State], names...)
+	}
+	for state, names := range by {
+		slices.Sort(names)
+		if names = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(names)); len(names) > 0 {
+			all = append(all, roster.Holders{State: state, Machines: target.Fold(names)})
+		}
+	}
+	return all
+}
+
+func (k *Keeper) askBranch(ctx context.Context, sub string) (below []roster.Holders) {
+	s, state := k.Fleet.Session(sub), roster.State{IsAway: true, IsUnknown: true}
+	if s != nil && !s.PeerHas(session.FeatureRoster) {
+		state = roster.State{IsTooOld: true}
+	} else if s != nil && fleet.CallJSON(ctx, s, session.MethodRosters, struct{}{}, &below) == nil {
+		return below[:min(len(below), maxStates)]
+	}
+	return []roster.Holders{{State: state, Machines: target.Fold(k.Routes.MachinesBelow(sub))}}
+}
+
+// maxStates limits the answer of one sub-overlord.
+const maxStates = 64
+
+// RosterStates implements RosterServiceHandler.
+func (k *Keeper) RosterStates(
+	ctx context.Context, _ *connect.Request[apipb.RosterEmpty],
+) (*connect.Response[apipb.RosterStatesResponse], error) {
+	states, err := json.Marshal(k.Survey(ctx))
+	return connect.NewResponse(&apipb.RosterStatesResponse{States: states}), err
+}
+
+// Notices names the connected machines on which the roster is not in force.
+func (k *Keeper) Notices() (out []*apipb.Notice) {
+	newest, chain := k.newest(), k.links()
+	if newest == nil && len(k.listPeers()) == 0 {
+		return nil
+	}
+	say := func(level, text string) {
+		out = append(out, &apipb.Notice{Subject: "roster", Level: level, Text: text})
+	}
+	by := make(map[string][]string)
+	for state, names := range k.groupOwn() {
+		what := ""
+		switch {
+		case state.IsAway:
+		case state.Problem != "":
+			what = "%s cannot use or keep the roster; see: dominion roster status"
+		case state.Serial > 0 && findDigest(chain, state.Digest) == 0:
+			what = "this overlord lacks the roster of %s; see: dominion roster status"
+		case state.Serial == 0 && newest != nil:
+			what = "the roster does not protect %s; see: dominion roster status"
+			names = slices.DeleteFunc(names, newest.IsExempt)
+		}
+		if what != "" && len(names) > 0 {
+			by[what] = append(by[what], names...)
+		}
+	}
+	if newest != nil {
+		say(apipb.NoticeInfo, fmt.Sprintf("version %d (%s)", newest.Serial, roster.Shorten(newest.Digest)))
+	}
+	if newest != nil && !slices.Contains(newest.Roots, k.Keys.Pin()) {
+		say(apipb.NoticeWarning, "the roster does not name this overlord's root key; see: dominion roster move --help")
+	}
+	for _, what := range slices.Sorted(maps.Keys(by)) {
+		slices.Sort(by[what])
+		say(apipb.NoticeWarning, fmt.Sprintf(what, truncate.Marked(target.Fold(by[what]), 200)))
+	}
+	return out
+}

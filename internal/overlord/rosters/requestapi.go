@@ -1,0 +1,272 @@
+package rosters
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/approval"
+	"dominion/internal/job"
+	"dominion/internal/mask"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/phrase"
+	"dominion/internal/roster"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+const (
+	// MaxRequest is the size of the service's largest message in bytes.
+	MaxRequest = 2 << 20
+	maxOpen    = 20   // One author has so many open requests.
+	maxKept    = 2000 // And so many of the last two days.
+	filePiece  = 1 << 20
+)
+
+// AskApproval implements RosterServiceHandler.
+func (k *Keeper) AskApproval(
+	ctx context.Context, req *connect.Request[apipb.ApprovalRequest],
+) (*connect.Response[apipb.ApprovalRequest], error) {
+	now, c, v := time.Now(), caller.From(ctx), k.newest()
+	m := &apipb.ApprovalRequest{
+		Evidence: req.Msg.Evidence, Call: req.Msg.Call, Schedule: req.Msg.Schedule, Comment: req.Msg.Comment,
+		CreatedMs: now.UnixMilli(), ExpiresMs: now.Add(roster.MaxWait).UnixMilli(),
+	}
+	opened, err := k.assess(m, v)
+	if err != nil {
+		return nil, err
+	} else if opened.Author != c.Name {
+		return nil, call.Errorf(call.Denied, "the request of %s was sent by %s", opened.Author, c.Identity)
+	}
+	summarize(m, opened)
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	r := &request{id: opened.ID(), evidence: opened.Evidence, judgedBy: v, isSaved: true}
+	if known := k.requests.all[r.id]; known != nil {
+		return connect.NewResponse(withoutWork(known.stored)), nil
+	}
+	if err = k.checkShareLocked(c.Name); err == nil && m.Call != nil {
+		_, err = k.planLocked(ctx, r, m)
+	}
+	if err == nil {
+		err = k.saveRequest(ctx, r.id, m, &auditpb.Record{Actor: c.Actor(), Action: "request", Detail: m.Summary})
+	}
+	if err != nil {
+		r.files.End()
+		return nil, err
+	}
+	k.useLocked(r, m)
+	return connect.NewResponse(withoutWork(m)), nil
+}
+
+// summarize leaves the arguments out, since the text goes to alerts and stays on the log.
+func summarize(m *apipb.ApprovalRequest, r *approval.Request) {
+	switch r.Kind {
+	case roster.Order:
+		m.Job, m.ExpiresMs = r.Order.Job.String(), min(m.ExpiresMs, r.Order.Expiry.UnixMilli())
+		m.Summary = r.Method + " on " + target.Fold(r.Names)
+	case roster.Schedule:
+		m.Summary = "the schedule " + r.Schedule.Name + " on " + r.Schedule.DescribeTarget()
+	default:
+		m.ExpiresMs = min(m.ExpiresMs, r.UntilMs)
+		length := phrase.Duration(time.Duration(r.UntilMs-r.FromMs) * time.Millisecond)
+		m.Summary = fmt.Sprintf("%s of %.100s on %s", length, r.Methods, r.Targets)
+	}
+	m.Summary = truncate.Line(m.Summary, 300)
+}
+
+func (k *Keeper) checkShareLocked(author string) error {
+	open, kept := 0, 0
+	for _, r := range k.requests.all {
+		if r.evidence.Author != author {
+			continue
+		}
+		if kept++; r.stored.State == roster.Waiting {
+			open++
+		}
+	}
+	if open >= maxOpen || kept >= maxKept {
+		return call.Errorf(call.TooMany, "%s has %d waiting requests, and %d in two days; see: dominion approve",
+			author, open, kept)
+	}
+	return nil
+}
+
+// selectLocked returns the caller's requests whose id begins with a word, or whose job it is, oldest first.
+func (k *Keeper) selectLocked(ctx context.Context, word string) (found []*request) {
+	c := caller.From(ctx)
+	for id, r := range k.requests.all {
+		if (strings.HasPrefix(id, word) || word == r.stored.Job) &&
+			(c.Local || c.Name == r.evidence.Author || slices.Contains(r.stored.Approvers, c.Name)) {
+			found = append(found, r)
+		}
+	}
+	slices.SortFunc(found, func(a, b *request) int {
+		return cmp.Or(cmp.Compare(a.stored.CreatedMs, b.stored.CreatedMs), cmp.Compare(a.id, b.id))
+	})
+	return found
+}
+
+func (k *Keeper) findLocked(ctx context.Context, word string) (*request, error) {
+	found := k.selectLocked(ctx, word)
+	if len(found) > 1 || word == "" {
+		return nil, call.Errorf(call.Invalid, "%.40q is too short for one request; see: dominion approve", word)
+	} else if len(found) == 0 {
+		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you; see: dominion approve", word)
+	}
+	return found[0], nil
+}
+
+// ListRequests implements RosterServiceHandler.
+func (k *Keeper) ListRequests(
+	ctx context.Context, req *connect.Request[apipb.ListRequestsRequest],
+) (*connect.Response[apipb.ListRequestsResponse], error) {
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	if _, err := k.findLocked(ctx, req.Msg.Id); err != nil && (req.Msg.Id != "" || req.Msg.Whole) {
+		return nil, err
+	}
+	out := new(apipb.ListRequestsResponse)
+	for _, r := range k.selectLocked(ctx, req.Msg.Id) {
+		if out.Requests = append(out.Requests, withoutWork(r.stored)); req.Msg.Whole {
+			out.Requests[0] = r.stored
+		}
+	}
+	return connect.NewResponse(out), nil
+}
+
+// AnswerRequest implements RosterServiceHandler.
+func (k *Keeper) AnswerRequest(
+	ctx context.Context, req *connect.Request[apipb.AnswerRequestRequest],
+) (*connect.Response[apipb.ApprovalRequest], error) {
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	r, err := k.findLocked(ctx, req.Msg.Id)
+	switch c := caller.From(ctx); {
+	case err != nil:
+	case r.stored.State == roster.Started || k.hasStarted(ctx, r):
+		err = call.Errorf(call.Conflict, "its order has started; to stop it: dominion job cancel %s", r.stored.Job)
+	case !r.isOpen() || len(req.Msg.Approval) > 0 && r.stored.State != roster.Waiting:
+		err = call.Errorf(call.Conflict, "the request %s no longer waits: %s", r.id, r.stored.Detail)
+	case len(req.Msg.Approval) > 0:
+		err = k.approveLocked(ctx, r, req.Msg.Approval)
+	case r.evidence.Kind == roster.Schedule && r.stored.State == roster.Approved:
+		err = call.Errorf(call.Conflict, "the schedule is approved; see: dominion schedule stop")
+	default:
+		detail := map[bool]string{true: "withdrawn by ", false: "rejected by "}[c.Name == r.evidence.Author] + c.Name
+		if reason := truncate.Line(mask.Text(req.Msg.Reason), call.MaxComment); reason != "" {
+			detail += ": " + reason
+		}
+		k.closeLocked(ctx, r, c.Actor(), roster.Rejected, detail)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(withoutWork(r.stored)), nil
+}
+
+func (k *Keeper) approveLocked(ctx context.Context, r *request, signature []byte) error {
+	c, v := caller.From(ctx), k.newest()
+	e, err := r.evidence.WithApproval(signature)
+	switch {
+	case err != nil:
+		return call.Errorf(call.Invalid, "%v", err)
+	case v == nil || v.ListApprovals(e)[c.Name] == nil:
+		return call.Errorf(call.Denied, "an approval needs your own key of the roster, and another author")
+	case v.ListApprovals(r.evidence)[c.Name] != nil:
+		return nil
+	}
+	m := proto.CloneOf(r.stored)
+	m.Evidence = e.Encoded
+	if _, err := k.assess(m, v); err != nil {
+		return err
+	}
+	record := &auditpb.Record{Actor: c.Actor(), Action: "request.approved", Detail: m.Summary}
+	if err := k.saveRequest(ctx, r.id, m, record); err != nil {
+		return err
+	}
+	r.evidence = e
+	k.useLocked(r, m)
+	return nil
+}
+
+// ReadRequestFile implements RosterServiceHandler.
+func (k *Keeper) ReadRequestFile(
+	ctx context.Context, req *connect.Request[apipb.ReadRequestFileRequest],
+) (*connect.Response[apipb.ReadRequestFileResponse], error) {
+	digest, err := blob.ParseDigest(req.Msg.Digest)
+	if err != nil || req.Msg.Offset < 0 {
+		return nil, call.Errorf(call.Invalid, "give a digest and an offset")
+	}
+	copies, order, err := k.findFiles(ctx, req.Msg.Id)
+	if err != nil {
+		return nil, err
+	}
+	f, _, err := copies.Open(ctx, caller.From(ctx).Identity, digest, order)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if _, err := f.Seek(req.Msg.Offset, io.SeekStart); err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	data, err := io.ReadAll(io.LimitReader(f, filePiece))
+	return connect.NewResponse(&apipb.ReadRequestFileResponse{Data: data}), err
+}
+
+func (k *Keeper) findFiles(ctx context.Context, id string) (_ files.Copies, order string, _ error) {
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	r, err := k.findLocked(ctx, id)
+	if err != nil {
+		return nil, "", err
+	}
+	if r.files == nil && r.stored.Call != nil {
+		_, err = k.planLocked(k.actAsAuthor(ctx, r.stored), r, r.stored)
+	}
+	return r.files, r.stored.Job, err
+}
+
+// AdmitOrder refuses an order as a whole that the roster denies on a machine, or whose request was rejected.
+func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
+	if k.newest() == nil {
+		return nil
+	}
+	signer, _ := k.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Time{}) // The order was just verified.
+	req, claim := p.PolicyRequest(), roster.Bind(p.Evidence, roster.Order, p.Signed.Order, signer.Leaf)
+	verdict := k.judge.AskRoster(&judge.Work{
+		Operator: p.Operator, Claim: claim, Rights: req.Calls, Count: req.Count, Starts: req.At, Machines: p.Machines(),
+	})
+	err, stages := verdict.Err(), ""
+	if p.Rollout != nil {
+		stages = p.Rollout.Rules.String()
+	}
+	if claim.Evidence != nil && claim.Stages != stages {
+		err = call.Errorf(call.Denied, "the stages are not the signed ones")
+	}
+	for e := claim.Evidence; e != nil; e = e.Right {
+		if why, is := k.Access.EndedRequests.Load(e.ID()); is {
+			err = call.Errorf(call.Denied, "the request %s is over: %s", e.ID(), why)
+		}
+	}
+	if err != nil {
+		k.Access.AuditDenied(ctx, caller.From(ctx), p.Order.Method, p.Order.Job.String(), call.DetailOf(err))
+	} else if verdict.IsEmergency {
+		err = k.raiseAlarm(ctx, "emergency-"+claim.ID(), fmt.Sprintf("%s uses the line for emergencies: %s on %.300s; job %s",
+			p.Operator, p.Order.Method, p.FoldedMachines(), p.Order.Job))
+	}
+	return err
+}

@@ -1,0 +1,285 @@
+package rosters
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/approval"
+	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/files"
+	"dominion/internal/roster"
+	"dominion/internal/store"
+)
+
+const (
+	metaRequests = "request/" // The id follows. The value is a sealed apipb.ApprovalRequest in base64.
+	// headStart lets an author who waits start her order herself, since only its sender gets live output.
+	headStart = 3 * time.Second
+)
+
+// requests holds the requests of the last day.
+type requests struct {
+	forkAt atomic.Int64 // A fork was last reported at this Unix time.
+
+	mu       sync.Mutex
+	all      map[string]*request
+	eventsAt time.Time // The events were up to date then. It is zero after a change.
+}
+
+// request is the state of one request. requests.mu guards it.
+type request struct {
+	id       string
+	stored   *apipb.ApprovalRequest // It is replaced, and never changed.
+	evidence *roster.Evidence
+	changed  time.Time
+	isSaved  bool
+	judgedBy *roster.Version
+	files    files.Copies // They stay on the disk while it waits.
+	planned  time.Time    // Its order has last passed the overlord's checks then.
+}
+
+// isOpen reports whether the request may still have an effect through this overlord.
+func (r *request) isOpen() bool {
+	return r.stored.State == roster.Waiting || r.stored.State == roster.Approved
+}
+
+func (k *Keeper) loadRequests(ctx context.Context) error {
+	k.requests.all = make(map[string]*request)
+	texts, err := k.db().MetaBelow(ctx, metaRequests)
+	for _, text := range texts {
+		m := new(apipb.ApprovalRequest)
+		sealed, _ := base64.StdEncoding.DecodeString(text) // A damaged one does not open.
+		plain, bad := k.db().SealKey().Open([]byte(metaRequests), sealed)
+		bad = cmp.Or(bad, proto.Unmarshal(plain, m))
+		e, invalid := roster.OpenEvidence(m.Evidence)
+		if bad = cmp.Or(bad, invalid); bad != nil {
+			k.Log.Error("a stored request is not used", "error", bad)
+			continue
+		}
+		r := &request{id: e.ID(), evidence: e}
+		k.useLocked(r, m)
+		r.isSaved = true
+	}
+	return err
+}
+
+func (k *Keeper) useLocked(r *request, m *apipb.ApprovalRequest) {
+	r.stored, r.changed, k.requests.all[r.id], k.requests.eventsAt = m, time.Now(), r, time.Time{}
+	if m.State == roster.Rejected || m.State == roster.Ended {
+		k.Access.EndedRequests.Store(r.id, m.Detail)
+	}
+	if !r.isOpen() {
+		r.files.End()
+		r.files = nil
+	}
+}
+
+// saveRequest writes a state, and its audit record unless that is nil.
+func (k *Keeper) saveRequest(ctx context.Context, id string, m *apipb.ApprovalRequest, record *auditpb.Record) error {
+	plain, err := proto.Marshal(m)
+	if err != nil {
+		return call.Errorf(call.Invalid, "%v", err)
+	}
+	text := base64.StdEncoding.EncodeToString(k.db().SealKey().Seal([]byte(metaRequests), plain))
+	ctx = context.WithoutCancel(ctx)
+	return k.db().Update(ctx, func(tx *store.Tx) (err error) {
+		if record != nil {
+			record.Subject, record.Statement = metaRequests+id, m.Evidence
+			_, err = tx.Audit(record)
+		}
+		return errors.Join(err, tx.SetMeta(ctx, metaRequests+id, text))
+	})
+}
+
+// closeLocked drops a request's arguments. It takes effect even if the store fails, and Tend then tries again.
+func (k *Keeper) closeLocked(ctx context.Context, r *request, actor, state, detail string) {
+	m := withoutWork(r.stored)
+	m.State, m.Detail = state, detail
+	k.useLocked(r, m)
+	var record *auditpb.Record
+	if state != roster.Started { // The order has its own.
+		record = &auditpb.Record{Actor: actor, Action: "request." + state, Detail: detail}
+	}
+	r.isSaved = k.saveRequest(store.Urgent(ctx), r.id, m, record) == nil
+	if r.evidence.Kind == roster.Right {
+		k.Jobs.Review()
+	}
+}
+
+func withoutWork(m *apipb.ApprovalRequest) *apipb.ApprovalRequest {
+	return &apipb.ApprovalRequest{
+		Evidence: m.Evidence, Comment: m.Comment, State: m.State, Detail: m.Detail, CreatedMs: m.CreatedMs,
+		ExpiresMs: m.ExpiresMs, Job: m.Job, Summary: m.Summary, Approvers: m.Approvers,
+	}
+}
+
+// listKnown returns the sorted machines of the whole tree.
+func (k *Keeper) listKnown() []string {
+	known := slices.Clone(k.Fleet.Names())
+	for _, sub := range k.Fleet.Subs() {
+		known = append(known, k.Routes.MachinesBelow(sub)...)
+	}
+	slices.Sort(known)
+	return slices.Compact(known)
+}
+
+// assess sets a request's state, and who may answer it, by a version. It fails if no approval can help.
+func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.Request, error) {
+	if v == nil {
+		return nil, call.Errorf(call.NotFound, "this overlord has no roster; see: dominion roster status")
+	}
+	opened, err := approval.Open(m, k.Trust)
+	if err == nil {
+		err = v.CheckAuthor(roster.Claim{Evidence: opened.Evidence})
+	}
+	if err != nil {
+		return nil, err
+	}
+	var verdict *roster.Verdict
+	isOfUse := true
+	if opened.Kind == roster.Right {
+		verdict, isOfUse = v.DecideRight(opened.Evidence, k.Jobs.Methods.Schemas(), k.listKnown())
+	} else {
+		verdict = v.Decide(opened.Evidence, opened.DescribeWork(k.Access.Versions, k.listKnown()))
+	}
+	switch {
+	case !isOfUse:
+		return nil, call.Errorf(call.Invalid, "no approval would give %s more of these methods on these machines; "+
+			"see: dominion roster show", opened.Author)
+	case verdict.IsHopeless:
+		return nil, verdict.Err()
+	}
+	given := slices.Sorted(maps.Keys(v.ListApprovals(opened.Evidence)))
+	if m.State, m.Detail = roster.Approved, "approved by "+strings.Join(given, ", "); verdict.Denied == nil {
+		m.Approvers = slices.DeleteFunc(slices.Clone(m.Approvers), func(name string) bool { return !v.Has(name) })
+		return opened, nil
+	}
+	if m.State, m.Detail = roster.Waiting, verdict.Why; given != nil {
+		m.Detail += "; so far approved by " + strings.Join(given, ", ")
+	}
+	m.Approvers = slices.Compact(slices.Sorted(slices.Values(append(given, verdict.Approvers...))))
+	return opened, nil
+}
+
+// actAsAuthor returns the context of a request by an order's signer.
+func (k *Keeper) actAsAuthor(ctx context.Context, m *apipb.ApprovalRequest) context.Context {
+	signer, _ := k.Trust.VerifyRaw([][]byte{m.Call.OperatorCert}, time.Time{}) // The plan checks it again.
+	return caller.With(ctx, caller.Caller{
+		Identity: signer.Identity, Cert: signer.Leaf, Root: k.Keys.RootCert, Rights: k.Access,
+	})
+}
+
+// planLocked makes the overlord's own checks of a waiting order.
+func (k *Keeper) planLocked(ctx context.Context, r *request, m *apipb.ApprovalRequest) (*job.Plan, error) {
+	req := proto.CloneOf(m.Call)
+	req.Evidence = m.Evidence
+	p, err := k.Jobs.PlanAhead(ctx, req, r.evidence.Stages)
+	if r.planned = time.Now(); err == nil && r.files == nil {
+		r.files = k.Files.BeginAll(p)
+	}
+	return p, err
+}
+
+// Tend ends the requests that can no longer be granted, starts approved orders, and keeps the events up to date.
+func (k *Keeper) Tend(ctx context.Context) error {
+	chain := k.links()
+	for name, p := range k.listPeers() {
+		if p.hasMore.Load() && p.session.Err() == nil {
+			p.catchUp()
+		}
+		if s := p.state.Load(); s.Serial > 0 && s.Serial <= uint64(len(chain)) && s.Digest != chain[s.Serial-1].digest {
+			k.raiseFork(ctx, fmt.Sprintf("%v, %d: %s has %s", roster.ErrFork, s.Serial, name, roster.Shorten(s.Digest)))
+		}
+	}
+	if k.Storage.Held() {
+		return nil
+	}
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	var err error
+	for id, r := range k.requests.all {
+		switch {
+		case r.isOpen():
+			k.reviewLocked(ctx, r)
+		case !r.isSaved:
+			r.isSaved = k.saveRequest(store.Urgent(ctx), id, r.stored, nil) == nil
+		case time.Since(time.UnixMilli(r.stored.CreatedMs)) > 2*roster.MaxWait:
+			delete(k.requests.all, id)
+			k.Access.EndedRequests.Delete(id)
+			err = k.db().Update(ctx, func(tx *store.Tx) error { return tx.DeleteMeta(ctx, metaRequests+id) })
+		}
+	}
+	return errors.Join(err, k.updateEventsLocked(ctx))
+}
+
+// reviewLocked asks all grounds about an open request.
+func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
+	var err error
+	switch v := k.newest(); {
+	case k.hasStarted(ctx, r):
+		k.closeLocked(ctx, r, "", roster.Started, r.stored.Detail)
+		return
+	case time.Now().UnixMilli() > r.stored.ExpiresMs:
+		err = errors.New("its time is over")
+	case r.stored.CreatedMs < k.Storage.Restore().Ended.UnixMilli():
+		err = errors.New("the overlord was restored, and it may have been rejected since the backup")
+	case r.judgedBy != v || v == nil:
+		m := proto.CloneOf(r.stored)
+		if _, err = k.assess(m, v); err == nil {
+			k.useLocked(r, m)
+			r.judgedBy = v
+		}
+	}
+	if err == nil && r.stored.Call != nil {
+		err = k.advanceOrderLocked(k.actAsAuthor(ctx, r.stored), r)
+	}
+	switch call.CodeOf(err) {
+	case call.OK, call.Busy, call.Unavailable, call.Repeated:
+	default:
+		if ctx.Err() == nil {
+			k.closeLocked(ctx, r, k.Actor(), roster.Ended, call.DetailOf(err))
+		}
+	}
+}
+
+func (k *Keeper) hasStarted(ctx context.Context, r *request) bool {
+	if r.stored.Job == "" || r.stored.State != roster.Approved {
+		return false
+	}
+	_, _, err := k.Jobs.Find(ctx, r.stored.Job)
+	return err == nil
+}
+
+// settleTime is how long after its start an overlord waits for its machines, and for their methods.
+const settleTime = 15 * time.Second
+
+func (k *Keeper) advanceOrderLocked(ctx context.Context, r *request) error {
+	isFromBefore := r.stored.CreatedMs < k.Started.UnixMilli()
+	isDue := r.stored.State == roster.Approved && time.Since(r.changed) > headStart
+	if isFromBefore && time.Since(k.Started) < settleTime || !isDue && time.Since(r.planned) < headStart {
+		return nil
+	}
+	p, err := k.planLocked(ctx, r, r.stored)
+	if err != nil || !isDue {
+		return err
+	}
+	if err = k.Jobs.StartUnwatched(ctx, p); err == nil {
+		k.closeLocked(ctx, r, "", roster.Started, r.stored.Detail)
+	}
+	return err
+}

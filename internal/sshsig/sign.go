@@ -1,0 +1,132 @@
+package sshsig
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/ssh"
+
+	"dominion/internal/input"
+	"dominion/internal/sshagent"
+)
+
+// Signer signs with one key of this user.
+type Signer struct {
+	Key  Key
+	File string // It is empty if the key is in ssh-agent.
+}
+
+// Find returns one of the wanted keys. It prefers ssh-agent, which needs no passphrase, and then tries the files.
+func Find(wanted []Key, files []string) (Signer, bool) {
+	loaded := sshagent.ListKeys()
+	if at := slices.IndexFunc(wanted, func(k Key) bool { return slices.Contains(loaded, string(k)) }); at >= 0 {
+		return Signer{Key: wanted[at]}, true
+	}
+	for _, file := range files {
+		file = strings.TrimSuffix(file, ".pub")
+		_, missing := os.Stat(file)
+		if key, err := KeyOf(file); missing == nil && err == nil && slices.Contains(wanted, key) {
+			return Signer{key, file}, true
+		}
+	}
+	return Signer{}, false
+}
+
+// ReadFile reads a file with keys or a signature, in any usual encoding.
+func ReadFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, sshagent.MaxKeyFile+1))
+	if err == nil && len(text) > sshagent.MaxKeyFile {
+		err = fmt.Errorf("%s has more than %d KiB", path, sshagent.MaxKeyFile>>10)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return input.Text(text)
+}
+
+// KeyOf returns the public key for either file of a pair.
+func KeyOf(path string) (Key, error) {
+	text, err := ReadFile(strings.TrimSuffix(path, ".pub") + ".pub")
+	if err == nil {
+		return ParseKey(string(text))
+	}
+	if private := readUnlocked(path); private != nil {
+		return Key(private.PublicKey().Marshal()), nil
+	}
+	return "", err
+}
+
+// readUnlocked returns nil unless a file has a private key that needs neither a passphrase nor a token.
+func readUnlocked(path string) ssh.Signer {
+	text, _ := ReadFile(path) // An unreadable file does not parse.
+	private, _ := ssh.ParsePrivateKey(text)
+	return private
+}
+
+// NeedsTouch reports whether the key is on a FIDO2 token.
+func (s Signer) NeedsTouch() bool { return strings.HasPrefix(s.Key.String(), "sk-") }
+
+// Sign returns a signature that Verify accepts.
+func (s Signer) Sign(ctx context.Context, namespace string, message []byte) (signature []byte, err error) {
+	if s.File == "" {
+		signature, err = wrap(s.Key, namespace, message, func(data []byte) (*ssh.Signature, error) {
+			return sshagent.SignData(ctx, []byte(s.Key), data)
+		})
+	} else if private := readUnlocked(s.File); private != nil {
+		signature, err = SignWith(private, namespace, message)
+	} else {
+		signature, err = runKeygen(ctx, s.File, namespace, message)
+	}
+	if err == nil {
+		_, err = Verify(signature, namespace, message)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("sign with the ssh key %s: %w", s.Key.Fingerprint(), err)
+	}
+	return signature, nil
+}
+
+// SignWith signs with a key in memory.
+func SignWith(private ssh.Signer, namespace string, message []byte) ([]byte, error) {
+	return wrap(Key(private.PublicKey().Marshal()), namespace, message, func(data []byte) (*ssh.Signature, error) {
+		if chooser, ok := private.(ssh.AlgorithmSigner); ok && private.PublicKey().Type() == ssh.KeyAlgoRSA {
+			return chooser.SignWithAlgorithm(rand.Reader, data, ssh.KeyAlgoRSASHA512)
+		}
+		return private.Sign(rand.Reader, data)
+	})
+}
+
+func wrap(key Key, namespace string, message []byte, sign func([]byte) (*ssh.Signature, error)) ([]byte, error) {
+	e := envelope{Version: 1, Key: string(key), Namespace: namespace, Hash: "sha256"}
+	inner, err := sign(e.encodeSigned(message))
+	if err != nil {
+		return nil, err
+	}
+	e.Signature = ssh.Marshal(inner)
+	return append([]byte(magic), ssh.Marshal(e)...), nil
+}
+
+// runKeygen leaves passphrases, PINs and tokens to OpenSSH, which asks on the terminal.
+func runKeygen(ctx context.Context, file, namespace string, message []byte) ([]byte, error) {
+	var complaint bytes.Buffer
+	cmd := exec.CommandContext(ctx, "ssh-keygen", "-q", "-Y", "sign", "-n", namespace, "-f", file)
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(message), &complaint
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("ssh-keygen: %w: %.300s; without a terminal, first run: ssh-add %s", err,
+			strings.Join(strings.Fields(complaint.String()), " "), file)
+	}
+	return Unarmour(out)
+}
