@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/await"
+	"dominion/internal/phrase"
 	"dominion/internal/roster"
 	"dominion/target"
 )
@@ -64,17 +65,35 @@ func (e *WaitingError) Error() string { return call.DetailOf(e.Unwrap()) }
 
 // Unwrap returns a *call.Error.
 func (e *WaitingError) Unwrap() error {
-	return call.Errorf(call.NotFound, "job %s has not started; its request %s is %s: %s", e.Job, e.ID, e.State, e.Detail)
+	return call.Errorf(call.NotFound, "there is no job %s; its request %s is %s: %s", e.Job, e.ID, e.State, e.Detail)
 }
 
 // explainMissingJob returns err, unless a request explains it.
 func (c *Conn) explainMissingJob(ctx context.Context, id call.JobID, err error) error {
 	if call.CodeOf(err) == call.NotFound {
-		if r, _, unknown := c.readRequest(ctx, id.String(), false); unknown == nil && r.State != roster.Started {
+		if r, _, unknown := c.readRequest(ctx, id.String(), false); unknown == nil {
 			return &WaitingError{Request: r}
 		}
 	}
 	return err
+}
+
+// AwaitJob is FindJob, but waits for a job whose request is still open.
+func (c *Conn) AwaitJob(ctx context.Context, word string) (JobInfo, error) {
+	for told := false; ; told = true {
+		info, err := c.FindJob(ctx, word)
+		e, _ := errors.AsType[*WaitingError](err)
+		if e == nil || e.State == roster.Rejected || e.State == roster.Ended {
+			return info, err
+		} else if e.State == roster.Started { // It has started between the two questions.
+			return c.FindJob(ctx, word)
+		} else if !told {
+			c.notify("%v", e)
+		}
+		if err := await.Sleep(ctx, requestLook); err != nil {
+			return info, err
+		}
+	}
 }
 
 // Requests lists this operator's requests of the last two days, and those that she may answer, the oldest first.
@@ -112,7 +131,7 @@ func (c *Conn) obtainApproval(
 		r, err = requestOf(resp.Msg)
 	}
 	if err == nil && r.State == roster.Waiting {
-		c.notify("%s; waiting for: dominion approve %s", r.Detail, e.ID())
+		c.notify("%s; waiting until %s for: dominion approve %s", r.Detail, phrase.StampOf(&r.Expires), e.ID())
 		if how == LeaveRequest {
 			return r, &WaitingError{Request: r, IsNew: true}
 		}

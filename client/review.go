@@ -49,7 +49,7 @@ func (c *Conn) Review(ctx context.Context, word string) (*Review, error) {
 	}
 	out := &Review{Request: r, Rows: []ReviewRow{}, roster: v, reader: c.context.Operator}
 	out.ApprovedBy = append([]string{}, slices.Sorted(maps.Keys(v.ListApprovals(r.evidence)))...)
-	if r.State != roster.Waiting && r.Kind != roster.Right {
+	if r.State != roster.Waiting && r.State != roster.Approved && r.Kind != roster.Right {
 		return out, nil
 	}
 	opened, err := approval.Open(m, c.trust)

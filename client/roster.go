@@ -96,6 +96,28 @@ func (c *Conn) catchUp(ctx context.Context, v *Roster) (*Roster, error) {
 	return v, nil
 }
 
+// mendShelf fetches damaged older versions again. No order needs them, but a move after a theft does.
+func (c *Conn) mendShelf(ctx context.Context, v *Roster) {
+	for shelf := c.known.shelf; v.Number() > 1 && !c.Local(); {
+		older, damage := shelf.read(v.Fleet, v.Serial-1)
+		if damage != nil {
+			resp, err := c.Rosters.ReadRoster(ctx, connect.NewRequest(&apipb.ReadRosterRequest{Serial: v.Serial - 1}))
+			if err == nil {
+				older, err = roster.OpenTrusted(resp.Msg.Version)
+			}
+			if err != nil || older.Digest != v.Previous ||
+				writeFile(shelf.dir, versionFile(v.Fleet, older.Serial), older.Encode()) != nil {
+				c.notify("%v", damage)
+				return
+			}
+		}
+		if older.Digest != v.Previous {
+			return
+		}
+		v = older
+	}
+}
+
 func distrustRoster(why error) error {
 	return call.Errorf(call.Denied, "the overlord's roster contradicts the one that you know: %v. The overlord may be "+
 		"stolen; ask the keepers. If they have begun anew: dominion roster forget", why)
@@ -144,6 +166,7 @@ func (c *Conn) RosterDraft(ctx context.Context) (inForce, draft *Roster, err err
 	if inForce, err = c.rereadRoster(ctx); err != nil {
 		return nil, nil, err
 	}
+	c.mendShelf(ctx, inForce)
 	resp, err := c.Rosters.ReadRoster(ctx, connect.NewRequest(new(apipb.ReadRosterRequest)))
 	if err != nil || len(resp.Msg.Version) == 0 {
 		return inForce, nil, err

@@ -23,17 +23,22 @@ type rosterShelf struct{ dir, pin string }
 
 func (s rosterShelf) rootFile() string { return "root-" + roster.Shorten(s.pin) }
 
+func versionFile(fleet string, serial uint64) string {
+	return fmt.Sprint(roster.Shorten(fleet), "/", serial)
+}
+
 func (s rosterShelf) readFleet() (string, error) {
 	fleet, err := readFile(s.dir, s.rootFile())
 	return string(fleet), err
 }
 
 func (s rosterShelf) read(fleet string, serial uint64) (*Roster, error) {
-	name := fmt.Sprint(roster.Shorten(fleet), "/", serial)
+	name := versionFile(fleet, serial)
 	encoded, unread := readFile(s.dir, name)
 	v, err := roster.OpenTrusted(encoded)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w; to believe the overlord's copy: dominion roster forget",
+		return nil, fmt.Errorf("read %s: %w; copy it from another person, or believe the overlord's after: "+
+			"dominion roster forget",
 			filepath.Join(s.dir, name), cmp.Or(unread, err))
 	}
 	return v, nil
@@ -71,7 +76,7 @@ func (s rosterShelf) add(v *Roster) (*Roster, error) {
 	defer d.Close() // WriteFile has synced.
 	last := s.findLast(v.Fleet)
 	if last < v.Serial {
-		err = d.WriteFile(fmt.Sprint(roster.Shorten(v.Fleet), "/", v.Serial), v.Encode())
+		err = d.WriteFile(versionFile(v.Fleet, v.Serial), v.Encode())
 	}
 	if err == nil && v.Serial == 1 {
 		err = d.WriteFile(s.rootFile(), []byte(v.Fleet))

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/roster"
 	"dominion/internal/schedules"
 	"dominion/internal/steps"
+	"dominion/internal/stream"
 	"dominion/module"
 	"dominion/target"
 )
@@ -65,7 +66,9 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 	if err := c.conn.checkApprovable(ctx, cl.roster, verdict); err != nil {
 		return cl, err
 	}
-	cl.right, err = c.conn.findRight(ctx, cl.roster, work)
+	if cl.right, err = c.conn.findRight(ctx, cl.roster, work); cl.right != nil && !stream.Opens(method) {
+		c.conn.notify("under your right %s; no stage or step starts after %s", cl.right.ID(), phrase.Stamp(cl.right.UntilMs))
+	}
 	if cl.needsApproval = cl.right == nil; err == nil && cl.needsApproval && c.opt.Approval == AskNobody {
 		err = call.Errorf(call.Denied, "%s; ask for it with: dominion request '%s' %s --for 1h", verdict.Why,
 			target.Fold(verdict.Denied), method)
@@ -148,7 +151,7 @@ func (c *Client) vouchForOrder(ctx context.Context, cl clearance, req *apipb.Cal
 	}
 	req.Comment = settleComment(req.Comment)
 	s := roster.Statement{Kind: roster.Order, Comment: roster.HideComment(req.Salt, req.Comment), TimeoutMs: req.TimeoutMs}
-	if c.opt.Rollout.On() {
+	if s.DuringMaintenance = req.DuringMaintenance; c.opt.Rollout.On() {
 		s.Stages = c.opt.Rollout.String()
 	}
 	e, err := c.conn.signStatement(ctx, cl.roster, s, req.Order, cl.right)
@@ -215,8 +218,8 @@ func (c *Conn) checkOwnSchedule(ctx context.Context, s Schedule) error {
 	}
 	doc, err := s.signed.Open(c.trust)
 	if err == nil && (v.CheckAuthor(doc.Claim) != nil || s.Signer != c.context.Operator) {
-		err = fmt.Errorf("%s lacks your personal signature, so the overlord may have chosen its steps; "+
-			"give them again with: dominion schedule set %[1]s", s.Name)
+		err = fmt.Errorf("%s is not signed with one of your keys in the roster, so the overlord may have chosen its steps; "+
+			"give them again with dominion schedule set", s.Name)
 	}
 	return err
 }

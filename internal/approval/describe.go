@@ -61,12 +61,18 @@ func (r *Request) Describe(fetch Fetch) (*Description, error) {
 		d.add("schedule", r.Schedule.Name+", "+r.Schedule.DescribeTimes())
 		d.add("machines", r.Schedule.DescribeTarget())
 		d.add("until", phrase.StampOf(&r.Schedule.Until))
+		if s := r.Schedule; s.Spread > 0 || s.Within > 0 {
+			d.add("delay", fmt.Sprintf("--spread %s --within %s", phrase.Duration(s.Spread), phrase.Duration(s.Within)))
+		}
 	default:
 		d.add("machines", fmt.Sprintf("%s (%d)", target.Fold(r.Names), len(r.Names)))
 		d.add("starts", "between "+phrase.StampOf(&r.Order.NotBefore)+" and "+phrase.StampOf(&r.Order.Expiry))
 		limit := phrase.Duration(time.Duration(min(r.TimeoutMs, 1<<40)) * time.Millisecond)
 		d.add("timeout", map[bool]string{true: "none", false: limit}[r.TimeoutMs == 0])
 		d.add("stages", r.Stages)
+		if r.DuringMaintenance {
+			d.add("maintenance", "it runs also on machines in maintenance")
+		}
 	}
 	list := r.parseSteps()
 	if list == nil {

@@ -17,8 +17,8 @@ func (a *App) minionResetCmd() *cobra.Command {
 		Use:   "reset",
 		Short: "Delete this machine's identity before you image it",
 		Long: `Reset deletes the key, certificates, journal and log of the stopped agent. The
-agent then enrols again at its next start. The fleet's root and the machine's
-policy stay.
+agent then enrols again at its next start. The fleet's root, the roster and the
+machine's policy stay.
 
 On a clone with systemd, one command does this and enrols the machine:
   sudo dominion setup minion --new-identity --name NEW-NAME`,

@@ -78,7 +78,11 @@ func (a *App) viewJob(ctx context.Context, name, word string, view viewFlags, op
 	defer conn.Close()
 	v := &JobView{App: a, Name: name, Bar: a.Bar(), watching: true, view: view}
 	defer v.Bar.Clear()
-	info, err := conn.FindJob(ctx, word)
+	find := conn.AwaitJob
+	if opt.Now {
+		find = conn.FindJob
+	}
+	info, err := find(ctx, word)
 	if err != nil {
 		return InterruptedOr(ctx, err)
 	}

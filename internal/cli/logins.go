@@ -129,6 +129,9 @@ func (a *App) whoamiCmd() *cobra.Command {
 				return a.Document(d)
 			}
 			t = append(t, []string{"teams", cmp.Or(strings.Join(d.Teams, ", "), "none")}, []string{"rights", d.Summarize()})
+			if serial, _ := conn.ServedRoster(); serial > 0 {
+				t = append(t, []string{"roster", "it applies too; see: dominion roster show"})
+			}
 			return a.Write([]byte(a.FormatPairs(append(t, listPolicyRows(d)...))))
 		}),
 	}

@@ -99,6 +99,9 @@ and ends the rules that the operator signed. It does not edit the policy file.`,
 			}
 		}
 		a.Note("removed operator %s; delete the policy's lines for that name before somebody else gets it", name)
+		if v, _ := conn.Roster(ctx); v != nil && v.Has(name) { // It is only advice.
+			a.Note("the ssh key of %s still counts, also for earlier approvals; remove it with: dominion roster edit", name)
+		}
 		return failed
 	})
 }

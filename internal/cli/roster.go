@@ -147,6 +147,7 @@ from a backup that is older than the roster.`,
 			if v == nil {
 				return cmp.Or(err, errNoRoster)
 			}
+			a.Note("that is the newest version that you have seen; roster status at another overlord learns a later one")
 			return a.reportVersion(nil, v)
 		}),
 	}
@@ -159,7 +160,8 @@ func (a *App) rosterForgetCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "forget", Short: "Remove the roster from your computer, or from the overlord",
 		Long: `With a login, you believe the next roster that the overlord shows. As root on the
-overlord's host, you remove the overlord's copy. Machines keep theirs.`,
+overlord's host, you remove the overlord's copy. Machines keep theirs. Yours is
+only renamed, to known_rosters/forgotten-ID beside the logins.`,
 		Example: `  # Begin anew after the quorum was lost
   sudo dominion roster forget`,
 		Args: Args(0, 0, "flags only"),

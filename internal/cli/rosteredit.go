@@ -54,7 +54,7 @@ func (p *proposal) editCopy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(p.previous.Succeed(p.previous.Text))
+	_, err = f.Write(p.previous.Text)
 	cmd := exec.Command("sh", "-c", cmp.Or(editor, "vi")+` "$1"`, "sh", f.Name()) //nolint:noctx // Ctrl-C is the editor's.
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = p.a.Stdin, p.a.outFile, p.a.Stderr
 	if err = cmp.Or(err, f.Close()); err == nil {
@@ -84,7 +84,9 @@ func (p *proposal) proposeFile(ctx context.Context, file string) error {
 			"dominion roster show", old.Serial)
 	}
 	if bytes.Equal(old.Succeed(text), old.Succeed(old.Text)) {
-		p.a.Note("nothing has changed")
+		if p.a.Output == OutText {
+			return p.a.Text("nothing has changed\n")
+		}
 		return p.a.reportVersion(nil, old)
 	}
 	return p.proposeText(ctx, text)

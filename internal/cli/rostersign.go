@@ -63,8 +63,16 @@ func (p *proposal) show(ctx context.Context, v *client.Roster) {
 		}
 	}
 	p.a.Note("%s", text)
-	p.tellWays(ctx, v)
-	if p.previous != nil && !slices.Equal(p.previous.Roots, v.Roots) {
+	if p.tellWays(ctx, v); p.previous == nil {
+		return
+	}
+	for _, name := range p.previous.People {
+		kept := v.KeysOf(name)
+		if slices.ContainsFunc(p.previous.KeysOf(name), func(k sshsig.Key) bool { return !slices.Contains(kept, k) }) {
+			p.a.Note("warning: %s loses a key; schedules, rules and waiting orders that it has signed or approved end", name)
+		}
+	}
+	if !slices.Equal(p.previous.Roots, v.Roots) {
 		p.a.Note("warning: this version CHANGES THE ROOT KEYS; compare them with dominion pin on the new overlord")
 	}
 }

@@ -94,7 +94,8 @@ func judgeProtection(newest *client.Roster, s roster.State) (state, detail strin
 	case s.Serial < newest.Number():
 		return "behind", fmt.Sprintf("version %d (%s)", s.Serial, roster.Shorten(s.Digest))
 	case newest == nil || s.Digest != newest.Digest:
-		return "faulty", fmt.Sprintf("version %d (%s), which you do not know", s.Serial, roster.Shorten(s.Digest))
+		return "faulty", fmt.Sprintf("version %d (%s), which the overlord lacks; see: dominion roster publish --help",
+			s.Serial, roster.Shorten(s.Digest))
 	}
 	return "protected", fmt.Sprint("version ", s.Serial)
 }

@@ -84,3 +84,11 @@ func (d *daemon) pinRoster() error {
 	}
 	return err
 }
+
+// checkRosterPin reads the file again, since a restart within the process keeps the configuration of its start.
+func (d *daemon) checkRosterPin() {
+	if h := &d.agent.verifier.roster; h.now.Load() != nil && d.started.File != "" {
+		c, _ := LoadConfig(d.started.File) // An unreadable file pins nothing.
+		h.isUnpinned.Store(c.Roster == "")
+	}
+}

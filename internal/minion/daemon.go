@@ -238,6 +238,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		session.FeatureConditions)
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
 	d.agent.verifier.roster.changed, d.agent.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)
+	d.checkRosterPin()
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
 	if d.spool != nil {

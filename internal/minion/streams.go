@@ -113,7 +113,10 @@ func (a *Agent) serveStream(ctx context.Context, env *module.Env, to stream.Targ
 	ctx, cancel := context.WithTimeoutCause(ctx, w.verdict.cert.NotAfter.Add(call.Tolerance).Sub(a.now()), errors.New("the operator's certificate has expired"))
 	defer cancel()
 	if e := w.verdict.claim.Evidence; e != nil && e.Right != nil {
-		defer time.AfterFunc(e.Right.Until().Sub(a.now())+timedLook, a.review).Stop()
+		var watching sync.WaitGroup
+		watching.Go(func() { a.watchRight(ctx, w) })
+		defer watching.Wait()
+		defer cancel()
 	}
 	carrier, err := awaitOperator(ctx, env.Stdout, requests)
 	if err != nil {

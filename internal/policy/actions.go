@@ -16,10 +16,13 @@ func (a Action) Rights() []string { return append([]string{a.Name}, a.Also...) }
 
 // The administrative actions.
 var (
-	CertSign            = Action{"cert.sign", "", nil, "admits a waiting machine; with `--replace` it revokes the one that has the name"}
-	CertSignOverlord    = Action{"cert.sign", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, which issues certificates for machines"}
-	CertReject          = Action{"cert.reject", "", nil, "rejects a waiting machine, operator or overlord"}
-	CertRevoke          = Action{"cert.revoke", "", nil, "locks anybody out, operators too, and withdraws their tokens, approvals and waiting orders"}
+	CertSign         = Action{"cert.sign", "", nil, "admits a waiting machine; with `--replace` it revokes the one that has the name"}
+	CertSignOverlord = Action{"cert.sign", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, which issues certificates for machines"}
+	CertReject       = Action{"cert.reject", "", nil, "rejects a waiting machine, operator or overlord"}
+	CertRevoke       = Action{
+		"cert.revoke", "", nil,
+		"locks anybody out, operators too, and withdraws their tokens, enrolments and waiting orders",
+	}
 	TokenCreate         = Action{"token.create", "", nil, "admits machines; with `--replace` it revokes those that have the names"}
 	TokenCreateOverlord = Action{"token.create", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, or gives a standby host the keys"}
 	TokenCreateLabels   = Action{"token.create", "with `--label`", []string{"groups.set"}, "also labels the machines"}

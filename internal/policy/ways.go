@@ -15,6 +15,7 @@ type scope struct {
 	*line
 	people, calls, machines []string
 	rooting, unrated        []string // These calls become root, or are a site's own.
+	reading                 []string // These read any file.
 }
 
 // FindWaysAround describes the lines of a roster that let one person remove it, or cancel an approval. It assumes that
@@ -35,7 +36,6 @@ func (p *Policy) FindWaysAround(schemas []module.Schema, machines []string) (way
 			if at := slices.IndexFunc(s.people, lacksApprovers); at >= 0 {
 				say("has too few approvers for %s", s.people[at])
 			}
-			continue
 		case s.isEmergency:
 			say("lets %s act alone on %.100s in an emergency", who, where)
 			continue
@@ -45,20 +45,41 @@ func (p *Policy) FindWaysAround(schemas []module.Schema, machines []string) (way
 			say("lets %s alone call your own %s, which may become root", who, listSome(s.unrated))
 		}
 		for _, other := range scopes {
-			if other.approvals == 0 {
-				continue
-			}
-			people, calls := intersect(s.people, other.people), intersect(s.calls, other.calls)
-			if s.looks { // That is the usual and intended exception.
-				calls = slices.DeleteFunc(calls, func(name string) bool { return !s.coversMethod(name) })
-			}
-			if both := intersect(s.machines, other.machines); people != nil && len(calls) > 0 && both != nil {
-				say("cancels the approvals of line %d for %s on %s (%s)", other.number, listSome(people),
-					truncate.Marked(target.Fold(both), 100), listSome(calls))
+			if text := p.describeOverlap(s, other); text != "" {
+				say("%s", text)
 			}
 		}
 	}
 	return ways
+}
+
+// describeOverlap says how a line lets people avoid the approvals of another one, or returns "".
+func (p *Policy) describeOverlap(s, other scope) string {
+	people := intersect(s.people, other.people)
+	if other.approvals == 0 || people == nil {
+		return ""
+	}
+	mine, theirs := p.selectApprovers(s.line, "", p.members.People), p.selectApprovers(other.line, "", p.members.People)
+	if s.approvals >= other.approvals && len(intersect(mine, theirs)) == len(mine) {
+		return ""
+	}
+	calls := intersect(s.calls, other.calls)
+	if s.looks && other.written["methods"] == "*" { // That is the usual and intended exception.
+		calls = slices.DeleteFunc(calls, func(name string) bool { return !s.coversMethod(name) })
+	}
+	if len(calls) == 0 && s.approvals > 0 { // Root can do the work of any method.
+		calls = s.rooting
+	}
+	if len(calls) == 0 && other.reading != nil {
+		calls = s.reading
+	}
+	both := intersect(s.machines, other.machines)
+	if len(calls) == 0 || both == nil {
+		return ""
+	}
+	verb := map[bool]string{true: "cancels", false: "weakens"}[s.approvals == 0]
+	return fmt.Sprintf("%s the approvals of line %d for %s on %s (%s)", verb, other.number, listSome(people),
+		truncate.Marked(target.Fold(both), 100), listSome(calls))
 }
 
 func (p *Policy) listScopes(schemas []module.Schema, machines []string) []scope {
@@ -82,6 +103,8 @@ func (p *Policy) listScopes(schemas []module.Schema, machines []string) []scope 
 			switch s.calls = append(s.calls, m.Name); power {
 			case Root:
 				s.rooting = append(s.rooting, m.Name)
+			case Secrets:
+				s.reading = append(s.reading, m.Name)
 			case "":
 				s.unrated = append(s.unrated, m.Name)
 			}

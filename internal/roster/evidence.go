@@ -39,19 +39,20 @@ var ErrEvidence = errors.New("the personal signature is invalid")
 
 // Statement is what an author and her approvers sign.
 type Statement struct {
-	Kind      string `json:"kind"`
-	Fleet     string `json:"fleet"`
-	Serial    uint64 `json:"serial"`
-	Author    string `json:"author"`
-	Key       string `json:"key,omitempty"`
-	Body      string `json:"body,omitempty"`
-	Comment   string `json:"comment,omitempty"`
-	TimeoutMs uint64 `json:"timeout_ms,omitempty"`
-	Stages    string `json:"stages,omitempty"`
-	Methods   string `json:"methods,omitempty"`
-	Targets   string `json:"targets,omitempty"`
-	FromMs    int64  `json:"from_ms,omitempty"`
-	UntilMs   int64  `json:"until_ms,omitempty"`
+	Kind              string `json:"kind"`
+	Fleet             string `json:"fleet"`
+	Serial            uint64 `json:"serial"`
+	Author            string `json:"author"`
+	Key               string `json:"key,omitempty"`
+	Body              string `json:"body,omitempty"`
+	Comment           string `json:"comment,omitempty"`
+	TimeoutMs         uint64 `json:"timeout_ms,omitempty"`
+	Stages            string `json:"stages,omitempty"`
+	DuringMaintenance bool   `json:"during_maintenance,omitempty"`
+	Methods           string `json:"methods,omitempty"`
+	Targets           string `json:"targets,omitempty"`
+	FromMs            int64  `json:"from_ms,omitempty"`
+	UntilMs           int64  `json:"until_ms,omitempty"`
 }
 
 // Encode returns the signed bytes.

@@ -146,6 +146,11 @@ func TestWaysAroundAreNamed(t *testing.T) {
 	const guarded = "{teams: ops, methods: '*', targets: '*', approvals: 1}, {teams: ops, methods: '@look', targets: '*'}"
 	for line, want := range map[string]string{
 		"": "",
+		"{teams: ops, methods: '*', targets: db1, approvals: 2}":                  "weakens",
+		"{teams: ops, methods: '*', targets: db1, approvals: 1, approvers: safe}": "weakens",
+		"{teams: ops, methods: file.stat, targets: db1, approvals: 1}":            "(file.stat)",
+		"{operators: safe, methods: file.read, targets: db1, approvals: 1}, " +
+			"{operators: safe, methods: copy.get, targets: db1}": "(copy.get)",
 		"{operators: bob, methods: file.write, targets: db1}":            "lets bob alone become root on db1",
 		"{operators: bob, methods: service.stop, targets: 'db*'}":        "cancels the approvals of line 5 for bob on db1",
 		"{operators: safe, methods: '*', targets: '*', emergency: true}": "in an emergency",

@@ -110,13 +110,20 @@ func (v *Version) Trim(previous *Version) *Version {
 
 // CheckQuorums says whose signatures are missing. With a nil previous it counts only the version's own keepers.
 func (v *Version) CheckQuorums(previous *Version) error {
+	var lacks []string
 	for _, r := range v.ListJudges(previous) {
 		if by := v.SignedBy(r); len(by) < r.Quorum {
 			others := slices.DeleteFunc(slices.Clone(r.Keepers), func(name string) bool { return by[name] != nil })
-			return fmt.Errorf("version %d needs %d more of: %s", v.Serial, r.Quorum-len(by), strings.Join(others, ", "))
+			lacks = append(lacks, fmt.Sprintf("%d more of: %s", r.Quorum-len(by), strings.Join(others, ", ")))
+			if !slices.Equal(r.KeysOf(others...), v.KeysOf(others...)) {
+				lacks[0] += fmt.Sprint(", with their keys of version ", r.Serial)
+			}
 		}
 	}
-	return nil
+	if lacks == nil {
+		return nil
+	}
+	return fmt.Errorf("version %d needs %s", v.Serial, strings.Join(slices.Compact(lacks), "; by its own rules "))
 }
 
 // CheckPlace returns nil if the version is the one after previous, or the first one after nil.

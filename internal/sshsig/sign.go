@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"os"
@@ -65,6 +66,18 @@ func KeyOf(path string) (Key, error) {
 	if private := readUnlocked(path); private != nil {
 		return Key(private.PublicKey().Marshal()), nil
 	}
+	// OpenSSH's own format has the public key in the clear, also with a passphrase or a token.
+	var head struct {
+		Cipher, KDF, Options string
+		Count                uint32
+		Public               string
+		Rest                 []byte `ssh:"rest"`
+	}
+	text, _ = ReadFile(path) // An unreadable file has no block.
+	if block, _ := pem.Decode(text); block != nil &&
+		ssh.Unmarshal(bytes.TrimPrefix(block.Bytes, []byte("openssh-key-v1\x00")), &head) == nil {
+		return ParseKey(Key(head.Public).String())
+	}
 	return "", err
 }
 
@@ -90,7 +103,9 @@ func (s Signer) Sign(ctx context.Context, namespace string, message []byte) (sig
 		signature, err = runKeygen(ctx, s.File, namespace, message)
 	}
 	if err == nil {
-		_, err = Verify(signature, namespace, message)
+		if _, err = Verify(signature, namespace, message); err != nil && s.NeedsTouch() {
+			err = fmt.Errorf("%w; no-touch-required cannot be used, and a PIN needs a terminal", err)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sign with the ssh key %s: %w", s.Key.Fingerprint(), err)

@@ -39,9 +39,10 @@ func TestSignaturesAgreeWithOpenSSH(t *testing.T) {
 			t.Errorf("%s: another namespace gives %v, and another text %v", kind, otherSpace, otherText)
 		}
 		if err == nil {
+			shell("echo a $(cat key.pub) >signers; rm key.pub")
 			signer, _ := sshsig.Find([]sshsig.Key{key}, []string{"key.pub"})
 			os.WriteFile("ours", sshsig.Armour(rt.Must(signer.Sign(t.Context(), "space", []byte("text")))), 0o600)
-			shell("echo a $(cat key.pub) >signers; ssh-keygen -Y verify -f signers -I a -n space -s ours <m")
+			shell("ssh-keygen -Y verify -f signers -I a -n space -s ours <m")
 		}
 	}
 }

@@ -74,16 +74,18 @@ func TestFleetRequestOutlastsItsAuthorAndTheOverlord(t *testing.T) {
 	ran, slow := s.ledger("ran"), s.alice.start("run", "db1", "--", "echo", "late")
 	slow.awaitRequest()
 	slow.signal(syscall.SIGSTOP)
-	left := s.alice.do("run * --async --batch 1 --shell --", ran.command(0))
+	left := s.alice.do("run * --async --during-maintenance --batch 1 --shell --", ran.command(0))
 	s.alice.run("job", "show", left.word()).exits(1).tells("is waiting")
 	s.overlord.kill()
 	s.up()
 	s.approve(slow)
-	s.approve(left)
+	watch := s.alice.start("job", "watch", left.word())
+	watch.awaitTells("is waiting")
+	s.approve(left, "also on machines in maintenance", "--batch 1")
 	s.until("both have started", func() bool {
 		return strings.Count(s.bob.do("approve --all").out.String(), "started") == 2
 	})
-	s.alice.do("job watch " + left.word())
+	watch.exits(0)
 	ran.once(2)
 	slow.signal(syscall.SIGCONT)
 	slow.exits(0).prints("late")
@@ -104,6 +106,7 @@ func TestFleetTerminalLastsAsLongAsItsRight(t *testing.T) {
 			s.bob.do("reject " + c.awaitRequest())
 			terminal.shows("rejected by bob")
 		} else {
+			s.root.do("roster forget --yes") // The machine must end it by itself.
 			now.Pass(5 * time.Minute)
 			terminal.shows("1 approval")
 		}
@@ -149,11 +152,24 @@ func TestFleetWaitingRequest(t *testing.T) {
 			s.bob.run("approve", "--yes", c.awaitRequest())
 			s.until("it is over", func() bool { return !strings.Contains(s.root.do("approve").out.String(), "alice") })
 			if tt.outcome == "ends" {
-				s.root.run("job", "show", c.word()).exits(1).tells("has not started")
+				s.root.run("job", "show", c.word()).exits(1).tells("its request")
 				return
 			}
 			s.root.run("job", "watch", c.word()).exits(3)
 			ran.once(1)
 		})
 	}
+}
+
+func TestFleetScheduleRequestEndsWithItsCommand(t *testing.T) {
+	t.Parallel()
+	now := clock.New(t, 1)
+	s := startWithRoster(newSite(t, program.Clock(t), now.Env()), guardedLines)
+	c := s.alice.start("schedule", "set", "rare", "db1", "--every", "300d", "--", "true")
+	id := c.awaitRequest()
+	c.signal(syscall.SIGKILL)
+	s.until("the request ends", func() bool {
+		now.Pass(time.Minute)
+		return strings.Contains(s.bob.do("approve --show "+id).out.String(), "its author has left")
+	})
 }

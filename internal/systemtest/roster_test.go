@@ -131,6 +131,8 @@ func TestFleetRosterInFiveCommandsWithOneTouch(t *testing.T) {
 	s.root.run("run", "*", "--shell", "--", ran.command(0)).exits(3).tells("personal signature")
 	ran.once(20)
 
+	alice.env = append(alice.env, "EDITOR=false")
+	told := strings.Fields(strings.Split(alice.run("roster", "edit").exits(1).err.String(), "--file ")[1])
 	bob.env = append(bob.env, "EDITOR=sed -i 's/# db:/db:/'")
 	bob.do("roster edit").tells(`+  db: "db*"`).prints("needs 1 more")
 	s.write("draft", bob.do("roster show --draft").out.String())
@@ -140,7 +142,7 @@ func TestFleetRosterInFiveCommandsWithOneTouch(t *testing.T) {
 	alice.do("roster show --save proof")
 	s.shell(`cd proof; for k in bob safe; do
 		ssh-keygen -Y verify -f allowed_signers -I $k -n dominion-roster -s $k.sig <roster.yaml; done`)
-	bob.run("roster", "edit", "--file", s.write("old", string(rt.First(s.pin, openLine).Text))).exits(2).
+	bob.run("roster", "edit", "--file", told[0]).exits(2).
 		tells("would undo")
 	s.root.do("token create --install").prints("--roster", alice.do("roster show -o json").readKey("digest"))
 }
@@ -157,7 +159,7 @@ func TestFleetRosterCoversEveryKindOfWork(t *testing.T) {
 	s.root.do("schedule set often db1 --every 300d -- true")
 	s.until("status names both", func() bool { return strings.Count(s.noticesOf("unsigned"), "\n") == 2 })
 	s.alice.run("rule", "set", "*", "more", "--when", "false").exits(1).tells("rule sign")
-	s.alice.run("schedule", "sign", "often").exits(1).tells("schedule set often")
+	s.alice.run("schedule", "sign", "often").exits(1).tells("not signed with one of your keys")
 	s.alice.do("rule sign *")
 	s.alice.do("schedule set often db1 --every 10s -- sh -c", ran.command(0))
 	s.alice.do("schedule sign often")
@@ -168,6 +170,11 @@ func TestFleetRosterCoversEveryKindOfWork(t *testing.T) {
 	s.alice.run("job", "rerun", job).exits(2).tells("must not choose the method")
 	s.alice.do("minions rename web1 web2")
 	s.awaitProtection(map[string]string{"protected": "db1,web2"})
+	next := s.write("next", strings.Replace(string(s.version.Text), rt.KeyOf("alice"), rt.KeyOf("new"), 1))
+	digest := s.bob.do("roster edit -o json --file " + next).tells("alice loses a key").prints("keys of version 1").
+		readKey("digest")
+	s.bob.do("roster sign --yes --key", rt.WriteKey(s.dir, "safe"), digest)
+	s.until("status names both again", func() bool { return strings.Count(s.noticesOf("unsigned"), "\n") == 2 })
 }
 
 func TestFleetRosterNamesWhatOldProgramsLeaveOpen(t *testing.T) {
@@ -233,6 +240,8 @@ func TestFleetKeepersMoveMachinesToANewRoot(t *testing.T) {
 	s.agents["db1"].stop()
 	s.publish(rt.Next(s.version, "exempt", "a"))
 	s.alice.do("call web1 test.ping")
+	s.shell("truncate -s 0 home-alice/.config/dominion/known_rosters/*/1")
+	s.alice.do("roster status")           // It mends that file.
 	s.root.do("cert revoke operator/bob") // The thief's list must not outlast his root key.
 	s.root.do("cert revoke web1")
 	s.overlord.stop()
@@ -257,6 +266,7 @@ func TestFleetKeepersMoveMachinesToANewRoot(t *testing.T) {
 	next.root.run("run", "*", "--", "true").exits(3)
 	next.awaitProtection(map[string]string{"protected": "db1,web1"})
 	s.bob.do("audit verify --fleet")
+	next.root.do("roster status").lacks("no configuration")
 	next.root.do("cert revoke operator/alice")
 	s.agents["db1"].awaitSaid(`"revocation list accepted"`)
 

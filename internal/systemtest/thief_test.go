@@ -88,7 +88,9 @@ func TestFleetThiefWithTheOverlordsProgramRunsNothing(t *testing.T) {
 	if out, err := python.CombinedOutput(); err == nil || !fleettest.Reachable(port) {
 		t.Errorf("XML-RPC gives %v: %s", err, out)
 	}
-	s.until("the rule works on open1", func() bool { return strings.Contains(s.root.do("events").out.String(), " true\n") })
+	s.until("the rule works on open1", func() bool {
+		return strings.Contains(s.root.do("events").out.String(), " true\n")
+	})
 	if events := s.root.do("events").out.String(); strings.Count(events, " true\n") != 1 {
 		t.Errorf("want the rule's event from open1 alone:\n%s", events)
 	}

@@ -172,10 +172,14 @@ func (a API) resolve(ctx context.Context, expr string) ([]string, error) {
 }
 
 func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string) []string {
-	if p == nil || machines[0] == policy.Anywhere {
-		return nil
+	var notes []string
+	if a.Access.Roster.Load() != nil && machines[0] != policy.Anywhere {
+		notes = append(notes, "the roster may still deny it, or want an approval; see: dominion roster show")
 	}
-	notes := []string{"the own policy of a machine or a sub-overlord may deny more"}
+	if p == nil || machines[0] == policy.Anywhere {
+		return notes
+	}
+	notes = append(notes, "the own policy of a machine or a sub-overlord may deny more")
 	var older []string
 	for _, s := range a.Fleet.SessionsOf(caller.ViewOf(ctx).Select(policy.Names, machines)) {
 		if !s.PeerHas(session.FeatureConditions) {

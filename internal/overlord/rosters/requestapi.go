@@ -141,6 +141,9 @@ func (k *Keeper) ListRequests(
 	}
 	out := new(apipb.ListRequestsResponse)
 	for _, r := range k.selectLocked(ctx, req.Msg.Id) {
+		if req.Msg.Id != "" && caller.From(ctx).Name == r.evidence.Author {
+			r.awaited = time.Now()
+		}
 		if out.Requests = append(out.Requests, withoutWork(r.stored)); req.Msg.Whole {
 			out.Requests[0] = r.stored
 		}
@@ -254,8 +257,8 @@ func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
 	if p.Rollout != nil {
 		stages = p.Rollout.Rules.String()
 	}
-	if claim.Evidence != nil && claim.Stages != stages {
-		err = call.Errorf(call.Denied, "the stages are not the signed ones")
+	if claim.Evidence != nil && (claim.Stages != stages || claim.DuringMaintenance != p.DuringMaintenance) {
+		err = call.Errorf(call.Denied, "the stages or --during-maintenance are not as they were signed")
 	}
 	for e := claim.Evidence; e != nil; e = e.Right {
 		if why, is := k.Access.EndedRequests.Load(e.ID()); is {

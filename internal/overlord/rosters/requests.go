@@ -47,6 +47,7 @@ type request struct {
 	stored   *apipb.ApprovalRequest // It is replaced, and never changed.
 	evidence *roster.Evidence
 	changed  time.Time
+	awaited  time.Time // Its author has last asked for it then.
 	isSaved  bool
 	judgedBy *roster.Version
 	files    files.Copies // They stay on the disk while it waits.
@@ -166,6 +167,9 @@ func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.
 	}
 	given := slices.Sorted(maps.Keys(v.ListApprovals(opened.Evidence)))
 	if m.State, m.Detail = roster.Approved, "approved by "+strings.Join(given, ", "); verdict.Denied == nil {
+		if given == nil {
+			m.Detail = "the roster no longer wants an approval"
+		}
 		m.Approvers = slices.DeleteFunc(slices.Clone(m.Approvers), func(name string) bool { return !v.Has(name) })
 		return opened, nil
 	}
@@ -238,6 +242,9 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 		err = errors.New("its time is over")
 	case r.stored.CreatedMs < k.Storage.Restore().Ended.UnixMilli():
 		err = errors.New("the overlord was restored, and it may have been rejected since the backup")
+	case r.stored.Schedule != nil && r.stored.State == roster.Waiting &&
+		min(time.Since(r.awaited), time.Since(r.changed)) > time.Minute:
+		err = errors.New("its author has left, and only her command can set the schedule")
 	case r.judgedBy != v || v == nil:
 		m := proto.CloneOf(r.stored)
 		if _, err = k.assess(m, v); err == nil {

@@ -227,9 +227,9 @@ func (k *Keeper) publishNoticesLocked() {
 			warn("%s may still run on %s, not reached, until %s", e.Name, truncate.Marked(e.MayRun, 200),
 				e.MayRunUntil.Format(time.DateOnly))
 		}
-		if k.Access.Roster.Load() != nil && e.State == active && e.Claim.Evidence == nil {
+		if r := k.Access.Roster.Load(); r != nil && e.State == active && r.CheckAuthor(e.Claim) != nil {
 			list = append(list, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
-				"machines with the roster refuse the schedule %s; set it again: dominion schedule set %[1]s", e.Name)})
+				"machines with the roster refuse the schedule %s; repeat its dominion schedule set", e.Name)})
 		}
 		unable := 0
 		for _, machines := range e.unable {
