@@ -55,7 +55,8 @@ func (p *proposal) editCopy(ctx context.Context) error {
 		return err
 	}
 	_, err = f.Write(p.previous.Text)
-	cmd := exec.Command("sh", "-c", cmp.Or(editor, "vi")+` "$1"`, "sh", f.Name()) //nolint:noctx // Ctrl-C is the editor's.
+	//nolint:noctx,gosec // The user has chosen the editor, and Ctrl-C is meant for it.
+	cmd := exec.Command("sh", "-c", cmp.Or(editor, "vi")+` "$1"`, "sh", f.Name())
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = p.a.Stdin, p.a.outFile, p.a.Stderr
 	if err = cmp.Or(err, f.Close()); err == nil {
 		err = cmd.Run()

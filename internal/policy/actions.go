@@ -16,10 +16,17 @@ func (a Action) Rights() []string { return append([]string{a.Name}, a.Also...) }
 
 // The administrative actions.
 var (
-	CertSign         = Action{"cert.sign", "", nil, "admits a waiting machine; with `--replace` it revokes the one that has the name"}
-	CertSignOverlord = Action{"cert.sign", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, which issues certificates for machines"}
-	CertReject       = Action{"cert.reject", "", nil, "rejects a waiting machine, operator or overlord"}
-	CertRevoke       = Action{
+	CertSign = Action{
+		"cert.sign", "", nil,
+		"admits a waiting machine; with `--replace` it revokes the one that has the name",
+	}
+	CertSignOverlord = Action{
+		"cert.sign", "for an overlord",
+		[]string{"overlord.add"},
+		"admits a sub-overlord, which issues certificates for machines",
+	}
+	CertReject = Action{"cert.reject", "", nil, "rejects a waiting machine, operator or overlord"}
+	CertRevoke = Action{
 		"cert.revoke", "", nil,
 		"locks anybody out, operators too, and withdraws their tokens, enrolments and waiting orders",
 	}

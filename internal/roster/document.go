@@ -105,7 +105,7 @@ func (r *Roster) read() error {
 	if at := bytes.IndexFunc(r.Text, isInvisible); at >= 0 {
 		return fmt.Errorf("line %d: it has an invisible character", 1+bytes.Count(r.Text[:at], []byte("\n")))
 	}
-	root, err := config.Document(r.Text)
+	root, err := readDocument(r.Text)
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		return fmt.Errorf("line %d: %w", max(e.Line, 1), e.Err)
 	}

@@ -74,7 +74,7 @@ func TestVersionNeedsBothQuorums(t *testing.T) {
 }
 
 func TestTwoKeysOfOnePersonCountOnce(t *testing.T) {
-	both := fmt.Sprintf("[%s, %s]", rt.KeyOf("bob"), rt.KeyOf("bob2"))
+	both := fmt.Sprintf("%s\n    - %s", rt.KeyOf("bob"), rt.KeyOf("bob2"))
 	v := rt.Seal(bytes.Replace(newFirst().Text, []byte(rt.KeyOf("bob")), []byte(both), 1), "bob", "bob2")
 	if v.CheckQuorums(nil) == nil || allows(v, vouch(v, roster.Order, "alice bob bob2"), "vault command.run") ||
 		allows(v, vouch(v, roster.Order, "bob bob2"), "db1 command.run") {

@@ -136,6 +136,7 @@ func wrap(key Key, namespace string, message []byte, sign func([]byte) (*ssh.Sig
 // runKeygen leaves passphrases, PINs and tokens to OpenSSH, which asks on the terminal.
 func runKeygen(ctx context.Context, file, namespace string, message []byte) ([]byte, error) {
 	var complaint bytes.Buffer
+	//nolint:gosec // The file is the user's own, and the value of an option.
 	cmd := exec.CommandContext(ctx, "ssh-keygen", "-q", "-Y", "sign", "-n", namespace, "-f", file)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(message), &complaint
 	out, err := cmd.Output()

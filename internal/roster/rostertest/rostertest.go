@@ -62,7 +62,7 @@ func First(root, lines string, others ...string) *roster.Version {
 	text := fmt.Appendf(nil, "serial: 1\nroots: %s\nquorum: 2\nkeepers: [alice, bob, safe]\npolicy: [%s]\n", root, lines)
 	text = append(text, "teams: {ops: [alice, bob]}\ngroups: {db: 'db*'}\npeople:\n"...)
 	for _, name := range append([]string{"alice", "bob", "safe"}, others...) {
-		text = fmt.Appendf(text, "  %s: %s\n", name, KeyOf(name))
+		text = fmt.Appendf(text, "  %s:\n    - %s\n", name, KeyOf(name))
 	}
 	return Seal(text, "alice", "bob")
 }
