@@ -33,6 +33,7 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/rosters"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
@@ -289,6 +290,7 @@ func newSub(t *testing.T) *sub {
 		Access: ac, Cluster: cluster.New(co, ac), Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
 		Routes: rt, Rules: p.Rules, Schedules: p.Schedules,
 	})
+	p.Rosters = rosters.New(co, rosters.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs, Routes: rt})
 	s.Link = New(co, p)
 
 	check(t, p.Hosts.LoadKeys())
