@@ -13,7 +13,10 @@ if [ -z "${DOMINION_TEST_SHARED:-}" ]; then
 	export TMPDIR DOMINION_TEST_SHARED="$TMPDIR"
 	free=$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo 2>/dev/null || echo 0) # Only Linux has it.
 	if [ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ] && unshare -m mount -t tmpfs tmpfs "$TMPDIR" 2>/dev/null; then
-		unshare -m sh -c 'mount -t tmpfs tmpfs "$TMPDIR" && exec "$@"' sh "$0" "$@"
+		# Each agent's inventory would have apt read this host's package lists. Dozens at once starve the tests.
+		unshare -m sh -ec 'mount -t tmpfs tmpfs "$TMPDIR"
+			if [ "$2" = fleet ] && [ -d /var/lib/apt/lists ]; then mount -t tmpfs tmpfs /var/lib/apt/lists; fi
+			exec "$@"' sh "$0" "$@"
 		exit
 	fi
 fi

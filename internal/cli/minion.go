@@ -71,7 +71,7 @@ func (a *App) StartMinion(ctx context.Context, f *MinionFlags) error {
 	}
 	return a.runAgent(ctx, func() (minion.Config, error) {
 		cfg, path, err := LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
-		if cfg.File = path; err != nil {
+		if cfg.File = absolute(path); err != nil {
 			return cfg, err
 		}
 		if err := a.MinionConfig(&cfg, f); err != nil {

@@ -55,7 +55,7 @@ func startWithRoster(empty *site, lines string, others ...string) *rosterSite {
 // startConfigured starts an agent with a configuration file of its own, which an adoption changes.
 func (s *site) startConfigured(name string) *daemon {
 	s.shell("touch " + name + ".yaml")
-	return s.minion(name, "--config", s.dir+"/"+name+".yaml")
+	return s.minion(name, "--config", name+".yaml")
 }
 
 func (s *site) loginPerson(name string) *user {

@@ -59,9 +59,9 @@ func TestFleetThiefCannotMisleadThoseWhoSign(t *testing.T) {
 	s.bob.run("call", "@db", "test.ping").exits(1).tells("names web1, and the roster's groups do not")
 	s.bob.do("call @other test.ping").tells("signing for db1,web1")
 
-	id := s.alice.do("copy --async --comment truth " + s.write("a", "harmful") + " db1:" + s.dir + "/shadow").
+	id := s.alice.do("copy --async --comment truth " + s.write("a", "harmful") + " web1:" + s.dir + "/shadow").
 		awaitRequest()
-	for _, lie := range [][2]string{{"shadow", "shells"}, {"db1", "db2"}, {"truth", "false"}, {"harmful", "helpful"}} {
+	for _, lie := range [][2]string{{"shadow", "shells"}, {"web1", "web2"}, {"truth", "false"}, {"harmful", "helpful"}} {
 		try(s.bob, "approve --yes "+id, lie[0], lie[1]).tells("not the signed one")
 	}
 	try(s.bob, "approve --yes "+id, "copy.put", "copy.get").exits(2).tells("does not verify")
