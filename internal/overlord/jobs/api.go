@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -211,7 +212,8 @@ var ErrStopping = call.Errorf(call.Unavailable, "the overlord is stopping; the j
 func (jm *Manager) abandons(r *Running) bool {
 	select {
 	case <-jm.Stopping:
-		return !r.busy()
+		// A job with all its results is about to close, and its watcher must still hear that.
+		return !r.busy() && slices.ContainsFunc(r.Run.Plan.Machines(), r.Run.Pending)
 	default:
 		return false
 	}
