@@ -132,23 +132,24 @@ func (r *Run) Kept(machine string) bool {
 }
 
 // Busy reports whether the process should wait for the run before it exits: a connected machine has a
-// call, or a result is not stored yet. The resumed job recovers everything else.
+// call, a result is not stored yet, or only the job's end is left. The resumed job recovers everything else.
 func (r *Run) Busy(connected func(machine string) bool) bool {
-	r.mu.Lock()
-	unstored := r.stored.counts.Done() < r.counts.Done()
-	r.mu.Unlock()
-	if unstored || r.Plan.Order.Early(time.Now()) {
-		return unstored
-	}
+	// This counts by the calls' states, because r.counts follows them a moment later.
+	finished, isDue := len(r.Plan.Unknown), !r.Plan.Order.Early(time.Now())
 	for i, name := range r.Plan.Machines() {
 		if hop := r.Routes.hopOf(i); hop != "" {
 			name = hop
 		}
-		if at := r.callState(i); at > call.Planned && at < call.Finished && connected(name) {
+		switch at := r.callState(i); {
+		case at >= call.Finished:
+			finished++
+		case at > call.Planned && isDue && connected(name):
 			return true
 		}
 	}
-	return false
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stored.counts.Done() < finished || finished == r.counts.Targeted && !r.stored.stopped
 }
 
 // earlierProcess is what an earlier process did for a job that is resumed.

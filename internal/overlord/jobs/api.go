@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -212,8 +211,7 @@ var ErrStopping = call.Errorf(call.Unavailable, "the overlord is stopping; the j
 func (jm *Manager) abandons(r *Running) bool {
 	select {
 	case <-jm.Stopping:
-		// A job with all its results is about to close, and its watcher must still hear that.
-		return !r.busy() && slices.ContainsFunc(r.Run.Plan.Machines(), r.Run.Pending)
+		return !r.busy()
 	default:
 		return false
 	}

@@ -157,6 +157,25 @@ func TestStoppingOverlordEndsTheWatchOfJobsThatItLeavesOpen(t *testing.T) {
 	})
 }
 
+func TestStoppingOverlordWaitsForAJobThatLacksOnlyItsEnd(t *testing.T) {
+	onRig(t, func(t *testing.T, g *rig) {
+		machine := g.connect("m1")
+		r := g.start(order{to: "m1", stream: true}) // Such a job stores its end after its results.
+		g.faults.FailAll("CloseJob")
+		machine.reply(call.OK, "{}")
+		g.wantResult(r.Run.Plan.ID, "m1", call.OK, "")
+		close(g.Stopping)
+		err := Stream(g.briefly(3*time.Second), r, StreamOptions{}, new(watcher))
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the watch ended with %v; want it to go on", err)
+		}
+		time.AfterFunc(time.Second, g.faults.Mend)
+		if g.Table.Wait(g.briefly(time.Minute)); !r.Run.Watch(0).Closed {
+			t.Error("the overlord did not wait for the job's end")
+		}
+	})
+}
+
 func TestLiveOutputComesBeforeTheEndOfItsJob(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		peers, live := []*peer{g.connect("m1"), g.connect("m2"), g.connect("m3")}, make(chan *apipb.Output)
