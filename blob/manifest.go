@@ -87,9 +87,16 @@ func (e *Entry) wire() *wireEntry {
 }
 
 func readEntry(in *bufio.Reader) (e Entry, err error) {
+	line, err := readLine(in)
+	if err != nil {
+		return e, err
+	}
+	if plain, ok := parsePlain(line); ok {
+		return plain, nil
+	}
 	var w wireEntry
-	if err := readLine(in, &w); err != nil {
-		return e, noEOF(err)
+	if err := decodeLine(line, &w); err != nil {
+		return e, err
 	}
 	e = w.Entry
 	if e.Path, err = UnescapeName(w.Path, w.Escaped); err == nil {
@@ -125,7 +132,10 @@ func (m *Manifest) Append(b []byte) ([]byte, error) {
 	m.Bytes = h.Bytes
 	b, err := appendLine(b, h)
 	for i := 0; i < len(m.Entries) && err == nil; i++ {
-		b, err = appendLine(b, m.Entries[i].wire())
+		var isPlain bool
+		if b, isPlain = appendPlain(b, &m.Entries[i]); !isPlain {
+			b, err = appendLine(b, m.Entries[i].wire())
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -147,9 +157,13 @@ func appendLine(b []byte, v any) ([]byte, error) {
 // content wraps ErrManifest.
 func ReadManifest(r io.Reader) (*Manifest, error) {
 	in := bufio.NewReaderSize(io.LimitReader(r, MaxManifest+1), maxLine)
+	line, err := readLine(in)
+	if err != nil {
+		return nil, err
+	}
 	var h header
-	if err := readLine(in, &h); err != nil {
-		return nil, noEOF(err)
+	if err := decodeLine(line, &h); err != nil {
+		return nil, err
 	}
 	if h.Version < 1 || h.Version > 2 || h.Entries < 1 || h.Entries > MaxEntries || h.Bytes < 0 {
 		return nil, fmt.Errorf("%w: version %d, %d entries", ErrManifest, h.Version, h.Entries)
@@ -178,22 +192,19 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 	return m, c.end(h)
 }
 
-func noEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: it is cut", ErrManifest)
+func readLine(in *bufio.Reader) ([]byte, error) {
+	line, err := in.ReadSlice('\n')
+	switch {
+	case errors.Is(err, bufio.ErrBufferFull):
+		return nil, fmt.Errorf("%w: a line of more than %d bytes", ErrManifest, maxLine)
+	case errors.Is(err, io.EOF):
+		return nil, fmt.Errorf("%w: it is cut", ErrManifest)
 	}
-	return err
+	return line, err
 }
 
-// readLine decodes one line into v, and fails unless appendLine would write the same bytes.
-func readLine(in *bufio.Reader, v any) error {
-	line, err := in.ReadSlice('\n')
-	if errors.Is(err, bufio.ErrBufferFull) {
-		return fmt.Errorf("%w: a line of more than %d bytes", ErrManifest, maxLine)
-	}
-	if err != nil {
-		return err
-	}
+// decodeLine decodes one line into v, and fails unless appendLine would write the same bytes.
+func decodeLine(line []byte, v any) error {
 	if err := json.Unmarshal(line, v); err != nil {
 		return fmt.Errorf("%w: %v", ErrManifest, err)
 	}

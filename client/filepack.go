@@ -8,33 +8,76 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync"
 
 	"dominion/blob"
 )
 
-// packFile reads a small file into the current pack, and notes its digest.
-func (s *sender) packFile(ctx context.Context, content *blob.Content, e *blob.Entry) error {
+const (
+	filesAhead   = 512      // So many entries of a manifest are read at once.
+	largestAhead = 32 << 10 // Only files up to this size are read ahead, which bounds the memory.
+	readersAhead = 4
+)
+
+// wholeFile is a small file in memory.
+type wholeFile struct {
+	data   []byte
+	digest blob.Digest
+	mtime  int64
+}
+
+func (f localFile) readWhole(ctx context.Context) (*wholeFile, error) {
 	if ctx.Err() != nil {
-		return context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	}
-	s.small = slices.Grow(s.small[:0], int(e.Size))[:e.Size]
-	_, err := io.ReadFull(content, s.small)
+	data := make([]byte, f.Size())
+	_, err := io.ReadFull(f, data)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = blob.ErrChanged
 	}
-	d := blob.Digest(sha256.Sum256(s.small))
+	d := blob.Digest(sha256.Sum256(data))
 	if err == nil {
-		err = content.Verify(ctx, d)
+		err = f.Verify(ctx, d)
 	}
 	if err != nil {
-		return &sourceError{err}
+		return nil, &sourceError{err}
 	}
-	if e.Digest = &d; s.packer.Add(d, e.Size) {
-		s.pack = blob.AppendPacked(s.pack, s.small)
+	return &wholeFile{data, d, f.mtime}, nil
+}
+
+// readAhead reads the small files among the entries from first on, several at a time. It leaves out a file that gives
+// an error: the caller reads that one again, and reports errors in the manifest's order.
+func (s *sender) readAhead(ctx context.Context, first int) (files [filesAhead]*wholeFile) {
+	var readers sync.WaitGroup
+	for reader := range readersAhead {
+		readers.Go(func() {
+			for i := first + reader; i < min(first+filesAhead, len(s.paths)); i += readersAhead {
+				// A file of /proc has no size, and may give its bytes only once.
+				if e := &s.m.Entries[i]; e.Size == 0 || e.Size > largestAhead {
+					continue
+				}
+				if f, err := openLocalFile(s.paths[i]); err == nil {
+					if f.Size() <= largestAhead {
+						files[i-first], _ = f.readWhole(ctx)
+					}
+					f.Close()
+				}
+			}
+		})
+	}
+	readers.Wait()
+	return files
+}
+
+// packFile adds a file to the current pack, and notes its size, time and digest.
+func (s *sender) packFile(f *wholeFile, e *blob.Entry) {
+	s.all += int64(len(f.data)) - e.Size
+	e.Size, e.Mtime, e.Digest = int64(len(f.data)), f.mtime, new(f.digest)
+	if s.packer.Add(f.digest, e.Size) {
+		s.pack = blob.AppendPacked(s.pack, f.data)
 	} else { // Machines do not ask for an empty file, and a repeated one is in a pack already.
 		s.done += e.Size
 	}
-	return nil
 }
 
 // sendPack uploads the current pack, unless the overlord has it. A released overlord gets the files one by one.

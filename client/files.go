@@ -116,7 +116,6 @@ type sender struct {
 	owners map[[2]uint32]*blob.Owner // The key is the uid and the gid.
 	packer blob.Packer
 	pack   []byte // These are the bytes of the packer's current pack.
-	small  []byte // This is the buffer for one small file.
 
 	done, all int64 // bytes
 }

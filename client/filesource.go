@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"syscall"
@@ -33,12 +34,20 @@ func (s *sender) unreadable(path string, err error) error {
 // files sends the files of the manifest, and removes the unreadable ones from it.
 func (s *sender) files(ctx context.Context) error {
 	read, all := 0, s.countFiles()
+	var ahead [filesAhead]*wholeFile
 	for i, path := range s.paths {
+		if i%filesAhead == 0 && len(s.paths) > blob.MinPack {
+			ahead = s.readAhead(ctx, i)
+		}
 		e := &s.m.Entries[i]
 		if e.Type != blob.File {
 			continue
 		}
 		done, err := s.done, blob.ErrChanged
+		if whole := ahead[i%filesAhead]; whole != nil {
+			s.packFile(whole, e)
+			err = nil
+		}
 		for try := 0; try < maxReads && errors.Is(err, blob.ErrChanged); try++ {
 			s.done = done
 			err = s.file(ctx, path, e)
@@ -74,32 +83,52 @@ func (s *sender) countFiles() (n int) {
 	return n
 }
 
-// file sends the bytes that a file has now, and notes their size, time and digest.
-func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
+// localFile is a regular file that is open for sending.
+type localFile struct {
+	*blob.Content
+	io.Closer
+	mtime int64
+}
+
+func openLocalFile(path string) (out localFile, err error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
 	if err != nil {
-		return &sourceError{err}
+		return out, &sourceError{err}
 	}
-	defer f.Close()
 	info, err := f.Stat()
-	if err != nil {
-		return &sourceError{err}
+	if err == nil && !info.Mode().IsRegular() {
+		err = blob.ErrChanged
 	}
-	if !info.Mode().IsRegular() {
-		return &sourceError{blob.ErrChanged}
+	if err == nil {
+		out.Content, err = blob.ContentOf(f, info)
 	}
-	content, err := blob.ContentOf(f, info)
 	if err != nil {
-		return &sourceError{err}
+		f.Close()
+		return out, &sourceError{err}
+	}
+	out.Closer, out.mtime = f, info.ModTime().UnixNano()
+	if out.Buffered { // Machines treat a file with the same size and time as unchanged.
+		out.mtime = time.Now().UnixNano()
+	}
+	return out, nil
+}
+
+// file sends the bytes that a file has now, and notes their size, time and digest.
+func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
+	content, err := openLocalFile(path)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	if content.Size() <= blob.MaxPacked && len(s.paths) > blob.MinPack {
+		whole, err := content.readWhole(ctx)
+		if err == nil {
+			s.packFile(whole, e)
+		}
+		return err
 	}
 	s.all += content.Size() - e.Size
-	e.Size, e.Mtime = content.Size(), info.ModTime().UnixNano()
-	if content.Buffered { // machines treat a file with the same size and time as unchanged
-		e.Mtime = time.Now().UnixNano()
-	}
-	if e.Size <= blob.MaxPacked && len(s.paths) > blob.MinPack {
-		return s.packFile(ctx, content, e)
-	}
+	e.Size, e.Mtime = content.Size(), content.mtime
 	s.out.deferred = nil // An earlier attempt may have left one.
 	d, err := s.content(ctx, &source{at: content, size: e.Size})
 	if s.out.deferred != nil {

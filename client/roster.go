@@ -137,8 +137,7 @@ func (c *Conn) publishAfter(ctx context.Context, newest *Roster, serial uint64) 
 }
 
 // PublishRoster gives the overlord the versions that it lacks. If this user knows no roster under its root key, it
-// takes
-// the one whose id begins with fleet, which may be empty.
+// takes the one whose id begins with fleet, which may be empty.
 func (c *Conn) PublishRoster(ctx context.Context, fleet string) (*Roster, error) {
 	v, err := c.Roster(ctx)
 	if err == nil && v == nil {

@@ -59,8 +59,7 @@ func (a *App) signOn(ctx context.Context, dir string, f *loginFlags, key crypto.
 }
 
 // chooseContext keeps a login from replacing one for another fleet, or one by a token. A person has the same
-// name in all
-// fleets of her company.
+// name in all fleets of her company.
 func (a *App) chooseContext(dir string, oc *client.Context, key crypto.Signer) {
 	old, err := client.FindContext(dir, oc.Name, "")
 	if err == nil && (old.Pin != oc.Pin || !strings.HasPrefix(old.Operator, pki.SignOnPrefix)) {
