@@ -25,12 +25,14 @@ func TestBudgetsRoster(t *testing.T) {
 		people = append(people, fmt.Sprint("person", i))
 	}
 	v := rt.First(pki.Pin(rt.Must(r.conn.Root())), "{teams: ops, methods: '*', targets: '*', approvals: 1}", people...)
-	fleettest.StartCrowd(t, fleettest.Simulation{
+	crowd := fleettest.StartCrowd(t, fleettest.Simulation{
 		Overlord: r.address, State: r.state, Prefix: "s", Count: 5000,
 		Roster: v.Digest,
 	})
 	r.await(5000)
 	var took, cpu []time.Duration
+	defer profileCrowd(crowd)()
+	defer r.profiled()()
 	for range 4 {
 		began, before := time.Now(), fleettest.CPU(t, r.overlord.PID())
 		rt.Must(r.conn.ProposeRoster(t.Context(), nil, v))

@@ -89,12 +89,15 @@ func restartInStorm(t *testing.T, n *fleettest.TreeNode, sessions int) time.Dura
 	return time.Since(began)
 }
 
-func profileCrowd(crowd *fleettest.Process, work func() time.Duration) time.Duration {
-	if os.Getenv("DOMINION_CROWD_CPUPROFILE") != "" {
-		crowd.Signal(syscall.SIGUSR2)
-		defer crowd.Signal(syscall.SIGUSR2)
+func profileCrowd(crowd *fleettest.Process) (end func()) {
+	if os.Getenv("DOMINION_CROWD_CPUPROFILE") == "" {
+		return func() {}
 	}
-	return work()
+	crowd.Signal(syscall.SIGUSR2)
+	return func() {
+		crowd.Signal(syscall.SIGUSR2)
+		time.Sleep(time.Second) // The other process writes the profile.
+	}
 }
 
 // measureIdle returns an overlord's CPU in a second, and its memory, after it had time to settle.
@@ -158,7 +161,9 @@ func TestBudgetsStorm(t *testing.T) {
 	t.Logf("the first connections took %.1f s", time.Since(began).Seconds())
 	time.Sleep(2 * time.Second) // The overlord stores the last arrivals.
 	before := fleettest.CPU(t, crowd.PID())
-	took := profileCrowd(crowd, func() time.Duration { return restartInStorm(t, large.Top, largestCrowd) })
+	endProfile := profileCrowd(crowd)
+	took := restartInStorm(t, large.Top, largestCrowd)
+	endProfile()
 	fmt.Printf("budget: back after kill -9: 1,900 machines in %.1f s; 19,000 in %.1f s, with %.1f s of the overlord's CPU and %.1f s of theirs\n",
 		median(times).Seconds(), took.Seconds(), fleettest.CPU(t, large.Top.PID()).Seconds(), (fleettest.CPU(t, crowd.PID()) - before).Seconds())
 	budget.CheckMissed(t, "19,000 machines back, against 1,900", took.Seconds()/median(times).Seconds(), 12, 13.3, "×")

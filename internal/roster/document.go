@@ -50,7 +50,8 @@ type Roster struct {
 	policy.Members
 	Policy *policy.Policy
 
-	owners map[sshsig.Key]string
+	owners  map[sshsig.Key]string
+	message *sshsig.Message // It is Text.
 }
 
 // DigestOf returns the SHA-256 of some bytes in the form of a pin.
@@ -83,11 +84,11 @@ func (r *Roster) IsExempt(machine string) bool { return r.Exempt != nil && r.Exe
 
 // Parse reads a text, which the result keeps. It verifies no signature.
 func Parse(text []byte) (*Roster, error) {
-	r := &Roster{Text: text, owners: make(map[sshsig.Key]string)}
+	r := &Roster{Text: text, message: sshsig.NewMessage(text)}
 	if err := r.read(); err != nil {
 		return nil, fmt.Errorf("%w: %s", ErrRoster, strings.TrimPrefix(err.Error(), policy.ErrPolicy.Error()+": "))
 	}
-	r.Digest = DigestOf(text)
+	r.Digest = fmt.Sprintf("sha256:%x", r.message.SHA256())
 	r.Fleet = cmp.Or(r.Fleet, r.Digest)
 	return r, nil
 }
@@ -102,10 +103,10 @@ func (r *Roster) read() error {
 	if len(r.Text) > MaxText {
 		return fmt.Errorf("it has more than %d KiB", MaxText>>10)
 	}
-	if at := bytes.IndexFunc(r.Text, isInvisible); at >= 0 {
+	if at := findInvisible(r.Text); at >= 0 {
 		return fmt.Errorf("line %d: it has an invisible character", 1+bytes.Count(r.Text[:at], []byte("\n")))
 	}
-	root, err := readDocument(r.Text)
+	root, people, err := readDocument(r.Text)
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		return fmt.Errorf("line %d: %w", max(e.Line, 1), e.Err)
 	}
@@ -118,17 +119,25 @@ func (r *Roster) read() error {
 	})
 	for i := 0; err == nil && i < len(keys); i++ {
 		if value := values[keys[i]]; !isEmpty(value) {
-			err = locate(value, keys[i], r.set(keys[i], value))
+			err = locate(value, keys[i], r.set(keys[i], value, people))
 		}
 	}
 	return cmp.Or(err, r.checkWhole())
 }
 
-func isInvisible(c rune) bool {
-	if c < utf8.RuneSelf {
-		return c < ' ' && c != '\n' && c != '\t' || c == 0x7f
+// findInvisible returns the place of the first character that a keeper could not see, or -1.
+func findInvisible(text []byte) int {
+	next := 0 // The bytes before it belong to characters that were checked.
+	for at, b := range text {
+		if b >= ' ' && b <= '~' || b == '\n' || b == '\t' || at < next {
+			continue
+		}
+		c, size := utf8.DecodeRune(text[at:])
+		if next = at + size; c == utf8.RuneError || !unicode.IsPrint(c) {
+			return at
+		}
 	}
-	return c == utf8.RuneError || !unicode.IsPrint(c)
+	return -1
 }
 
 func (r *Roster) checkWhole() error {
@@ -145,7 +154,7 @@ func (r *Roster) checkWhole() error {
 	return nil
 }
 
-func (r *Roster) set(key string, n *yaml.Node) (err error) {
+func (r *Roster) set(key string, n *yaml.Node, people []person) (err error) {
 	switch key {
 	case "fleet":
 		r.Fleet, err = readDigest(n.Value)
@@ -166,8 +175,7 @@ func (r *Roster) set(key string, n *yaml.Node) (err error) {
 	case "exempt":
 		r.Exempt, err = readMachines(n)
 	case "people":
-		err = eachPair(n, r.addPerson)
-		slices.Sort(r.People)
+		err = r.addPeople(people, n)
 	case "keepers":
 		r.Keepers, err = r.readPeople(n)
 	case "teams":
@@ -183,28 +191,6 @@ func (r *Roster) set(key string, n *yaml.Node) (err error) {
 		r.Policy, err = policy.ParseRoster(n.Content, &r.Members)
 	}
 	return err
-}
-
-func (r *Roster) addPerson(name string, n *yaml.Node) error {
-	if clean, err := input.Name(name); err != nil || clean != name || name == "root" {
-		return errors.New("wants the name of an operator in lower case, and not root")
-	}
-	r.People = append(r.People, name)
-	lines, err := readTexts(n)
-	for _, line := range lines {
-		key, err := sshsig.ParseKey(line)
-		if err != nil {
-			return err
-		}
-		if other := r.owners[key]; other != "" {
-			return fmt.Errorf("%s has this key already", other)
-		}
-		r.owners[key] = name
-	}
-	if len(lines) == 0 {
-		return cmp.Or(err, errors.New("wants a public ssh key"))
-	}
-	return nil
 }
 
 func (r *Roster) addTeam(name string, n *yaml.Node) (err error) {

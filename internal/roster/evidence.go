@@ -113,11 +113,12 @@ func openStatement(encoded []byte) (e *Evidence, err error) {
 		json.Unmarshal(m.Statement, &e.Statement) != nil || !bytes.Equal(e.Encode(), m.Statement) {
 		return nil, errors.New("it is damaged, or too large")
 	}
-	if e.author, err = sshsig.Verify(m.Signature, AuthorSpace, m.Statement); err != nil {
+	statement := sshsig.NewMessage(m.Statement)
+	if e.author, err = statement.Verify(m.Signature, AuthorSpace); err != nil {
 		return nil, err
 	}
 	for _, approval := range m.Approvals {
-		key, err := sshsig.Verify(approval, ApproverSpace, m.Statement)
+		key, err := statement.Verify(approval, ApproverSpace)
 		if err != nil {
 			return nil, err
 		}

@@ -14,6 +14,8 @@ import (
 
 // The readers of this file follow no alias and decode no tag, so a value is what a keeper has seen in its place.
 
+var errRepeated = errors.New("it appears twice, or is no plain name")
+
 // lineError is an error that names its line.
 type lineError struct{ error }
 
@@ -35,7 +37,7 @@ func eachPair(n *yaml.Node, use func(key string, value *yaml.Node) error) error 
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
 		if key.Kind != yaml.ScalarNode || seen[key.Value] {
-			return locate(key, key.Value, errors.New("it appears twice, or is no plain name"))
+			return locate(key, key.Value, errRepeated)
 		}
 		seen[key.Value] = true
 		if err := use(key.Value, n.Content[i+1]); err != nil {

@@ -56,7 +56,7 @@ func (v *Version) With(signatures ...[]byte) (*Version, error) {
 	out := &Version{v.Roster, make(map[sshsig.Key][]byte)}
 	maps.Copy(out.signatures, v.signatures)
 	for _, signature := range signatures {
-		key, err := sshsig.Verify(signature, KeeperSpace, v.Text)
+		key, err := v.message.Verify(signature, KeeperSpace)
 		if err != nil {
 			return nil, err
 		}

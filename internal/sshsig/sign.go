@@ -125,7 +125,7 @@ func SignWith(private ssh.Signer, namespace string, message []byte) ([]byte, err
 
 func wrap(key Key, namespace string, message []byte, sign func([]byte) (*ssh.Signature, error)) ([]byte, error) {
 	e := envelope{Version: 1, Key: string(key), Namespace: namespace, Hash: "sha256"}
-	inner, err := sign(e.encodeSigned(message))
+	inner, err := sign(e.encodeSigned(NewMessage(message)))
 	if err != nil {
 		return nil, err
 	}

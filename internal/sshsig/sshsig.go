@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"golang.org/x/crypto/ssh"
 )
@@ -33,25 +34,36 @@ type Key string
 
 // ParseKey reads a line such as that of id_ed25519.pub.
 func ParseKey(line string) (Key, error) {
-	words := strings.Fields(line)
 	if strings.Contains(line, "PRIVATE KEY") {
 		return "", errors.New("this is a private key; give the file that ends in .pub")
 	}
+	if key, ok := parseEd25519(line); ok {
+		return key, nil
+	}
+	words := strings.Fields(line)
 	errShape := errors.New("wants a public ssh key without options, such as ssh-ed25519 AAAA…")
 	if len(words) < 2 || len(words[1]) > Max || strings.Contains(strings.TrimSpace(line), "\n") {
 		return "", errShape
 	}
 	wire, notBase64 := base64.StdEncoding.DecodeString(words[1])
-	// Each machine reads hundreds of these for each version, and package ssh uses reflection.
-	if key, ok := bytes.CutPrefix(wire, []byte(ed25519Head)); ok && len(key) == 32 && notBase64 == nil &&
-		words[0] == ssh.KeyAlgoED25519 {
-		return Key(wire), nil
-	}
 	public, err := ssh.ParsePublicKey(wire)
 	if notBase64 != nil || err != nil || public.Type() != words[0] {
 		return "", errShape
 	}
 	return Key(public.Marshal()), checkStrength(public)
+}
+
+// parseEd25519 is a shortcut for the usual line. Each machine reads hundreds of them for each version of a roster, and
+// package ssh uses reflection.
+func parseEd25519(line string) (Key, bool) {
+	var wire [len(ed25519Head) + 32]byte
+	rest, hasType := strings.CutPrefix(line, ssh.KeyAlgoED25519+" ")
+	encoded, comment, _ := strings.Cut(rest, " ")
+	if !hasType || len(encoded) != len(wire)/3*4 || strings.Contains(comment, "\n") {
+		return "", false
+	}
+	n, err := base64.StdEncoding.Decode(wire[:], []byte(encoded))
+	return Key(wire[:]), err == nil && n == len(wire) && bytes.HasPrefix(wire[:], []byte(ed25519Head))
 }
 
 func checkStrength(public ssh.PublicKey) error {
@@ -91,19 +103,34 @@ type envelope struct {
 	Signature                      []byte
 }
 
-// encodeSigned returns the bytes that the key signs.
-func (e *envelope) encodeSigned(message []byte) []byte {
-	h := sha512.New()
-	if e.Hash == "sha256" {
-		h = sha256.New()
+// Message is a text that is hashed only once, however many signatures it has. It is safe for concurrent use.
+type Message struct{ SHA256, SHA512 func() string }
+
+// NewMessage keeps text, which must not change.
+func NewMessage(text []byte) *Message {
+	return &Message{
+		SHA256: sync.OnceValue(func() string { sum := sha256.Sum256(text); return string(sum[:]) }),
+		SHA512: sync.OnceValue(func() string { sum := sha512.Sum512(text); return string(sum[:]) }),
 	}
-	h.Write(message)
-	fields := struct{ Namespace, Reserved, Hash, Sum string }{e.Namespace, "", e.Hash, string(h.Sum(nil))}
+}
+
+// encodeSigned returns the bytes that the key signs.
+func (e *envelope) encodeSigned(m *Message) []byte {
+	sum := m.SHA512
+	if e.Hash == "sha256" {
+		sum = m.SHA256
+	}
+	fields := struct{ Namespace, Reserved, Hash, Sum string }{e.Namespace, "", e.Hash, sum()}
 	return append([]byte(magic), ssh.Marshal(fields)...)
 }
 
-// Verify returns the key that has signed a message in a namespace. A FIDO2 key must have been touched.
-func Verify(signature []byte, namespace string, message []byte) (Key, error) {
+// Verify is Message.Verify for a text with one signature.
+func Verify(signature []byte, namespace string, text []byte) (Key, error) {
+	return NewMessage(text).Verify(signature, namespace)
+}
+
+// Verify returns the key that has signed the message in a namespace. A FIDO2 key must have been touched.
+func (m *Message) Verify(signature []byte, namespace string) (Key, error) {
 	var e envelope
 	var inner ssh.Signature
 	body, hasMagic := bytes.CutPrefix(signature, []byte(magic))
@@ -118,7 +145,7 @@ func Verify(signature []byte, namespace string, message []byte) (Key, error) {
 	case e.Namespace != namespace:
 		return "", fmt.Errorf("%w: its namespace is %.40q, not %s", ErrSignature, e.Namespace, namespace)
 	}
-	if err := public.Verify(e.encodeSigned(message), &inner); err != nil {
+	if err := public.Verify(e.encodeSigned(m), &inner); err != nil {
 		return "", fmt.Errorf("%w: it is for another text, or its token was not touched", ErrSignature)
 	}
 	return Key(public.Marshal()), nil
