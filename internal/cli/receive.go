@@ -95,9 +95,9 @@ func (r *receiver) countUnwritten(name string, err error) {
 // discard removes the partial file that is being written, if any.
 func (r *receiver) discard() {
 	if r.file != nil {
+		_ = r.folder.Remove(r.part) // the next fetch replaces a leftover part
 		r.file.Close()
 		r.file = nil
-		_ = r.folder.Remove(r.part) // the next fetch replaces a leftover part
 	}
 }
 
@@ -251,6 +251,10 @@ func partOf(name string) string {
 
 // open opens the partial file and prepares to write it from offset r.at.
 func (r *receiver) open(name string) (err error) {
+	if r.file != nil { // An attempt that found no room for the note still has the lock.
+		r.file.Close()
+		r.file = nil
+	}
 	if r.countWaiting() >= maxWaiting() || r.frame.Size >= minResume {
 		r.commitReady() // A note for resuming says that all earlier files are in place.
 	}
@@ -258,21 +262,17 @@ func (r *receiver) open(name string) (err error) {
 		return err
 	}
 	r.part, r.noted = path.Base(partOf(name)), false
-	flag := os.O_RDWR | os.O_CREATE
 	if r.at == 0 {
-		if err := r.folder.Remove(r.part); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if r.file, err = createPart(r.folder, r.part); err != nil {
 			return err
 		}
-		flag |= os.O_EXCL
+		return r.note()
 	}
-	f, err := r.folder.OpenFile(r.part, flag, 0o600)
+	f, err := lockPart(r.folder, r.part, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return err
 	}
 	r.file = f
-	if r.at == 0 {
-		return r.note()
-	}
 	if n, err := io.Copy(r.sum, io.LimitReader(f, r.at)); err != nil || n != r.at {
 		return fmt.Errorf("it goes on at %d of %s, of which %d bytes are here: %v", r.at, r.frame.Path, n, err)
 	}
@@ -336,7 +336,7 @@ func (r *receiver) removeResumeNote(keep string) {
 		return
 	}
 	if n, ok := readNote(r.root, r.path); ok && n.Path != keep {
-		_ = r.root.Remove(partOf(r.name(n.Path))) // a file that arrived has no part
+		_ = removePart(r.root, partOf(r.name(n.Path))) // a file that arrived has no part
 	}
 	_ = r.root.Remove(notePath(r.path)) // small files leave no note
 }

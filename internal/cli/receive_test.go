@@ -187,3 +187,22 @@ func TestFetchOfNothing(t *testing.T) {
 		t.Errorf("nothing arrived of two: %v", err)
 	}
 }
+
+func TestOverlappingFetchLeavesThePartOfTheFirstAlone(t *testing.T) {
+	for _, tt := range []struct{ size, unsent, offset int }{
+		{1000, 500, 0}, {1000, 0, 0}, {minResume, 500, 0}, {minResume, 500, 100},
+	} {
+		dir, want := t.TempDir(), bytes.Repeat([]byte("a"), tt.size)
+		frame := copy.Frame{Path: ".", Type: blob.File, Mode: 0o400, Size: int64(tt.size)}
+		sent := framed(nil, frame, want)
+		first := in(t, dir, "/f", sent[:len(sent)-tt.unsent])
+		frame.Offset = int64(tt.offset)
+		second := in(t, dir, "/f", framed(nil, frame, make([]byte, tt.size))[:300])
+		in(t, dir, "/f", append(framed(nil, frame, want), end...)) // This one clears up at its end.
+		first.take(append(sent[len(sent)-tt.unsent:], end...))
+		got, _ := os.ReadFile(dir + "/m1/f")
+		if !bytes.Equal(got, want) || first.Problem() != "" || !strings.Contains(second.Problem(), "another fetch") {
+			t.Errorf("%+v: %d bytes, and the problems %q and %q", tt, len(got), first.Problem(), second.Problem())
+		}
+	}
+}

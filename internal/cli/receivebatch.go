@@ -66,10 +66,11 @@ func (r *receiver) commitReady() {
 		if err == nil {
 			err = f.folder.Rename(f.part, path.Base(r.name(f.path)))
 		}
-		if f.file.Close(); err != nil {
+		if err != nil {
 			r.countUnwritten(f.path, err)
 			_ = f.folder.Remove(f.part) // The next fetch replaces a leftover part.
 		}
+		f.file.Close()
 	}
 	r.ready = nil
 	for name, folder := range r.folders {
