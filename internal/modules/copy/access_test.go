@@ -3,6 +3,7 @@ package copy
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -104,5 +105,24 @@ func TestPutGoesOnAfterAFailure(t *testing.T) {
 	}
 	if got := inDir(t, dir); !slices.Equal(got, []string{"a", "d", "z"}) {
 		t.Errorf("the directory has %q", got)
+	}
+}
+
+func TestAgentWithoutRootFillsANewReadOnlyDirectory(t *testing.T) {
+	if os.Geteuid() == 0 {
+		again := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run="+t.Name())
+		again.Dir, again.Env = "/", []string{}
+		again.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return
+	}
+	o, to, closed := new(overlordOf), t.TempDir(), dirOf("d")
+	closed.Mode = 0o555
+	defer os.Chmod(to+"/d", 0o700)
+	_, err := o.put(t, o.order(t, to, dirOf("."), closed, o.file("d/f", "text", 0o444)))
+	if must(t, err); accessAt(t, to+"/d").mode != 0o555 || accessAt(t, to+"/d/f").mode != 0o444 {
+		t.Error("the modes are not those of the source")
 	}
 }

@@ -233,7 +233,11 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		l.set = &c.to
 	}
 	if old == nil { // set now, so that an interrupted copy leaves a usable directory
-		if err := p.setDirMetadata(l); err != nil {
+		first := c.to
+		if os.Geteuid() != 0 { // Only root can fill a read-only directory.
+			first.mode |= 0o700
+		}
+		if err := p.setDirMetadata(&level{entry: e, root: l.root, set: &first}); err != nil {
 			l.root.Close()
 			return errors.Join(err, at.Dir.Remove(at.Base))
 		}
