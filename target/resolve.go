@@ -175,6 +175,10 @@ func (st *step) each(names []string, groups map[string][]string, f func(int)) {
 	to := from + sort.Search(len(names)-from, func(i int) bool { return !strings.HasPrefix(names[from+i], prefix) })
 	switch {
 	case from == to:
+	case len(st.pat.tokens) == 2 && prefix != "" && st.pat.tokens[1].kind == star: // For web*, the prefix decides.
+		for i := from; i < to; i++ {
+			f(i)
+		}
 	case !st.pat.glob && st.pat.size < uint64(to-from)/16:
 		for b := range st.pat.names() {
 			if i := search(names[from:to], b); i >= 0 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -61,15 +62,20 @@ func TestBudgetsConditions(t *testing.T) {
 			lines += fmt.Sprintf(line, 0, `args.a == 1 && count > 1 && labels.rack != "x" && now.getFullYear() > 2000`)
 			rigs := []*rig{newPolicedRig(t, "- {teams: t0, methods: '*', targets: '*'}"), newPolicedRig(t, lines)}
 			var cost [2][]time.Duration
-			for round := range 2 * 21 {
+			for round := range 2 * 41 {
 				r := rigs[round%2]
 				_, cpu := r.measured(1, func() time.Duration {
 					return r.orderWith("*", "test.add", map[string]any{"a": 1, "b": 2})
 				})
 				cost[round%2] = append(cost[round%2], cpu)
 			}
+			var ratios []float64 // Each order is compared with its neighbour, because the machine's speed drifts.
+			for i := range cost[0] {
+				ratios = append(ratios, float64(cost[1][i])/float64(cost[0][i]))
+			}
+			slices.Sort(ratios)
 			what := fmt.Sprintf("CPU of an order to 5,000 with 1,000 conditions %s, against %s", name, median(cost[0]))
-			budget.Check(t, what, float64(median(cost[1]))/float64(median(cost[0])), 1.1, "x")
+			budget.Check(t, what, ratios[len(ratios)/2], 1.1, "x")
 		})
 	}
 }

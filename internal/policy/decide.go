@@ -156,10 +156,10 @@ func (p *Policy) findCovering(who Subject, name string) []*line {
 	})
 	twin, covered := twinOf(name), make(map[string]bool) // Many lines repeat their methods.
 	return slices.DeleteFunc(p.findLines(who), func(l *line) bool {
-		covers, known := covered[l.written["methods"]]
+		covers, known := covered[l.methodsText]
 		if !known {
 			covers = l.coversMethod(name) || l.looks && looks()
-			covered[l.written["methods"]] = covers
+			covered[l.methodsText] = covers
 		}
 		// A line that a released program can read must not gain the twin.
 		return !covers && (twin == "" || l.when == nil && l.teams == nil || !l.coversMethod(twin))

@@ -141,6 +141,7 @@ func (p *Policy) add(l line) {
 	if l.showsNames() {
 		l.read |= Names
 	}
+	l.methodsText, l.targetsText = l.written["methods"], l.written["targets"]
 	p.lines = append(p.lines, l)
 }
 

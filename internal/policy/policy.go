@@ -77,6 +77,8 @@ type line struct {
 	read      Reading
 	login     time.Duration
 
+	methodsText, targetsText string // They are from written. Each request reads them for each line.
+
 	// Only a roster's lines have the rest.
 	approvals   int
 	approvers   []string // They are teams or people. Nil stands for everybody.

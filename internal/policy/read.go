@@ -73,7 +73,7 @@ func (p *Policy) ViewOf(who Subject) *View {
 			v.byLabels = append(v.byLabels, l)
 		} else if l.all {
 			v.everywhere |= l.read
-		} else if targets := l.written["targets"]; l.read&^seen[targets] != 0 {
+		} else if targets := l.targetsText; l.read&^seen[targets] != 0 {
 			v.lines, seen[targets] = append(v.lines, l), seen[targets]|l.read
 		}
 	}

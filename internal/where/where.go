@@ -136,9 +136,11 @@ func (l *Language) compile(
 		return nil, nil, refusef("its value is %s, not true or false; compare it with something", typeWord(t))
 	}
 	lowerNames(tree)
-	prog, err := env.Program(tree, append([]cel.ProgramOption{
-		cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory), cel.InterruptCheckFrequency(checkEvery), cel.EvalOptions(cel.OptOptimize),
-	}, options...)...)
+	if !l.keepsEnv || !isCheap(env, tree) {
+		options = append(options, cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory))
+	}
+	options = append(options, cel.InterruptCheckFrequency(checkEvery), cel.EvalOptions(cel.OptOptimize))
+	prog, err := env.Program(tree, options...)
 	if err != nil {
 		return nil, nil, refusef("%s", oneLine(err.Error()))
 	}

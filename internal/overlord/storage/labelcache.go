@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -88,6 +89,7 @@ func (k *Storage) LoadLabels(ctx context.Context, changed ...string) error {
 	if c.whole = err == nil; err != nil {
 		return err
 	}
+	shareEqualSets(sets)
 	defer k.Groups.noteLabels()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,4 +101,17 @@ func (k *Storage) LoadLabels(ctx context.Context, changed ...string) error {
 		c.putLocked(machine, sets[machine])
 	}
 	return nil
+}
+
+// shareEqualSets lets machines with the same labels use one map. That saves memory, and keeps the labels of a large
+// order in the processor's cache.
+func shareEqualSets(sets map[string]label.Set) {
+	shared := make(map[string]label.Set)
+	for machine, set := range sets {
+		text := fmt.Sprintf("%q", map[string]string(set))
+		if shared[text] == nil {
+			shared[text] = set
+		}
+		sets[machine] = shared[text]
+	}
 }
