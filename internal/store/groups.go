@@ -60,6 +60,24 @@ func (r *reader) Group(ctx context.Context, name string) (Group, error) {
 	return one(ctx, r.q, scanGroup, "group "+name, "SELECT name, members, live, live_where FROM machine_groups WHERE name = $1", name)
 }
 
+// GroupsNamed returns those of some groups that exist.
+func (r *reader) GroupsNamed(ctx context.Context, names []string) (groups []Group, err error) {
+	// The query has a fixed number of names, so that it is prepared only once.
+	const query = "SELECT name, members, live, live_where FROM machine_groups WHERE name IN ($1,$2,$3,$4,$5,$6,$7,$8)"
+	var args [8]any
+	for some := range slices.Chunk(names, len(args)) {
+		for i := range args {
+			args[i] = some[i%len(some)]
+		}
+		found, err := all(ctx, r.q, scanGroup, query, args[:]...)
+		if err != nil {
+			return nil, err
+		}
+		groups = append(groups, found...)
+	}
+	return groups, nil
+}
+
 // Groups returns every group, sorted by name.
 func (r *reader) Groups(ctx context.Context) ([]Group, error) {
 	return all(ctx, r.q, scanGroup, "SELECT name, members, live, live_where FROM machine_groups ORDER BY name")

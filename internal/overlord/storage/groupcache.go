@@ -107,20 +107,11 @@ func (k *Storage) LoadGroups(ctx context.Context) error {
 }
 
 // readGroups reads all groups, or those of names that exist.
-func (k *Storage) readGroups(ctx context.Context, all bool, names []string) (rows []store.Group, err error) {
+func (k *Storage) readGroups(ctx context.Context, all bool, names []string) ([]store.Group, error) {
 	if all {
 		return k.DB.Groups(ctx)
 	}
-	for _, name := range names {
-		g, exists, err := Found(k.DB.Group(ctx, name))
-		if err != nil {
-			return nil, err
-		}
-		if exists {
-			rows = append(rows, g)
-		}
-	}
-	return rows, nil
+	return k.DB.GroupsNamed(ctx, names)
 }
 
 func expandGroups(rows []store.Group) (fixed map[string][]string, live map[string]*LiveGroup, err error) {

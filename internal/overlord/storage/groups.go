@@ -25,11 +25,6 @@ func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, na
 		if err != nil {
 			return err
 		}
-		if mode != apipb.SetGroupRequest_REMOVE {
-			if err := ChangeListed(ctx, tx, name, nil, named); err != nil {
-				return err
-			}
-		}
 		members = slices.Clone(named) // the transaction may run again
 		switch mode {
 		case apipb.SetGroupRequest_ADD:
@@ -39,11 +34,17 @@ func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, na
 		}
 		slices.Sort(members)
 		members = slices.Compact(members)
-		if err := tx.PutGroup(ctx, store.Group{Name: name, Members: target.Fold(members)}); err != nil {
-			return err
-		}
 		// A node that leaves its primary group has none afterwards.
 		if err := tx.DropPrimary(ctx, name, func(n string) bool { _, is := slices.BinarySearch(members, n); return is }); err != nil {
+			return err
+		}
+		// The writes come last: with PostgreSQL, each read after a write costs another round trip.
+		if mode != apipb.SetGroupRequest_REMOVE {
+			if err := ChangeListed(ctx, tx, name, nil, named); err != nil {
+				return err
+			}
+		}
+		if err := tx.PutGroup(ctx, store.Group{Name: name, Members: target.Fold(members)}); err != nil {
 			return err
 		}
 		_, err = tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.set", Subject: name, Detail: truncate.Bytes(target.Fold(members), 4000)})

@@ -412,6 +412,7 @@ func testTables(t *testing.T, p Place) {
 	check(t, "Token", k)(db.Token(ctx, "1"))
 	check(t, "Tokens", []enrol.Token{k})(db.Tokens(ctx))
 	check(t, "Group", g)(db.Group(ctx, "web"))
+	check(t, "GroupsNamed", []store.Group{g})(db.GroupsNamed(ctx, strings.Fields("a b c d e f g h i web")))
 	check(t, "Groups", []store.Group{g})(db.Groups(ctx))
 	check(t, "Revocations", l)(db.Revocations(ctx))
 	check(t, "Meta", "y")(db.Meta(ctx, "x"))
