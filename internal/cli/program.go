@@ -3,8 +3,12 @@ package cli
 import (
 	"context"
 	"os"
+	"slices"
+	"sync"
 
 	"github.com/spf13/cobra"
+
+	"dominion/internal/tuning"
 )
 
 // Program lists the commands and program names that other packages add to this one.
@@ -44,6 +48,14 @@ func (p *Program) named(name string) Name {
 func (p *Program) Run(ctx context.Context, name string, words []string) int {
 	if n := p.named(name); n.Main != nil {
 		return n.Main(ctx, name, words)
+	}
+	// An order to one machine would spend a sixth of its CPU on its only collection. An agent must stay small instead.
+	if len(words) > 0 && slices.Contains([]string{"run", "call", "ping", "script", "copy", "fetch"}, words[0]) {
+		var tuner sync.WaitGroup
+		defer tuner.Wait()
+		tuned, stop := context.WithCancel(ctx)
+		defer stop()
+		tuner.Go(func() { tuning.RareCollections(tuned) })
 	}
 	a := NewApp(p, os.Stdin, os.Stdout, os.Stderr, os.Getenv)
 	a.name = name

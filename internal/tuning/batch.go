@@ -1,4 +1,4 @@
-// Package tuning sets up the scheduler and the garbage collector for a process that runs an overlord.
+// Package tuning sets up the scheduler and the garbage collector of an overlord or a command.
 package tuning
 
 import (
