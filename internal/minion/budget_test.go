@@ -33,5 +33,5 @@ func TestBudgetsPersonalSignature(t *testing.T) {
 	slices.Sort(took[0])
 	slices.Sort(took[1])
 	what := fmt.Sprint("a personal signature and one approval, on top of ", took[0][1000])
-	budget.Check(t, what, (took[1][1000]-took[0][1000]).Seconds()*1000, 0.3, "ms")
+	budget.CheckTime(t, what, (took[1][1000]-took[0][1000]).Seconds()*1000, 0.3, 0, "ms")
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/provision/nodescript"
 )
 
@@ -53,7 +54,7 @@ func TestBudgetsAssembly(t *testing.T) {
 		}
 		all.Wait()
 	}, nodes)
-	budget(t, "assemblies of 10 scripts, 200 nodes at once", rate)
+	budget.CheckTime(t, "100 assemblies of 10 scripts, 200 nodes at once", budgetAssemblies/rate, 1, 0, "s")
 	slices.Sort(took)
 	fmt.Printf("budget: 200 nodes at once with 10 scripts each: p50 %v, p99 %v, the last after %v\n",
 		took[nodes/2].Round(time.Millisecond), took[nodes*99/100].Round(time.Millisecond), took[nodes-1].Round(time.Millisecond))
@@ -109,15 +110,4 @@ func measured(f func(), n float64) (rate, cpu float64) {
 	before, start := used(), time.Now()
 	f()
 	return n / time.Since(start).Seconds(), (used() - before).Seconds() * 1000 / n
-}
-
-// budget prints a rate beside its budget. One below it fails the run.
-func budget(t *testing.T, what string, rate float64) {
-	t.Helper()
-	word := "within"
-	if rate < budgetAssemblies {
-		word = "UNDER"
-		t.Fail()
-	}
-	fmt.Printf("budget: %-64s %10.1f %-4s of %8d %-4s %s\n", what, rate, "/s", budgetAssemblies, "/s", word)
 }
