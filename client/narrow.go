@@ -172,7 +172,8 @@ const (
 )
 
 // FindJob returns the job with an id. It also accepts a prefix or suffix of at least 6 characters that
-// matches exactly one of the newest 1,000 jobs, or else of the 1,000 before them, and so on.
+// matches exactly one of the newest 1,000 jobs, or else of the 1,000 before them, and so on. The id of a request
+// for an approval stands for its job.
 func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	if id, err := call.ParseJobID(word); err == nil {
 		return c.Job(ctx, id)
@@ -197,6 +198,10 @@ func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	}
 	switch len(found) {
 	case 0:
+		r, _, _ := c.readRequest(ctx, part, false) // After an error it names no job.
+		if id, err := call.ParseJobID(r.Job); err == nil {
+			return c.Job(ctx, id)
+		}
 		return JobInfo{}, call.Errorf(call.NotFound,
 			"no job's id begins or ends with %q; list them with: dominion job list", word)
 	case 1:

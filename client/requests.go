@@ -87,7 +87,7 @@ func (c *Conn) AwaitJob(ctx context.Context, word string) (JobInfo, error) {
 			return info, err
 		} else if e.State == roster.Started { // It has started between the two questions.
 			return c.FindJob(ctx, word)
-		} else if !told {
+		} else if !told && e.State == roster.Waiting {
 			c.notify("%v", e)
 		}
 		if err := await.Sleep(ctx, requestLook); err != nil {

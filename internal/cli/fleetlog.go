@@ -40,6 +40,7 @@ type minionLog struct {
 	next    int64            // index of the next record to read
 	done    bool
 	problem string // why the log could not be read to its end
+	denied  bool   // The machine has refused to show it.
 	number  int    // position among the compared logs
 	records int64  // records read
 	oldest  int64  // time of the oldest record, in Unix milliseconds
@@ -156,7 +157,7 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 		}
 		delete(byName, r.Machine)
 		if err := l.take(r); err != nil {
-			l.done, l.problem = true, err.Error()
+			l.done, l.problem, l.denied = true, err.Error(), r.Code == call.Denied
 		}
 	}
 	return nil

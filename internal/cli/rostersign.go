@@ -67,9 +67,14 @@ func (p *proposal) show(ctx context.Context, v *client.Roster) {
 		return
 	}
 	for _, name := range p.previous.People {
-		kept := v.KeysOf(name)
-		if slices.ContainsFunc(p.previous.KeysOf(name), func(k sshsig.Key) bool { return !slices.Contains(kept, k) }) {
+		lost := slices.DeleteFunc(p.previous.KeysOf(name), func(k sshsig.Key) bool { return v.OwnerOf(k) == name })
+		if len(lost) > 0 {
 			p.a.Note("warning: %s loses a key; schedules, rules and waiting orders that it has signed or approved end", name)
+		}
+		for _, key := range lost {
+			if heir := v.OwnerOf(key); heir != "" {
+				p.a.Note("warning: a key of %s STAYS VALID, and signs for %s; to end that, remove its line too", name, heir)
+			}
 		}
 	}
 	if !slices.Equal(p.previous.Roots, v.Roots) {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/builtin"
 	"dominion/internal/document"
@@ -60,6 +61,11 @@ func (a *App) showRosterStatus(ctx context.Context, conn *client.Conn, _ []strin
 	if err != nil {
 		return err
 	}
+	served, digest := conn.ServedRoster()
+	if digest == roster.Hidden {
+		return call.Errorf(call.Denied, "a roster is in force; only its people, and operators who see all machines, "+
+			"may read it")
+	}
 	states, err := conn.RosterStates(ctx)
 	unsigned, unread := listUnsignedWork(ctx, conn)
 	if err = cmp.Or(err, unread); err != nil {
@@ -70,7 +76,7 @@ func (a *App) showRosterStatus(ctx context.Context, conn *client.Conn, _ []strin
 		Roster: document.RosterOf(nil, v), Draft: document.RosterOf(v, draft),
 		Machines: document.ProtectionOf(v, states, names), Warnings: append([]string{}, unsigned...),
 	}
-	if served, _ := conn.ServedRoster(); served < v.Number() {
+	if served < v.Number() {
 		doc.Warnings = append(doc.Warnings, "the overlord lacks this version; see: dominion roster publish --help")
 	}
 	if v != nil {

@@ -81,6 +81,9 @@ func (a *App) verdict(doc verifyDoc) error {
 	switch {
 	case doc.Problem+doc.Head != "":
 		return ExitWith(ExitFailed, doc.Verdict())
+	case !doc.OK && doc.Fleet.denials == len(doc.Fleet.Differences) && doc.Fleet.denials < maxDifferences:
+		return ExitWith(ExitFailed, phrase.Plural(doc.Fleet.denials, "machine")+
+			" refused the order, so the comparison is incomplete; repeat it as an operator who may call agent.log there")
 	case !doc.OK:
 		return ExitWith(ExitFailed, fmt.Sprintf("the machines' logs and the overlord's differ: %s", phrase.Plural(len(doc.Fleet.Differences), "difference")))
 	}

@@ -34,6 +34,8 @@ type fleetDoc struct {
 	Earlier   int       `json:"earlier"`          // This counts the answers of machines that were replaced since.
 	Replaced  string    `json:"earlier_machines"` // These are their names, folded.
 	Subs      string    `json:"sub_overlords"`    // The machines below these were not compared; folded.
+
+	denials int // So many of the differences are only refusals to show a log.
 }
 
 // String lists the differences, one per line, followed by the counts.
@@ -113,6 +115,11 @@ func (a *App) verifyFleet(ctx context.Context, conn *client.Conn, before audit.C
 		Differences: append([]string{}, cmp.differences...), Explained: cmp.explained,
 		Lost: append([]lostJob{}, cmp.lost...), Replaced: target.Fold(slices.Sorted(maps.Keys(cmp.earlier))),
 		Subs: target.Fold(subs),
+	}
+	for _, l := range logs {
+		if l.denied {
+			doc.denials++
+		}
 	}
 	for _, n := range cmp.earlier {
 		doc.Earlier += n

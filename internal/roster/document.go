@@ -73,6 +73,9 @@ func (r *Roster) KeysOf(people ...string) (keys []sshsig.Key) {
 	return keys
 }
 
+// OwnerOf returns the person who has a key, or "".
+func (r *Roster) OwnerOf(key sshsig.Key) string { return r.owners[key] }
+
 // Has reports whether a person is in the roster.
 func (r *Roster) Has(name string) bool {
 	_, has := slices.BinarySearch(r.People, name)

@@ -13,6 +13,8 @@ const (
 	MethodAdopt = "agent.adopt"
 	Header      = "Dominion-Roster" // An overlord's responses have its newest serial and digest there.
 	Path        = "/roster/"        // A digest follows, and the answer is the version after it.
+	// Hidden stands in Header for the digest, after the serial 0, if the operator may not read the roster.
+	Hidden = "hidden"
 	// UnsignedSubject marks the notices about work that machines with a roster ignore.
 	UnsignedSubject = "unsigned"
 )

@@ -37,6 +37,9 @@ func ParseKey(line string) (Key, error) {
 	if strings.Contains(line, "PRIVATE KEY") {
 		return "", errors.New("this is a private key; give the file that ends in .pub")
 	}
+	if strings.Count(line, " AAAA") > 1 { // Every key begins so. The second one would pass as a comment.
+		return "", errors.New("this text has several keys; give each its own entry of a list, all indented alike")
+	}
 	if key, ok := parseEd25519(line); ok {
 		return key, nil
 	}

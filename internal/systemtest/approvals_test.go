@@ -79,7 +79,7 @@ func TestFleetRequestOutlastsItsAuthorAndTheOverlord(t *testing.T) {
 	s.overlord.kill()
 	s.up()
 	s.approve(slow)
-	watch := s.alice.start("job", "watch", left.word())
+	watch := s.alice.start("job", "watch", left.awaitRequest())
 	watch.awaitTells("is waiting")
 	s.approve(left, "also on machines in maintenance", "--batch 1")
 	s.until("both have started", func() bool {

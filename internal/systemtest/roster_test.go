@@ -177,6 +177,19 @@ func TestFleetRosterCoversEveryKindOfWork(t *testing.T) {
 	s.until("status names both again", func() bool { return strings.Count(s.noticesOf("unsigned"), "\n") == 2 })
 }
 
+func TestFleetRemovedPersonIsNeitherHalfGoneNorMisled(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, openLine, "carol")
+	s.setPolicy("- {operators: '*', methods: '*', read: '*', targets: 'db*'}")
+	carol := s.loginPerson("carol")
+	carol.do("roster status").prints("protected")
+	next := s.write("next", strings.Replace(string(s.version.Text), "  carol:", "  # carol:", 1))
+	edit := s.bob.do("roster edit -o json --file " + next).tells("a key of carol STAYS VALID, and signs for safe")
+	s.alice.do("roster sign --yes", edit.readKey("digest")).tells("STAYS VALID")
+	carol.run("roster", "status").exits(1).tells("only its people")
+	carol.run("run", "db1", "--", "true").exits(1).tells("roster")
+}
+
 func TestFleetRosterNamesWhatOldProgramsLeaveOpen(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, guardedLines)
@@ -266,6 +279,7 @@ func TestFleetKeepersMoveMachinesToANewRoot(t *testing.T) {
 	next.root.run("run", "*", "--", "true").exits(3)
 	next.awaitProtection(map[string]string{"protected": "db1,web1"})
 	s.bob.do("audit verify --fleet")
+	next.root.run("audit", "verify", "--fleet").exits(1).tells("2 machines refused the order")
 	next.root.do("roster status").lacks("no configuration")
 	next.root.do("cert revoke operator/alice")
 	s.agents["db1"].awaitSaid(`"revocation list accepted"`)

@@ -270,6 +270,8 @@ func (k *Keeper) WithHeader(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if v := k.newest(); mayRead(r.Context(), v) {
 			w.Header().Set(roster.Header, fmt.Sprint(v.Serial, " ", v.Digest))
+		} else if v != nil {
+			w.Header().Set(roster.Header, "0 "+roster.Hidden)
 		}
 		h.ServeHTTP(w, r)
 	})
