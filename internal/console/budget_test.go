@@ -56,7 +56,7 @@ func TestBudgetsConsole(t *testing.T) {
 		const timing = `performance.getEntriesByType("navigation")[0].domComplete`
 		took := medianOf(7, func(int) float64 { b.open(page); return evaluate[float64](b, timing) })
 		name := strings.Replace(page, job, "JOB", 1)
-		budget.Check(t, "console: load of "+name, took, 300, "ms")
+		budget.CheckTime(t, "console: load of "+name, took, 300, 0, "ms")
 		const size = `performance.getEntries().filter(e => e.name.includes("/static/") || e.entryType == "navigation")
 			.reduce((sum, e) => sum + e.decodedBodySize, 0)`
 		budget.Check(t, "console: size of "+name+", with styles and scripts", evaluate[float64](b, size)/1000, 300, "KB")
@@ -68,7 +68,7 @@ func TestBudgetsConsole(t *testing.T) {
 	b.open("/machines?q=has(facts.os)")
 	b.awaitThat("all have facts", func() bool { return b.text("main .heading p") == "5,000 machines" })
 	for kind, format := range map[string]string{"name": "s%d00", "target": "@rack%d", "condition": "facts.memory_gb * 10 >= %d"} {
-		budget.Check(t, "console: search by "+kind+", from the key to the new rows", medianOf(5, func(i int) float64 {
+		budget.CheckTime(t, "console: search by "+kind+", from the key to the new rows", medianOf(5, func(i int) float64 {
 			return evaluate[float64](b, fmt.Sprintf(`new Promise(done => {
 				const field = document.querySelector("[name=q]"), began = performance.now();
 				field.value = %q;
@@ -76,7 +76,7 @@ func TestBudgetsConsole(t *testing.T) {
 					.observe(field, {attributes: true});
 				field.dispatchEvent(new Event("input", {bubbles: true}));
 			})`, fmt.Sprintf(format, i+1)))
-		}), 100, "ms")
+		}), 100, 0, "ms")
 		b.await("#machines", "s")
 	}
 	job = start("--batch", "5%", "--confirm")

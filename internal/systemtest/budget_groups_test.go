@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/oldsite"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/store/pgtest"
@@ -42,7 +43,7 @@ func TestBudgetsGroups(t *testing.T) {
 	for _, url := range []string{"", pgtest.New(t).Database()} {
 		s := startSite(t, program.Today(t), 0, "--store="+url)
 		engine, _, _ := strings.Cut(cmp.Or(url, "sqlite"), ":")
-		within(t, "import func with 10,000 groups, "+engine, s.importGroups(old, 10_000), 10*time.Second)
+		budget.CheckTime(t, "import func with 10,000 groups, "+engine, s.importGroups(old, 10_000).Seconds(), 10, 0, "s")
 		s.overlord.stop()
 	}
 	var sites [2]*site

@@ -95,7 +95,7 @@ func TestBudgetsTreeBesideRsync(t *testing.T) {
 		"dominion copy treeROUND m01:TO", warmRsync + "-ac treeROUND/ m01:TO",
 		"dominion copy --checksum treeROUND m01:$PWD/toROUND.0",
 	}})
-	budget.CheckMissed(t, "copy of 20,000 unchanged files, in times of rsync -ac", took[0]/took[1], 2, 2.4, "x")
+	budget.Check(t, "copy of 20,000 unchanged files, in times of rsync -ac", took[0]/took[1], 2, "x")
 
 	took = p.compare(comparison{"fetch of that tree", 3, "", "diff -r treeROUND TO.back/m01$PWD/treeROUND", []string{
 		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
@@ -120,7 +120,7 @@ func TestBudgetsRunBesideSSH(t *testing.T) {
 	p := startPeers(t, 1)
 	took := p.compare(comparison{name: "a command on one machine", rounds: 101, ways: []string{"dominion run m01 -- true", "ssh -F warm m01 true"}})
 	p.compare(comparison{name: "the same", rounds: 5, ways: []string{"ssh -F cold m01 true"}})
-	budget.CheckMissed(t, "a command on one machine, in times of warm ssh", took[0]/took[1], 1, 2.7, "x")
+	budget.CheckMissed(t, "a command on one machine, in times of warm ssh", took[0]/took[1], 1, 2.2, "x")
 }
 
 func TestBudgetsRunBesideClush(t *testing.T) {

@@ -48,6 +48,7 @@ func TestBudgetsStepsBesideOrders(t *testing.T) {
 
 func TestBudgetsSchedulesOfIdleAgent(t *testing.T) {
 	s := startSite(t, program.Today(t), 0)
+	s.config = s.write("minion.yaml", "inventory: off") // Its looks come at random times.
 	with, without := s.minion("m01").pid(), s.minion("m02").pid()
 	s.await(2)
 	for i := range 20 {

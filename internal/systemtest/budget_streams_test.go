@@ -12,6 +12,7 @@ import (
 
 	"dominion/client"
 	"dominion/internal/await"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/fleettest/program"
 )
@@ -105,7 +106,7 @@ func TestBudgetsForward(t *testing.T) {
 	go func() { busy <- s.pings(func(int) bool { return await.Closed(over) }) }()
 	transfer(t, forward, 8, 8)
 	close(over)
-	within(t, "an order meanwhile, against idle plus 10 ms, median", <-busy, idle+10*time.Millisecond)
+	budget.CheckTime(t, "an order meanwhile, on top of an idle one, median", (<-busy-idle).Seconds()*1000, 10, 0, "ms")
 }
 
 // TestBudgetsKeystroke: a key's way from the command's input to a program on the machine, and back.

@@ -5,7 +5,6 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 )
@@ -13,8 +12,9 @@ import (
 // referenceTime is one P-256 verification on the processor for which the absolute bounds were set.
 const referenceTime = 59 * time.Microsecond
 
-// slowness says how much slower this processor is. It takes the fastest round, so that a busy moment excuses nothing.
-var slowness = sync.OnceValue(func() float64 {
+// measureSlowness says how much slower this processor is now: a virtual one may halve its speed for minutes. It takes
+// the fastest round, so that a busy moment excuses nothing.
+func measureSlowness() float64 {
 	const rounds, each = 200, 20
 	digest, fastest := make([]byte, 32), time.Hour
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // Neither fails with this reader.
@@ -27,15 +27,15 @@ var slowness = sync.OnceValue(func() float64 {
 		fastest = min(fastest, time.Since(began)/each)
 	}
 	return float64(fastest) / float64(referenceTime)
-})
+}
 
 // CheckTime is CheckMissed for a time that the processor determines. known is from the reference processor. On a slower
 // one, a miss is still printed as a miss, and fails only if the processor does not explain it.
 func CheckTime(t testing.TB, what string, measured, bound, known float64, unit string) {
 	t.Helper()
-	if measured > bound && slowness() > drift {
-		what += fmt.Sprintf(" (processor %.1f times slower)", slowness())
-		known = max(known, bound) * slowness()
+	if slowness := measureSlowness(); measured > bound && slowness > drift {
+		what += fmt.Sprintf(" (processor %.1f times slower)", slowness)
+		known = max(known, bound) * slowness
 	}
 	CheckMissed(t, what, measured, bound, known, unit)
 }
