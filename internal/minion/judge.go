@@ -9,6 +9,7 @@ import (
 	"dominion/internal/maintenance"
 	"dominion/internal/policy"
 	"dominion/internal/roster"
+	"dominion/internal/session"
 	"dominion/internal/stream"
 	"dominion/module"
 )
@@ -95,7 +96,7 @@ func (a *Agent) cancel(w *work) {
 	}
 }
 
-var errWithdrawnCall = call.Errorf(call.Cancelled, "withdrawn by the operator")
+var errWithdrawnCall = call.Errorf(call.Cancelled, session.DetailWithdrawn)
 
 // drop answers a waiting call before it returns. With started, it also tells a running one to end.
 func (a *Agent) drop(w *work, why error, started bool) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -127,5 +128,33 @@ func TestFleetLateResultsAndStatuses(t *testing.T) {
 	s.root.do("job list").prints("0 answered, 2 unreachable, 2 late")
 	s.root.do("job rerun " + job + " -- true").tells("nothing is ordered")
 	s.root.do("audit list --machine m01").prints("results.late")
+	s.root.do("audit verify --fleet")
+}
+
+// The overlord's limit ends before that of a machine that begins late, so the overlord withdraws the call.
+func TestFleetLateStartEndsAsTimeout(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	low, slow := s.sub(s, "low"), s.sub(s, "slow")
+	held := []*daemon{s.minion("m01"), low.minion("low-1"), slow.overlord}
+	slow.minion("slow-1")
+	s.binary = program.Released(t)
+	held = append(held, s.minion("m02"))
+	low.await(1)
+	slow.await(1)
+	s.await(4)
+	s.root.do("map build")
+	const order = "run --delegate m*,low-1,slow-1 "
+	s.root.do(order + "-- true")
+	for _, d := range held {
+		d.signal(syscall.SIGSTOP)
+	}
+	job := s.root.do(order+"--async --timeout 12s --shell --", "echo start; sleep 100").word()
+	time.Sleep(4 * time.Second)
+	for _, d := range held {
+		d.signal(syscall.SIGCONT)
+	}
+	<-s.root.start("job", "watch", job).done
+	s.root.sees("job results "+job, "(4): failed: time-out").prints("not done within 12s", "start").lacks("operator")
 	s.root.do("audit verify --fleet")
 }

@@ -1,11 +1,13 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"iter"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -101,9 +103,33 @@ func (jm *Manager) keepLate(ctx context.Context, id call.JobID, machine string, 
 	if n := len(r.Output); n > maxResult || 2*int64(n) > jm.spareForOutputs() {
 		r.Output, r.Cut = nil, uint64(n)
 	}
+	r, err := jm.explainTimeout(ctx, id, r)
+	if err != nil {
+		return err
+	}
 	jm.stops.confirm(id, machine)
 	sent := sha256.Sum256(told.Output)
 	return jm.db().Update(ctx, func(tx *store.Tx) error { return tx.AddLate(ctx, id, r, sent) })
+}
+
+// explainTimeout names the job's timeout in a late result that the timeout has caused. A machine that began late is
+// told to stop before its own limit ends, and cannot tell that from an operator's cancellation.
+func (jm *Manager) explainTimeout(ctx context.Context, id call.JobID, r call.Result) (call.Result, error) {
+	step, withdrawn := strings.CutSuffix(r.Detail, session.DetailWithdrawn)
+	withdrawn = withdrawn && r.Code == call.Cancelled
+	if !withdrawn && (r.Code != call.Timeout || r.Detail != "") {
+		return r, nil
+	}
+	j, err := jm.db().Job(ctx, id)
+	if err != nil || j.Timeout == 0 {
+		return r, err
+	}
+	if withdrawn && (!j.Cancelled.IsZero() || jm.stops.reasonFor(id, r.Machine) != nil || time.Since(j.Created) < j.Timeout) {
+		return r, nil
+	}
+	ways, _ := j.Routes() // Without them, the stored timeout is near enough.
+	r.Code, r.Detail = call.Timeout, step+"not done within "+cmp.Or(j.Spec(ways).Nominal, j.Timeout).String()
+	return r, nil
 }
 
 // collectBelow asks sub-overlords for late results of the machines that a job gave up on.

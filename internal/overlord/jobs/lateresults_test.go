@@ -75,6 +75,39 @@ func TestLateResultOverTheLimitLosesItsOutput(t *testing.T) {
 	})
 }
 
+func TestLateResultTellsTimeoutFromCancellation(t *testing.T) {
+	const withdrawn, over = session.DetailWithdrawn, "not done within 1s"
+	for name, c := range map[string]struct {
+		timeout        time.Duration
+		cancel         bool
+		code, wantCode call.Code
+		detail, want   string
+	}{
+		"stopped by the overlord": {time.Second, false, call.Cancelled, call.Timeout, withdrawn, over},
+		"stopped in a step":       {time.Second, false, call.Cancelled, call.Timeout, "in step 2: " + withdrawn, "in step 2: " + over},
+		"stopped by the machine":  {time.Second, false, call.Timeout, call.Timeout, "", over},
+		"cancelled":               {time.Second, true, call.Cancelled, call.Cancelled, withdrawn, withdrawn},
+		"before the timeout":      {time.Hour, false, call.Cancelled, call.Cancelled, withdrawn, withdrawn},
+		"without a timeout":       {0, false, call.Cancelled, call.Cancelled, withdrawn, withdrawn},
+		"another reason":          {time.Second, false, call.Cancelled, call.Cancelled, "the agent stops", "the agent stops"},
+		"a method's own words":    {time.Second, false, call.Failed, call.Failed, withdrawn, withdrawn},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onRig(t, func(t *testing.T, g *rig) {
+				p := g.stored(order{to: "m1", timeout: c.timeout}, ended("m1", call.NoAnswer))
+				if pass(2 * time.Second); c.cancel {
+					_, err := g.cancelClosed(g.as("alice"), p.ID)
+					g.must(err)
+				}
+				g.must(g.keepLate(t.Context(), p.ID, "m1", session.JobResult{Code: uint32(c.code), Detail: c.detail}))
+				if got := g.wantLate(p.ID, "m1")["m1"]; call.Code(got.Code) != c.wantCode || got.Detail != c.want {
+					t.Errorf("the late result is %v; want %s: %s", got, c.wantCode, c.want)
+				}
+			})
+		})
+	}
+}
+
 func TestSubOverlordIsHeardOnlyAboutItsMissingMachines(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		rack, done := g.connect("rack1"), finished("{}")
