@@ -66,6 +66,11 @@ func (p *proposal) editCopy(ctx context.Context) error {
 	} else if err = p.proposeFile(ctx, f.Name()); err == nil {
 		return os.Remove(f.Name())
 	}
+	if now, _, unread := p.conn.RosterDraft(ctx); unread == nil && now != nil && now.Digest != p.previous.Digest {
+		p.a.Note("version %d came into force meanwhile; your text is kept in %s; repeat its changes with: "+
+			"dominion roster edit", now.Serial, f.Name())
+		return err
+	}
 	p.a.Note("your text is kept; go on with: dominion roster edit --file %s", f.Name())
 	return err
 }

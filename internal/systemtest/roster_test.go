@@ -137,7 +137,13 @@ func TestFleetRosterInFiveCommandsWithOneTouch(t *testing.T) {
 	bob.do("roster edit").tells(`+  db: "db*"`).prints("needs 1 more")
 	s.write("draft", bob.do("roster show --draft").out.String())
 	s.shell("ssh-keygen -Y sign -n dominion-roster -f s draft")
+	editor := s.write("editor", `touch opened; while [ -e opened ]; do sleep 0.1; done; echo '# mine' >>"$1"`)
+	alice.env = append(alice.env, "EDITOR=sh "+editor)
+	overtaken := alice.start("roster", "edit")
+	s.until("the editor is open", func() bool { return fleettest.Exists(s.dir + "/opened") })
 	bob.do("roster sign --signature draft.sig").prints("version 2 is in force")
+	s.shell("rm opened")
+	overtaken.exits(1).tells("version 2 came into force meanwhile; your text is kept in")
 	s.awaitProtection(map[string]string{"protected": "m[01-20]"})
 	alice.do("roster show --save proof")
 	s.shell(`cd proof; for k in bob safe; do
