@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/blob"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/modules/copy"
 	"dominion/internal/order"
@@ -76,7 +77,7 @@ func (a *App) copyCmd() *cobra.Command {
 		}
 		opt.Stream = a.ErrTerm && a.Output == OutText && !how.async
 		if opt.Stream {
-			c.view.taker = c.progress
+			c.view.taker, c.view.reshape = c.progress, c.noteFailed
 			opt.Timeout = cmp.Or(opt.Timeout, -1)
 		}
 		c.request.Options = opt
@@ -91,6 +92,12 @@ func (a *App) copyCmd() *cobra.Command {
 	how.stages.register(cmd)
 	own.register(cmd)
 	return cmd
+}
+
+// transferCommands repeat the jobs whose arguments nobody can type. The job's id follows.
+var transferCommands = map[string]string{
+	copy.MethodPut: "dominion copy FILE TARGET:PATH --rerun ",
+	copy.MethodGet: "dominion fetch TARGET:PATH DIR --rerun ",
 }
 
 // targetPath splits TARGET:PATH. PATH must be absolute.
@@ -109,11 +116,11 @@ type copying struct {
 	in    copy.PutIn
 	owner bool
 
-	sent   *client.Sent
-	unread int // local files left out after an error
-	began  time.Time
-	count  int                      // machines
-	have   map[string]copy.Progress // by machine
+	sent     *client.Sent
+	unread   int // local files left out after an error
+	began    time.Time
+	unfailed map[string]bool          // Only these machines count for what is left to copy.
+	have     map[string]copy.Progress // by machine
 }
 
 // setDestination parses TARGET:PATH.
@@ -149,7 +156,10 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	if err != nil {
 		return order.Outcome{}, err
 	}
-	c.count = len(r.Names)
+	c.unfailed = make(map[string]bool, len(r.Names))
+	for _, name := range r.Names {
+		c.unfailed[name] = true
+	}
 	opt := c.request.Options
 	// The upload must not count against a time limit, nor outlast the command.
 	overlap := !c.async && !c.request.DryRun && opt.Timeout <= 0 && opt.Wait <= 0 && opt.At.IsZero()
@@ -167,15 +177,31 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	}
 	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
 	c.began, c.feed = time.Now(), c.sent.Finish
-	speed, files := newMeter(), c.sent.RegularFiles
-	v.Bar.More = func() string {
-		var all copy.Progress
-		for _, p := range c.have {
+	speed := newMeter()
+	v.Bar.More = func() string { return ", " + c.describeProgress(speed) }
+	return c.send(ctx)
+}
+
+func (c *copying) noteFailed(g *client.Group) {
+	if g.Status == call.Answered {
+		return
+	}
+	for _, name := range g.Names {
+		delete(c.unfailed, name)
+	}
+}
+
+// describeProgress counts what a failed machine has received on both sides, so that the rate stays true.
+func (c *copying) describeProgress(speed *meter) string {
+	var done copy.Progress
+	all := copy.Progress{Have: c.sent.Bytes * int64(len(c.unfailed)), Files: c.sent.RegularFiles * len(c.unfailed)}
+	for name, p := range c.have {
+		done.Have, done.Files = done.Have+p.Have, done.Files+p.Files
+		if !c.unfailed[name] {
 			all.Have, all.Files = all.Have+p.Have, all.Files+p.Files
 		}
-		return ", " + describeFiles(all.Files, files*c.count, files) + speed.line(all.Have, c.sent.Bytes*int64(c.count))
 	}
-	return c.send(ctx)
+	return describeFiles(done.Files, all.Files, c.sent.RegularFiles) + speed.line(done.Have, all.Have)
 }
 
 // progress records the progress that machines report.

@@ -213,6 +213,8 @@ func jobTable(i *client.JobInfo) ui.Table {
 	switch {
 	case !strings.Contains(d.Next, " rerun ") || i.Bare:
 		add("next", d.Next)
+	case transferCommands[i.Method] != "":
+		add("next", transferCommands[i.Method]+i.ID.String())
 	case i.Method == client.MethodSteps:
 		add("next", d.Next+" --steps FILE")
 	case strings.HasPrefix(i.Method, "command."):

@@ -309,6 +309,8 @@ func (r *rerun) check(info *client.JobInfo) error {
 	case info.Method == client.MethodSteps:
 	case r.steps != "" || r.fromFailed:
 		return Usagef("job %s has no steps; leave out --steps and --from-failed", info.ID)
+	case transferCommands[info.Method] != "" && (r.isPersonal || len(r.words) == 0 && r.raw == ""):
+		return Usagef("the files of a job must be named again: %s%s", transferCommands[info.Method], info.ID)
 	case r.isPersonal && (!isRun || !r.command && (len(r.words) > 0 || r.raw != "")):
 		return Usagef("with a roster the overlord must not choose the method; name it: dominion call '*' METHOD --rerun %s",
 			info.ID)

@@ -16,6 +16,7 @@ import (
 
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -251,4 +252,20 @@ func testCopyBelow(t *testing.T, binary string) {
 	if b, err := os.ReadFile(filepath.Join(s.dir, "of-dc1")); err != nil || string(b) != "small\n" {
 		t.Errorf("%q, %v", b, err)
 	}
+}
+
+func TestFleetFailedTransferSaysHowToRepeatIt(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	remote := "m01:" + s.dir + "/later/f"
+	var again []string
+	for _, line := range [][]string{{"copy", s.write("f", "text"), remote}, {"fetch", remote, s.dir + "/got"}} {
+		job := s.root.run(append(line, "-o", "json")...).exits(3).readKey("job")
+		s.root.run("job", "show", job).prints("dominion "+line[0], "--rerun "+job)
+		s.root.run("job", "rerun", job).exits(2).tells("dominion "+line[0], "--rerun "+job)
+		again = append(again, strings.Join(line, " ")+" --rerun "+job)
+	}
+	s.shell("mkdir later")
+	s.root.do(again[0]).prints("written: 1")
+	s.root.do(again[1]).prints("files: 1")
 }
