@@ -112,3 +112,22 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestSyntaxErrorNamesItsLine(t *testing.T) {
+	for text, want := range map[string]int{
+		`a: {b: "c" d: e}`:                     1,
+		"a: [\n":                               1,
+		"a:\n- {b: c}\n- {b: 'c' d: e}\n- f\n": 3,
+		"a: 1\nb: ['c' 'd']\ne: 2\n":           2,
+		"a: 1\nb: [c, , d]\ne: 2\n":            2,
+		"a: 1\nb: 2\n- c\nd: 3\n":              3,
+		"- a\n- b\nc: 1\n- d\n":                3,
+		"a: 1\nb: @c\nd: 2\n":                  2,
+		"a: 1\nb: c: d\ne: 2\n":                2,
+	} {
+		_, err := config.Document([]byte(text))
+		if e, ok := errors.AsType[*config.Error](err); !ok || e.Line != want {
+			t.Errorf("%q: %v; want line %d", text, err, want)
+		}
+	}
+}

@@ -36,7 +36,7 @@ func Document(b []byte) (*yaml.Node, error) {
 // syntaxError replaces the parser's message, which speaks of tokens, by the likely cause.
 func syntaxError(text string, err error) *Error {
 	out, reason := &Error{Line: 1}, err.Error()
-	_, _ = fmt.Sscanf(reason, "yaml: line %d:", &out.Line) // the parser names no line for the first
+	named, _ := fmt.Sscanf(reason, "yaml: line %d:", &out.Line) // the parser names no line for the first
 	number := 0
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
@@ -58,6 +58,10 @@ func syntaxError(text string, err error) *Error {
 		}
 	}
 	has := func(s string) bool { return strings.Contains(reason, s) }
+	// The library counts lines from 0 for mistakes of structure, and from 1 for those within a word.
+	if named > 0 && (has("',' or") || has("node content") || has("expected key") || has("'-' indicator") || has("<document")) {
+		out.Line = min(out.Line+1, number)
+	}
 	switch {
 	case has("cannot start any"), has("alphabetic or numeric"), has("anchor"):
 		reason = "put a value that begins with *, &, @, % or ` in quotes"
