@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -89,6 +90,9 @@ func (a *App) runCmd() *cobra.Command {
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if n := cmd.ArgsLenAtDash(); n > 1 {
+			if _, err := time.ParseDuration(words[1]); err == nil {
+				return Usagef("unexpected argument %q before --; for a time limit, give --timeout %[1]s", words[1])
+			}
 			return Usagef("unexpected argument %q before --; join targets with a comma", words[1])
 		} else if n == 0 {
 			return Usagef("give a target before --")
