@@ -26,7 +26,11 @@ func (r *Run) attempt(whole context.Context, i int, body func(context.Context) (
 	ctx, cancel := context.WithCancelCause(whole)
 	defer cancel(nil)
 	r.setInterrupt(func(s *Stop) {
-		if s.interrupts(r.Steps[i]) {
+		switch {
+		case !s.interrupts(r.Steps[i]):
+		case s.Code == call.Cancelled: // Only the overlord knows whether an operator or its timeout is the cause.
+			cancel(call.Errorf(s.Code, "stopped with the job"))
+		default:
 			cancel(&call.Error{Code: s.Code, Detail: s.Detail})
 		}
 	})

@@ -150,11 +150,13 @@ func TestFleetLateStartEndsAsTimeout(t *testing.T) {
 		d.signal(syscall.SIGSTOP)
 	}
 	job := s.root.do(order+"--async --timeout 12s --shell --", "echo start; sleep 100").word()
+	list := s.root.do("steps --delegate --async --timeout 12s", s.write("steps.yaml", "- run: sleep 100"), "m01,low-1").word()
 	time.Sleep(4 * time.Second)
 	for _, d := range held {
 		d.signal(syscall.SIGCONT)
 	}
 	<-s.root.start("job", "watch", job).done
 	s.root.sees("job results "+job, "(4): failed: time-out").prints("not done within 12s", "start").lacks("operator")
+	s.root.sees("job results "+list, "(2): failed: time-out").prints("in step 1: not done within 12s").lacks("operator")
 	s.root.do("audit verify --fleet")
 }
