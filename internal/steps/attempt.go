@@ -28,7 +28,7 @@ func (r *Run) attempt(whole context.Context, i int, body func(context.Context) (
 	r.setInterrupt(func(s *Stop) {
 		switch {
 		case !s.interrupts(r.Steps[i]):
-		case s.Code == call.Cancelled: // Only the overlord knows whether an operator or its timeout is the cause.
+		case s.Code == call.Cancelled && !s.Final: // Only the overlord knows whether its timeout is the cause.
 			cancel(call.Errorf(s.Code, "stopped with the job"))
 		default:
 			cancel(&call.Error{Code: s.Code, Detail: s.Detail})
