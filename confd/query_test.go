@@ -232,11 +232,22 @@ func TestGarbage(t *testing.T) {
 	}
 	wait.Promise(t, "asking again beside garbage", again, 0)
 	thrown := <-done
-	st := s.Stats()
+	st := awaitStats(t, s)
 	t.Logf("%d thrown; %+v", thrown, st)
 	if thrown != 100_000 || st.Answered < 1000 || st.Answered+st.Refused != st.Received || st.Refused < 1000 {
 		t.Errorf("%d thrown; %+v", thrown, st)
 	}
+}
+
+// awaitStats returns the counters of a moment at which the server has no datagram in hand. Such a datagram counts as
+// received, and as nothing else yet.
+func awaitStats(t *testing.T, s *Server) (st Stats) {
+	t.Helper()
+	wait.Until(t, "each received datagram is answered, refused or limited", func() bool {
+		st = s.Stats()
+		return st.Answered+st.Refused+st.Limited == st.Received
+	})
+	return st
 }
 
 // throwGarbage sends n datagrams, and fails when one is answered.
