@@ -28,9 +28,9 @@ import (
 	"dominion/internal/store/storetest"
 )
 
-// TestOpenOnFullDisk fills the disk under a store that is closed.
+// TestOpenOnFullDisk fills the disk under a store that is closed. It runs alone: a process that another test is
+// starting holds the store's deleted files until its exec, and would free their room after the disk was filled.
 func TestOpenOnFullDisk(t *testing.T) {
-	t.Parallel()
 	dir := smalldisk.New(t, "2m")
 	path, k := file(filepath.Join(dir, "store.db")), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
