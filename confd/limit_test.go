@@ -98,7 +98,7 @@ func TestServerLimits(t *testing.T) {
 	if one := ask(large, "192.0.2.2"); one == 0 || sum > 20000+2*one {
 		t.Errorf("%d bytes were sent, %d to another source", sum, one)
 	}
-	if st := awaitStats(t, s); st.Limited == 0 || st.Answered+st.Limited != st.Received {
+	if st := s.Stats(); st.Limited == 0 || st.Answered+st.Limited != st.Received {
 		t.Errorf("%+v", st)
 	}
 }
