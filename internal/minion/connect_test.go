@@ -186,6 +186,23 @@ func TestFailedRenewalIsRepeatedAfterAPause(t *testing.T) {
 	})
 }
 
+func TestRenewalAtABusyOverlordIsRepeatedSoon(t *testing.T) {
+	t.Parallel()
+	underFakeTime(t, func(t *testing.T, s *station) {
+		o := newOverlord(t, s.f)
+		desk := newDesk(o, session.MethodRenew, call.Errorf(call.Busy, "this machine asks too often"))
+		dueStation(t, s)
+		pass(time.Minute)
+		piped(t, s.agent, o)
+		if pass(time.Minute); len(desk.calls()) < 3 {
+			t.Errorf("%d attempts in a minute; want 3 or more", len(desk.calls()))
+		}
+		if pass(time.Hour); len(desk.calls()) > 15 {
+			t.Errorf("%d attempts in an hour; want growing pauses", len(desk.calls()))
+		}
+	})
+}
+
 func TestRenewalOfADialledMachineWaitsForItsCalls(t *testing.T) {
 	t.Parallel()
 	underFakeTime(t, func(t *testing.T, s *station) {

@@ -23,6 +23,7 @@ const (
 // renewals renews each certificate as soon as it is due and there is a session.
 func (d *daemon) renewals(ctx context.Context) {
 	later := make(map[string]time.Time) // next retry by overlord, on the monotonic clock
+	pauses := make(map[string]time.Duration)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	clock, busy := wallclock.New(wallclock.Of(d.cfg.now), wallclock.Mark{}), make(map[string]time.Time)
@@ -46,9 +47,17 @@ func (d *daemon) renewals(ctx context.Context) {
 			if d.interrupts(overlord, busy) {
 				continue
 			}
-			if err := d.renew(ctx, overlord); err != nil && ctx.Err() == nil {
+			if err := d.renew(ctx, overlord); err == nil {
+				delete(pauses, overlord)
+			} else if ctx.Err() == nil {
 				d.log.Warn("certificate not renewed; trying again", "overlord", overlord, "error", err)
-				later[overlord] = time.Now().Add(renewRetry + rand.N(renewRetry))
+				pause := renewRetry
+				// Most overlords are busy for seconds only, and a jump of the clock may have ended the certificate.
+				if call.CodeOf(err) == call.Busy {
+					pause = min(max(2*pauses[overlord], renewLook/2), renewRetry)
+					pauses[overlord] = pause
+				}
+				later[overlord] = time.Now().Add(pause + rand.N(pause))
 			}
 		}
 		timer.Reset(renewLook + rand.N(time.Second))

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/minion"
@@ -159,9 +160,9 @@ func (l *Link) KeepRenewed(ctx context.Context) error {
 
 // whenDue calls renew whenever it is due, until ctx ends, and retries a failure after renewAgain. It
 // checks every renewLook, because the clock may jump. A zero due time is urgent: it is retried at each
-// check.
+// check. A busy parent is asked again sooner, after pauses that double.
 func whenDue(ctx context.Context, due func() time.Time, renew func() error) {
-	for wait := time.Duration(0); ; {
+	for wait, pause := time.Duration(0), renewLook; ; {
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
@@ -169,13 +170,17 @@ func whenDue(ctx context.Context, due func() time.Time, renew func() error) {
 			return
 		case now := <-timer.C:
 			at := due()
-			switch {
-			case now.Before(at):
+			if now.Before(at) {
 				wait = min(renewLook, at.Sub(now))
-			case renew() != nil && !at.IsZero():
-				wait = renewAgain
+				continue
+			}
+			switch err := renew(); {
+			case err == nil || at.IsZero():
+				wait, pause = renewLook, renewLook
+			case call.CodeOf(err) == call.Busy:
+				wait, pause = pause, min(2*pause, renewAgain)
 			default:
-				wait = renewLook
+				wait = renewAgain
 			}
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dominion/call"
 )
 
 // Certificates are renewed when they are due, tried again ten minutes after a
@@ -42,6 +44,22 @@ func TestWhenDue(t *testing.T) {
 		m := time.Minute
 		if want := []time.Duration{100 * m, 110 * m, 120 * m, 120*m + 30*time.Second, 120*m + 30*time.Second + 240*time.Hour}; !slices.Equal(at, want) {
 			t.Errorf("renewed at %v; want %v", at, want)
+		}
+	})
+}
+
+func TestRenewalAtABusyParentIsRepeatedSoon(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithTimeout(t.Context(), 30*time.Minute)
+		defer stop()
+		began, at := time.Now(), []float64{}
+		whenDue(ctx, func() time.Time { return began }, func() error {
+			at = append(at, time.Since(began).Seconds())
+			return call.Errorf(call.Busy, "not now")
+		})
+		if want := []float64{0, 15, 45, 105, 225, 465, 945, 1545}; !slices.Equal(at, want) {
+			t.Errorf("attempts after %v seconds; want %v", at, want)
 		}
 	})
 }
