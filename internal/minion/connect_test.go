@@ -203,6 +203,22 @@ func TestRenewalAtABusyOverlordIsRepeatedSoon(t *testing.T) {
 	})
 }
 
+func TestUnansweredRenewalIsRepeatedSoon(t *testing.T) {
+	t.Parallel()
+	underFakeTime(t, func(t *testing.T, s *station) {
+		o := newOverlord(t, s.f)
+		o.serve = func(string, []byte) ([]byte, error) {
+			<-t.Context().Done()
+			return nil, errFault
+		}
+		dueStation(t, s)
+		pass(time.Minute)
+		piped(t, s.agent, o)
+		pass(3 * renewTime)
+		s.book.want(t, "not renewed", 2)
+	})
+}
+
 func TestRenewalOfADialledMachineWaitsForItsCalls(t *testing.T) {
 	t.Parallel()
 	underFakeTime(t, func(t *testing.T, s *station) {

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"dominion/call"
@@ -52,8 +53,7 @@ func (d *daemon) renewals(ctx context.Context) {
 			} else if ctx.Err() == nil {
 				d.log.Warn("certificate not renewed; trying again", "overlord", overlord, "error", err)
 				pause := renewRetry
-				// Most overlords are busy for seconds only, and a jump of the clock may have ended the certificate.
-				if call.CodeOf(err) == call.Busy {
+				if IsPassingFailure(err) {
 					pause = min(max(2*pauses[overlord], renewLook/2), renewRetry)
 					pauses[overlord] = pause
 				}
@@ -62,6 +62,13 @@ func (d *daemon) renewals(ctx context.Context) {
 		}
 		timer.Reset(renewLook + rand.N(time.Second))
 	}
+}
+
+// IsPassingFailure reports whether a renewal failed for a reason that often ends within seconds. Such a renewal is
+// repeated soon, because a jump of the clock may have ended the certificate.
+func IsPassingFailure(err error) bool {
+	passing := []call.Code{call.Busy, call.Unavailable, call.Timeout, call.NoSession, call.SessionLost}
+	return slices.Contains(passing, call.CodeOf(err))
 }
 
 // interrupts reports whether a renewal must wait because it would cut a session with pending calls. An
@@ -104,7 +111,7 @@ func (d *daemon) early(overlord string) bool {
 
 // renew gets and stores a fresh certificate, and reconnects with it.
 func (d *daemon) renew(ctx context.Context, overlord string) error {
-	ctx, stop := context.WithTimeoutCause(ctx, renewTime, fmt.Errorf("no answer within %s", renewTime))
+	ctx, stop := context.WithTimeoutCause(ctx, renewTime, call.Errorf(call.Timeout, "no answer within %s", renewTime))
 	defer stop()
 	csr, err := pki.NewRequest(pki.Identity{Role: pki.Minion, Name: d.cfg.name}, d.key)
 	if err != nil {

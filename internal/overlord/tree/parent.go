@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"dominion/call"
 	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/minion"
@@ -160,7 +159,7 @@ func (l *Link) KeepRenewed(ctx context.Context) error {
 
 // whenDue calls renew whenever it is due, until ctx ends, and retries a failure after renewAgain. It
 // checks every renewLook, because the clock may jump. A zero due time is urgent: it is retried at each
-// check. A busy parent is asked again sooner, after pauses that double.
+// check. A passing failure is retried sooner, after pauses that double.
 func whenDue(ctx context.Context, due func() time.Time, renew func() error) {
 	for wait, pause := time.Duration(0), renewLook; ; {
 		timer := time.NewTimer(wait)
@@ -177,7 +176,7 @@ func whenDue(ctx context.Context, due func() time.Time, renew func() error) {
 			switch err := renew(); {
 			case err == nil || at.IsZero():
 				wait, pause = renewLook, renewLook
-			case call.CodeOf(err) == call.Busy:
+			case minion.IsPassingFailure(err):
 				wait, pause = pause, min(2*pause, renewAgain)
 			default:
 				wait = renewAgain

@@ -48,15 +48,16 @@ func TestWhenDue(t *testing.T) {
 	})
 }
 
-func TestRenewalAtABusyParentIsRepeatedSoon(t *testing.T) {
+func TestRenewalAfterAPassingFailureIsRepeatedSoon(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer stop()
 		began, at := time.Now(), []float64{}
+		codes := []call.Code{call.Busy, call.Unavailable, call.Timeout, call.NoSession, call.SessionLost}
 		whenDue(ctx, func() time.Time { return began }, func() error {
 			at = append(at, time.Since(began).Seconds())
-			return call.Errorf(call.Busy, "not now")
+			return call.Errorf(codes[len(at)%len(codes)], "not now")
 		})
 		if want := []float64{0, 15, 45, 105, 225, 465, 945, 1545}; !slices.Equal(at, want) {
 			t.Errorf("attempts after %v seconds; want %v", at, want)
