@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/enrol"
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/fleettest/wait"
@@ -38,6 +39,25 @@ func TestOneBelowLeavesRoom(t *testing.T) {
 	if err := mid.tree.Renew(t.Context()); err != nil {
 		t.Errorf("its parent: %v", err)
 	}
+}
+
+func TestReportsLeaveRoomForUrgentRequests(t *testing.T) {
+	t.Parallel()
+	top := started(t, settings.Config{Name: "top"})
+	mid := below(t, top, top, "mid")
+	isBusy := func(method string) bool {
+		return call.CodeOf(mid.tree.Parent.Agent.Ask(t.Context(), method, struct{}{}, new(struct{}))) == call.Busy
+	}
+	wait.Until(t, "reports are limited", func() bool { return isBusy(session.MethodFacts) })
+	for _, method := range []string{
+		session.MethodRenew, session.MethodRename, session.MethodGrant, session.MethodRevoke, session.MethodLists,
+		session.MethodRecover, session.MethodOrders, session.MethodReconnect,
+	} {
+		if isBusy(method) {
+			t.Errorf("%s is refused after many reports", method)
+		}
+	}
+	wait.Until(t, "urgent requests are limited too", func() bool { return isBusy(session.MethodRevoke) })
 }
 
 func TestTimeFor(t *testing.T) {

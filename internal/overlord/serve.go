@@ -91,7 +91,7 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		o.nodes.ServeProvisionFile(s, id, c)
 		return
 	}
-	if !o.Fleet.AllowRequest(s.Peer().Name, time.Now()) {
+	if !o.Fleet.AllowRequest(s.Peer().Name, fleet.ChooseAllowance(c.Method), time.Now()) {
 		o.Reply(s, id, nil, call.Errorf(call.Busy, "this machine asks too often; at most %d times at once and once in %s", fleet.AskBurst, fleet.AskEvery))
 		return
 	}

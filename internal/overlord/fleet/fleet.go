@@ -35,7 +35,7 @@ type State struct {
 	ends        time.Time        // expiry of its certificate; zero: unknown, as just after a grant
 	DialAddress string           // address we dial; empty: it dials us
 	Sub         bool             // the agent of a sub-overlord
-	asks        *rate.Limiter    // limits its own requests; nil: it has made none
+	asks        [2]*rate.Limiter // Each Allowance has a limiter from its first use on.
 	arrive      chan struct{}    // closed when it has a session; nil: nobody waits
 	Refusal     refusal          // why it runs no order
 
@@ -49,21 +49,41 @@ const (
 	AskEvery = 3 * time.Second // then one per interval
 )
 
+// Allowance names one of a machine's two rate limits. Reports come in bursts and are repeated, so they must not use up
+// what certificates, revocations, recoveries and cancellations need.
+type Allowance int
+
+// Both allowances have the same size.
+const (
+	Routine Allowance = iota
+	Urgent
+)
+
+// ChooseAllowance returns the allowance that a call of the method counts against.
+func ChooseAllowance(method string) Allowance {
+	switch method {
+	case session.MethodRenew, session.MethodReconnect, session.MethodRename, session.MethodGrant,
+		session.MethodRevoke, session.MethodLists, session.MethodRecover, session.MethodOrders:
+		return Urgent
+	}
+	return Routine
+}
+
 // NewAskLimiter returns the rate limiter for one peer's requests.
 func NewAskLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(AskEvery), AskBurst) }
 
 // AllowRequest counts a minion's request and reports whether it is within the rate limit.
-func (f *Fleet) AllowRequest(name string, now time.Time) bool {
+func (f *Fleet) AllowRequest(name string, kind Allowance, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.known[name]
 	if m == nil {
 		return false
 	}
-	if m.asks == nil {
-		m.asks = NewAskLimiter()
+	if m.asks[kind] == nil {
+		m.asks[kind] = NewAskLimiter()
 	}
-	return m.asks.AllowN(now, 1)
+	return m.asks[kind].AllowN(now, 1)
 }
 
 // Load replaces the known minions with names. dial holds their dial addresses.

@@ -18,7 +18,7 @@ import (
 
 const (
 	belowTime   = time.Second        // A sub-overlord waits so long for its machines, and reports the others later.
-	reportEvery = 2 * fleet.AskEvery // The other half of its requests is for events and certificates.
+	reportEvery = 2 * fleet.AskEvery // The other half of its requests is for events and other reports.
 )
 
 // Inherit answers session.schedules on a sub-overlord.
