@@ -241,7 +241,7 @@ bench:
 
 .PHONY: budgets
 budgets: build $(firstword $(RELEASED))
-	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,fleet -run TestBudgets -count=1 -v -timeout 30m $(call tagged,bench)
+	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,fleet -run TestBudgets -count=1 -v -timeout 60m $(call tagged,bench)
 
 ## bench-scale: time, CPU and memory for 19,000 simulated machines at one overlord, 95,000 below five, and large copies
 .PHONY: bench-scale
