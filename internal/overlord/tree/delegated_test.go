@@ -365,6 +365,25 @@ func TestOrdersThatEndedAtTheParentEndHere(t *testing.T) {
 	}
 }
 
+func TestCancelledOrderEndsHereThoughTheParentFailedToAnswer(t *testing.T) {
+	t.Parallel()
+	for _, code := range []call.Code{call.Busy, call.Timeout, call.Unavailable} {
+		t.Run(code.String(), func(t *testing.T) {
+			t.Parallel()
+			s := enrolled(t, 0)
+			d := s.order("m1")
+			open := s.begin(d)
+			s.top.says(session.MethodOrders, call.Errorf(code, "not now"))
+			s.connect()
+			s.awaitLog("unknown which orders have ended")
+			s.top.says(session.MethodOrders, session.OrdersResult{Over: []string{idOf(d).String()}})
+			if got := s.outcome(open); got != call.Cancelled {
+				t.Errorf("the order ends with %v; want cancelled", got)
+			}
+		})
+	}
+}
+
 func TestSubOverlordLearnsWhichOrdersAreOver(t *testing.T) {
 	t.Parallel()
 	s := enrolled(t, 0)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/pki"
 	"dominion/internal/session"
@@ -18,7 +19,23 @@ const overTime = 30 * time.Second // timeout for the parent's answer to session.
 
 // CancelEndedOrders cancels the jobs that the parent cancelled while there was no session. Of those that it gave up
 // on, it ends only the calls that have not started, which could otherwise begin much later.
+// While the parent is busy or its store fails, it asks again, because this session may last for weeks.
 func (l *Link) CancelEndedOrders() {
+	// The next session asks by itself, and an older parent lacks the method.
+	final := []call.Code{call.NoSession, call.SessionLost, call.NotFound}
+	for pause := time.Second; ; pause = min(2*pause, overTime) {
+		err := l.cancelEndedOnce()
+		if err == nil {
+			return
+		}
+		l.Log.Debug("unknown which orders have ended", "parent", l.Parent.Name, "error", err)
+		if slices.Contains(final, call.CodeOf(err)) || await.Sleep(l.Life, pause) != nil {
+			return
+		}
+	}
+}
+
+func (l *Link) cancelEndedOnce() error {
 	open := slices.DeleteFunc(l.Jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Part })
 	for page := range slices.Chunk(open, session.MaxOrders) {
 		args := session.OrdersArgs{Jobs: make([]string, len(page)), TakesDoubts: true, TakesGivenUp: true}
@@ -29,9 +46,8 @@ func (l *Link) CancelEndedOrders() {
 		var out session.OrdersResult
 		err := l.Parent.Agent.Ask(ctx, session.MethodOrders, args, &out)
 		cancel()
-		if err != nil { // the next session asks again; an older parent lacks the method
-			l.Log.Debug("unknown which orders have ended", "parent", l.Parent.Name, "error", err)
-			return
+		if err != nil {
+			return err
 		}
 		for _, r := range page {
 			// An order that does not wait has begun wherever it will, so a doubt is no reason to break it off.
@@ -45,6 +61,7 @@ func (l *Link) CancelEndedOrders() {
 			}
 		}
 	}
+	return nil
 }
 
 // OrdersOver answers session.orders.
