@@ -90,9 +90,10 @@ func (w *countingWriter) ReadFrom(r io.Reader) (total int64, err error) {
 	if !ok {
 		return io.Copy(struct{ io.Writer }{w}, r)
 	}
+	buffer := make([]byte, 32<<10) // Over TLS, io.Copy would make one for each piece.
 	for all.N > 0 {
 		piece := min(all.N, countedPiece)
-		n, err := io.Copy(w.ResponseWriter, &io.LimitedReader{R: all.R, N: piece})
+		n, err := io.CopyBuffer(w.ResponseWriter, &io.LimitedReader{R: all.R, N: piece}, buffer)
 		all.N, total = all.N-n, total+n
 		w.count(n)
 		if err != nil || n < piece {

@@ -85,7 +85,7 @@ func TestBudgetsBoot(t *testing.T) {
 // TestBudgetsCapsule compares the overlord with nginx on one file of 1 GiB. Both speak HTTP/1.1 over TLS 1.3 with the
 // same cipher, to the same number of curl processes. They take turns, and the median of the rounds counts.
 func TestBudgetsCapsule(t *testing.T) {
-	const nodes, rounds = 4, 5
+	const nodes, rounds = 4, 9
 	size := int64(1 << 30)
 	if testing.Short() {
 		size = 64 << 20
