@@ -232,10 +232,11 @@ func grown(t *testing.T, n int) []byte {
 	return b
 }
 
-// The budget: node role at 0.7 of a bare echo's replies per second, whatever the
-// number of nodes. The servers take turns of 60 ms, and what is compared are the
-// turns that nothing else on the machine disturbed; the medians and the processor
-// time of each reply are printed, too.
+// processes is how many servers of each kind take turns, so that no single process decides the result.
+const processes = 5
+
+// The budget: node role at 0.7 of a bare echo's replies per second, whatever the number of nodes. The servers take
+// turns of 60 ms. Each turn is compared with the echo's just before it, and the median counts.
 func TestBudgetsConfd(t *testing.T) {
 	binary := program.Today(t)
 	self, err := os.Executable()
@@ -248,8 +249,11 @@ func TestBudgetsConfd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	port := freePort(t)
-	bare := run(t, port, []string{echoVariable + "=127.0.0.1:" + strconv.Itoa(port)}, hello, self)
+	var bare [processes]peer
+	for i := range bare {
+		port := freePort(t)
+		bare[i] = run(t, port, []string{echoVariable + "=127.0.0.1:" + strconv.Itoa(port)}, hello, self)
+	}
 	var roles []float64
 	for _, n := range []int{5, 100, 1000, 5000} {
 		dir := t.TempDir()
@@ -265,8 +269,12 @@ func TestBudgetsConfd(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		port := freePort(t)
-		ours := run(t, port, nil, hello, binary, "confd", "serve", "--config-data", config, "--key", key, "--listen", "127.0.0.1:"+strconv.Itoa(port))
+		var ours [processes]peer
+		for i := range ours {
+			port := freePort(t)
+			ours[i] = run(t, port, nil, hello, binary, "confd", "serve", "--config-data", config, "--key", key,
+				"--listen", "127.0.0.1:"+strconv.Itoa(port))
+		}
 		var genuine *peer
 		if _, err := os.Stat(ganetiDaemon); err == nil {
 			port := freePort(t)
@@ -297,13 +305,14 @@ func TestBudgetsConfd(t *testing.T) {
 
 // rounds measures one kind of request and prints the figures. It returns the rate and the CPU time in those of the
 // echo, because the speed of a shared processor changes from one minute to the next.
-func rounds(t *testing.T, bare, ours peer, genuine *peer, r Request, what string) (rate, cpu float64) {
+func rounds(t *testing.T, bare, ours [processes]peer, genuine *peer, r Request, what string) (rate, cpu float64) {
 	t.Helper()
 	const each, times = 60 * time.Millisecond, 40
-	var echoes, mine, theirs []figures
-	for range times {
-		echoes = append(echoes, load(t, bare, r, each))
-		mine = append(mine, load(t, ours, r, each))
+	var echoes, mine, theirs, ratios []figures
+	for i := range times {
+		e, m := load(t, bare[i%processes], r, each), load(t, ours[i%processes], r, each)
+		echoes, mine = append(echoes, e), append(mine, m)
+		ratios = append(ratios, figures{rate: m.rate / e.rate, cpu: m.cpu / e.cpu})
 		if genuine != nil && len(theirs) < times/4 {
 			theirs = append(theirs, load(t, *genuine, r, 4*each))
 		}
@@ -321,7 +330,8 @@ func rounds(t *testing.T, bare, ours peer, genuine *peer, r Request, what string
 		fmt.Printf("budget: %-22s %.1f times the genuine daemon\n", what, m.rate/g.rate)
 	}
 	fmt.Printf("budget: %-22s %.2f of the echo; of the medians %.2f; processor time of a reply: the echo's is %.2f of ours\n", what, m.rate/e.rate, m.middle/e.middle, e.cpu/m.cpu)
-	return m.middle / e.middle, m.cpu / e.cpu
+	paired := gathered(ratios)
+	return paired.middle, paired.cpu
 }
 
 // budget prints a figure beside its budget. A figure over it fails the run.

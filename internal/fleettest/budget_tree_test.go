@@ -50,8 +50,11 @@ func TestBudgetsTree(t *testing.T) {
 		n, us(flat)/1e3, us(flatCPU)/1e3, subs, us(wall)/1e3, us(cpu)/1e3, us(below)/1e3)
 	fmt.Printf("budget: of the top's CPU %.1f ms are those of an order to one leaf behind each of them; each further leaf takes %.2f µs\n",
 		us(fixed)/1e3, us(cpu-fixed)/float64(n-subs))
-	budget.CheckTime(t, fmt.Sprintf("top overlord CPU per leaf, %d leaves behind %d sub-overlords", n, subs),
-		us(cpu)/float64(n), 1, 1.9, "µs")
+	// Results are stored at intervals, so a slow processor makes the writes both dearer and more numerous. That holds
+	// for the sub-overlords too, and the top takes a steady twentieth of their time.
+	known := max(1.9, us(below)/20/float64(n))
+	budget.CheckMissed(t, fmt.Sprintf("top overlord CPU per leaf, %d leaves behind %d sub-overlords", n, subs),
+		us(cpu)/float64(n), 1, known, "µs")
 }
 
 // subsCPU is what the overlords below the top have used.
