@@ -162,11 +162,16 @@ func TestBudgetsStorm(t *testing.T) {
 	time.Sleep(2 * time.Second) // The overlord stores the last arrivals.
 	before := fleettest.CPU(t, crowd.PID())
 	endProfile := profileCrowd(crowd)
-	took := restartInStorm(t, large.Top, largestCrowd)
+	var took time.Duration
+	slowness := budget.WatchSlowness(func() { took = restartInStorm(t, large.Top, largestCrowd) })
 	endProfile()
 	fmt.Printf("budget: back after kill -9: 1,900 machines in %.1f s; 19,000 in %.1f s, with %.1f s of the overlord's CPU and %.1f s of theirs\n",
 		median(times).Seconds(), took.Seconds(), fleettest.CPU(t, large.Top.PID()).Seconds(), (fleettest.CPU(t, crowd.PID()) - before).Seconds())
-	budget.CheckMissed(t, "19,000 machines back, against 1,900", took.Seconds()/median(times).Seconds(), 12, 13.3, "×")
+	// The small storm's time depends on the machines' random pauses, so only the large one can show a regression.
+	const knownSeconds = 26 // They are those of the reference processor.
+	what := fmt.Sprintf("19,000 machines back, against 1,900 (processor %.2f times slower)", slowness)
+	tenth := median(times).Seconds()
+	budget.CheckMissed(t, what, took.Seconds()/tenth, 12, knownSeconds*slowness/tenth, "×")
 	cpu, megabytes := measureIdle(t, large.Top)
 	budget.Check(t, "CPU in a second of an idle overlord with 19,000 machines", us(cpu)/1e3, 70, "ms")
 	budget.CheckMissed(t, "memory of that overlord", megabytes, 450, 500, "MB")

@@ -400,7 +400,7 @@ func TestBudgetsMinion(t *testing.T) {
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	r.await(1)
 	r.order("m", "test.ping")
-	time.Sleep(5 * time.Second) // its beginning is over
+	time.Sleep(70 * time.Second) // Its first inventory comes at any time of the first minute.
 	before := fleettest.CPU(t, cmd.Process.Pid)
 	time.Sleep(10 * time.Second)
 	used := fleettest.CPU(t, cmd.Process.Pid) - before

@@ -27,7 +27,8 @@ func TestBudgetsStepsBesideOrders(t *testing.T) {
 		file := s.write("ten.yaml", strings.Repeat("- {call: "+method+", with: "+args+"}\n", 10))
 		orders := slices.Repeat([]string{"call m* " + method + " --args " + args}, 10)
 		var took [2][]time.Duration
-		for range 5 {
+		ratios := make([]float64, 11) // Only times of the same round are compared, because the machine's speed drifts.
+		for round := range ratios {
 			for i, lines := range [][]string{{"steps " + file + " m*"}, orders} {
 				began := time.Now()
 				for _, line := range lines {
@@ -35,10 +36,13 @@ func TestBudgetsStepsBesideOrders(t *testing.T) {
 				}
 				took[i] = append(took[i], time.Since(began))
 			}
+			ratios[round] = took[0][round].Seconds() / took[1][round].Seconds()
 		}
+		slices.Sort(ratios)
 		asSteps, asOrders := median(took[0]).Seconds(), median(took[1]).Seconds()
-		fmt.Printf("measured: ten of %s on 200 agents, median of 5: steps %.2f s, orders %.2f s\n", method, asSteps, asOrders)
-		return asSteps / asOrders
+		fmt.Printf("measured: ten of %s on 200 agents, medians: steps %.2f s, orders %.2f s; ratios %.2f\n",
+			method, asSteps, asOrders, ratios)
+		return ratios[len(ratios)/2]
 	}
 	ratio := compare("file.write", `{"path":"`+s.write("empty", "")+`","content":""}`)
 	budget.Check(t, "ten steps that keep a file, in times of ten orders", ratio, 0.5, "x")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os/exec"
+	"sync"
 	"testing"
 	"time"
 
@@ -79,7 +80,9 @@ func (s *site) pings(done func(n int) bool) time.Duration {
 func TestBudgetsForward(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	port := bulkServer(t)
-	_, forward := s.login("alice").forward("m01:" + port)
+	alice := s.login("alice")
+	alice.hang = 10 * time.Minute // One command serves all rounds.
+	_, forward := alice.forward("m01:" + port)
 	ssh := freeport.Address(t, "tcp")
 	s.process("ssh", "ssh", "-F", s.write("ssh_config", s.sshd()), "-o", "StrictHostKeyChecking=accept-new", "-N", "-L", ssh+":127.0.0.1:"+port, "127.0.0.1")
 	s.until("ssh listens", func() bool {
@@ -104,9 +107,10 @@ func TestBudgetsForward(t *testing.T) {
 
 	over, busy := make(chan struct{}), make(chan time.Duration)
 	go func() { busy <- s.pings(func(int) bool { return await.Closed(over) }) }()
+	endPings := sync.OnceValue(func() time.Duration { close(over); return <-busy })
+	defer endPings() // Pings that outlast a failed test would end the whole run.
 	transfer(t, forward, 8, 8)
-	close(over)
-	budget.CheckTime(t, "an order meanwhile, on top of an idle one, median", (<-busy-idle).Seconds()*1000, 10, 0, "ms")
+	budget.CheckTime(t, "an order meanwhile, on top of an idle one, median", (endPings()-idle).Seconds()*1000, 10, 0, "ms")
 }
 
 // TestBudgetsKeystroke: a key's way from the command's input to a program on the machine, and back.

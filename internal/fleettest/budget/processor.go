@@ -1,32 +1,71 @@
 package budget
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dominion/internal/await"
 )
 
 // referenceTime is one P-256 verification on the processor for which the absolute bounds were set.
 const referenceTime = 59 * time.Microsecond
 
-// measureSlowness says how much slower this processor is now: a virtual one may halve its speed for minutes. It takes
-// the fastest round, so that a busy moment excuses nothing.
-func measureSlowness() float64 {
-	const rounds, each = 200, 20
-	digest, fastest := make([]byte, 32), time.Hour
+// newProbe returns a function that verifies a few signatures, and says how much slower than the reference that was.
+// It counts its thread's CPU time, so that waiting for a processor excuses nothing.
+func newProbe() func() float64 {
+	const each = 20
+	digest := make([]byte, 32)
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // Neither fails with this reader.
 	signature, _ := ecdsa.SignASN1(rand.Reader, key, digest)
-	for range rounds {
-		began := time.Now()
+	return func() float64 {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		var began, ended unix.Timespec
+		_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &began) // Every thread has this clock.
 		for range each {
 			ecdsa.VerifyASN1(&key.PublicKey, digest, signature)
 		}
-		fastest = min(fastest, time.Since(began)/each)
+		_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ended)
+		return float64(ended.Nano()-began.Nano()) / float64(each*referenceTime)
 	}
-	return float64(fastest) / float64(referenceTime)
+}
+
+// measureSlowness says how much slower this processor is now: a virtual one may halve its speed for minutes. It takes
+// the fastest round, so that a busy moment excuses nothing.
+func measureSlowness() float64 {
+	probe := newProbe()
+	fastest := probe()
+	for range 200 {
+		fastest = min(fastest, probe())
+	}
+	return fastest
+}
+
+// WatchSlowness runs long work, and returns how much slower than the reference the processor was meanwhile, in the
+// mean. That takes about a hundredth of one core.
+func WatchSlowness(work func()) float64 {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	mean := make(chan float64, 1)
+	go func() {
+		probe := newProbe()
+		speeds, probes := 1/probe(), 1.0
+		for range await.Ticks(ctx, 300*time.Millisecond) {
+			speeds, probes = speeds+1/probe(), probes+1
+		}
+		mean <- probes / speeds
+	}()
+	work()
+	stop()
+	return <-mean
 }
 
 // CheckTime is CheckMissed for a time that the processor determines. known is from the reference processor. On a slower
