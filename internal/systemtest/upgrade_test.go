@@ -33,7 +33,7 @@ type upgradeSite struct {
 func newUpgradeSite(t *testing.T, binary string, env ...string) *upgradeSite {
 	t.Helper()
 	s := &upgradeSite{site: newSite(t, binary, env...), agents: make(map[string]*daemon)}
-	s.root.hang = night.Or(hang, 10*hang)
+	s.root.hang = night.Or(3*hang, 10*hang) // An upgrade hashes the program many times, beside all other tests.
 	s.up("--autosign", "m*")
 	return s
 }
