@@ -13,6 +13,8 @@ for d in bin sbin lib lib32 lib64 libx32; do
 	if [ -L "/$d" ]; then ln -s "usr/$d" "$d"; fi
 done
 mount --bind /usr usr
+# The box has no database of packages. rpm would make one, and fails when two queries do so at once.
+if [ -f usr/bin/rpm ]; then mount --bind /dev/null usr/bin/rpm; fi
 # The units of a small machine: no others of the host are to run here.
 lib=/usr/lib/systemd/system
 for u in basic.target sysinit.target sockets.target timers.target paths.target slices.target multi-user.target \
