@@ -82,7 +82,9 @@ func (u *user) hold(remote string, flags ...string) *command {
 	u.t.Helper()
 	fifo := filepath.Join(u.t.TempDir(), "input")
 	noError(u.t, syscall.Mkfifo(fifo, 0o600))
-	c := u.shell().start("-c", "exec dominion connect "+remote+" "+strings.Join(flags, " ")+" <>"+fifo)
+	sh := u.shell()
+	sh.hang = max(sh.hang, 5*hang) // The tunnel outlasts the test's other commands.
+	c := sh.start("-c", "exec dominion connect "+remote+" "+strings.Join(flags, " ")+" <>"+fifo)
 	c.awaitPrints("hello")
 	return c
 }

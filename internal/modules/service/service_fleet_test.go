@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/wait"
 	"dominion/module"
 )
 
@@ -198,11 +199,17 @@ func lists(t *testing.T, do func(string, any) (map[string]any, error)) {
 func timesOut(t *testing.T, m machine) {
 	t.Helper()
 	mine := errors.New("the time of this call")
-	ctx, cancel := context.WithTimeoutCause(t.Context(), 200*time.Millisecond, mine)
-	defer cancel()
-	out, err := m.start(ctx, &module.Env{}, ActIn{Which: Which{"endless"}})
-	if !errors.Is(err, mine) || !strings.Contains(err.Error(), "which systemd continues") {
-		t.Errorf("%+v, %v; want the cause of the end", out, err)
+	// On a busy machine a short time is over before systemd has the job.
+	for limit := 200 * time.Millisecond; ; limit *= 2 {
+		ctx, cancel := context.WithTimeoutCause(t.Context(), limit, mine)
+		out, err := m.start(ctx, &module.Env{}, ActIn{Which: Which{"endless"}})
+		cancel()
+		if errors.Is(err, mine) && strings.Contains(err.Error(), "which systemd continues") {
+			break
+		}
+		if err == nil || limit > wait.Patience/4 {
+			t.Fatalf("%+v, %v; want the cause of the end", out, err)
+		}
 	}
 	if s, err := m.status(t.Context(), nil, Which{"endless"}); err != nil || s.Active != "activating" {
 		t.Errorf("endless is %s, %v; want systemd to go on", s.Active, err)
