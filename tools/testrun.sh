@@ -39,7 +39,7 @@ export GORACE=atexit_sleep_ms=0 # otherwise each process under the race detector
 	# Why tests failed, without the logs of their processes.
 	awk '/^ +[a-z0-9_]+\.go:[0-9]+: / { left = /the end of the log|: (promise|figure): / ? 0 : 6; shown = 1 }
 		!shown && !/^        / { left = 0 }
-		left-- > 0 { print substr($0, 1, 300) }
+		left-- > 0 || /^ +"reason": / { print substr($0, 1, 300) }
 		{ shown = 0 }' "$log" | head -n 30
 	grep '^DONE ' "$log" | sed "s/^DONE/$name: DONE/" || true
 } >>.test/summary
