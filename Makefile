@@ -139,8 +139,8 @@ race:
 ## fleet: tests with whole fleets of processes, the released programs among them
 .PHONY: fleet
 fleet: $(PROGRAMS)
-	@$(RUN) -tags 'fleet,faults,$(if $(DOMINION_NIGHT),night),$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 8 \
-	  ./internal/systemtest/ $(filter-out ./internal/systemtest/,$(call tagged,(fleet|faults)))
+	@$(RUN) -tags 'system,faults,$(if $(DOMINION_NIGHT),night),$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 8 \
+	  ./internal/systemtest/ $(filter-out ./internal/systemtest/,$(call tagged,(system|faults)))
 
 ## test-install: packages, setup and the install line on fresh systems (when root), and the README's commands
 .PHONY: test-install
@@ -158,7 +158,7 @@ manual: setup
 .PHONY: screenshots
 screenshots: setup $(BIN)/dominion
 	@mkdir -p .test/screenshots
-	@UPDATE_MANUAL=1 DOMINION_SCREENSHOTS=$(CURDIR)/.test/screenshots $(RUN) -tags fleet -run 'Demo|Browser' ./internal/console/
+	@UPDATE_MANUAL=1 DOMINION_SCREENSHOTS=$(CURDIR)/.test/screenshots $(RUN) -tags system -run 'Demo|Browser' ./internal/console/
 
 ## test-boot: virtual machines boot from an overlord (Debian packages and a kernel, when root)
 BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
@@ -196,7 +196,7 @@ race-and-systems: setup build $(RELEASED)
 ## years: three years pass over a fleet on each store (DOMINION_WEEKS=n: as many weeks)
 .PHONY: years
 years: setup $(BIN)/dominion-clock
-	@DOMINION_NIGHT=1 DOMINION_WEEKS=$${DOMINION_WEEKS:-156} $(RUN) -tags fleet -run TestFleetYears -parallel 2 -timeout 150m ./internal/systemtest/
+	@DOMINION_NIGHT=1 DOMINION_WEEKS=$${DOMINION_WEEKS:-156} $(RUN) -tags system -run TestFleetYears -parallel 2 -timeout 150m ./internal/systemtest/
 
 ## shake: unit and fleet tests on a build that sleeps at random
 .PHONY: shake

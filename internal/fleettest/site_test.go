@@ -1,4 +1,4 @@
-//go:build fleet || soak
+//go:build system || soak
 
 package fleettest_test
 

@@ -37,7 +37,7 @@ func parse(t *testing.T, root string, mode parser.Mode) map[string]*ast.File {
 // `make fleet` chooses its tests by name. One with another name would never run.
 func TestMakeFindsEveryTaggedTest(t *testing.T) {
 	prefixes := map[string]string{
-		"//go:build fleet": "TestFleet", "//go:build fleet || soak": "TestFleet", "//go:build soak": "TestSoak",
+		"//go:build system": "TestFleet", "//go:build system || soak": "TestFleet", "//go:build soak": "TestSoak",
 		"//go:build boottest": "TestBoot", "//go:build faults": "TestFaults",
 	}
 	for path, f := range parse(t, top, parser.ParseComments) {

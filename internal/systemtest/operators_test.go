@@ -1,4 +1,4 @@
-//go:build fleet
+//go:build system
 
 package systemtest_test
 

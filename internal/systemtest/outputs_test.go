@@ -1,4 +1,4 @@
-//go:build fleet && night
+//go:build system && night
 
 package systemtest_test
 

@@ -1,0 +1,65 @@
+//go:build system
+
+package user
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"dominion/internal/modules/account/accounttest"
+)
+
+// The programs of the shadow suite can fail after they have changed the account.
+func TestFleetChangedDespiteError(t *testing.T) {
+	root := accounttest.Root(t)
+	do := does(t, machine{Machine: root})
+	if _, err := do("add", args{"name": "alice"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		method string
+		args   args
+		want   string
+	}{
+		{"modify", args{"name": "alice", "new_name": "al", "home": "/etc", "move_home": true}, "the account is changed, but: usermod: exit 12"},
+		{"remove", args{"name": "al", "home": true}, "the account is removed, but: userdel: exit 12"}, // its home belongs to root
+	} {
+		got, err := do(test.method, test.args)
+		if !strings.Contains(got, `"name":"al","changed":true`) || err == nil || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s = %s, %v; want a change and %q", test.method, got, err, test.want)
+		}
+	}
+}
+
+// A cut key that is in the file can be listed and removed. It never stands for the whole key.
+func TestFleetCutKey(t *testing.T) {
+	root := accounttest.Root(t)
+	do := does(t, machine{Machine: root})
+	whole, fingerprint := newKey(t, "")
+	cut, ssh := whole[:len(whole)-8], root.Root+"/root/.ssh"
+	if err := firstErr(os.MkdirAll(ssh, 0o700), os.WriteFile(ssh+"/authorized_keys", []byte(cut+"\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct{ method, key, want string }{
+		{"keys", "", `"problem":"its data is cut off`},
+		{"key_add", cut, "line 1 is not a key"},
+		{"key_add", whole, `"keys":1`},
+		{"key_remove", cut, `"changed":true`},
+		{"key_remove", cut, "line 1 is not a key"},
+		{"key_remove", fingerprint[:40], "a fingerprint has 43 characters"},
+		{"key_remove", "junk " + whole, `"keys":0`},
+	} {
+		in := args{"name": "root"}
+		if test.key != "" {
+			in["key"] = test.key
+		}
+		got, err := do(test.method, in)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%s %q = %s; want %s", test.method, test.key, got, test.want)
+		}
+	}
+}
