@@ -9,14 +9,17 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // The README's line reads the API with curl, for operators and nobody else.
-func testCurl(t *testing.T, binary string) {
+func TestFleetCurl(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("SKIPPED Curl: curl is not installed")
 	}
-	s := startSite(t, binary, 2)
+	s := startSite(t, program.Today(t), 2)
 	operator := []string{"--cert", filepath.Join(s.state, "operator.crt"), "--key", filepath.Join(s.state, "operator.key")}
 	minion := []string{"--cert", filepath.Join(s.dir, "m01", "certs", "overlord.crt"), "--key", filepath.Join(s.dir, "m01", "minion.key")}
 	_, port, _ := strings.Cut(s.address, ":")

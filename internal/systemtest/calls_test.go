@@ -8,13 +8,15 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
 // One machine is stopped, one is dead: both are named with the reason of each,
 // in every form of output, within the time-out.
-func testUnreachable(t *testing.T, binary string) {
-	s := startSite(t, binary, 3)
+func TestFleetUnreachableMachinesAreNamed(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 3)
 	m04, m05 := s.minion("m04"), s.minion("m05")
 	s.await(5)
 	m04.signal(syscall.SIGSTOP)
@@ -55,8 +57,9 @@ func testUnreachable(t *testing.T, binary string) {
 
 // A machine that dies while it runs a command, and does not come back, is told
 // of after half a minute, beside one that goes on.
-func testKilledInTheMiddle(t *testing.T, binary string) {
-	s := startSite(t, binary, 1)
+func TestFleetMachineKilledInTheMiddle(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
 	m02 := s.minion("m02")
 	s.await(2)
 	l := s.ledger("runs")

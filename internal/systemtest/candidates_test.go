@@ -19,6 +19,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/confd"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -179,8 +180,9 @@ func (q *quorum) have(serial int64, began time.Time, names ...string) time.Durat
 // Six candidates answer by quorum when the overlord is dead, and when two of them
 // are, too. A restarted overlord changes the master, and soon all candidates say so.
 // One that was away catches up by itself.
-func testCandidates(t *testing.T, binary string) {
-	q := startQuorum(t, binary, 6)
+func TestFleetCandidates(t *testing.T) {
+	t.Parallel()
+	q := startQuorum(t, program.Today(t), 6)
 	q.ask("m01", q.names...)
 	q.overlord.kill()
 	q.ask("m01", q.names...)
@@ -240,8 +242,9 @@ func testCandidates(t *testing.T, binary string) {
 
 // A candidate that is none any more keeps neither data nor key, and one whose files
 // are damaged gets them anew.
-func testCandidateFiles(t *testing.T, binary string) {
-	q := startQuorum(t, binary, 3)
+func TestFleetCandidateFiles(t *testing.T) {
+	t.Parallel()
+	q := startQuorum(t, program.Today(t), 3)
 	q.root.run("cluster", "candidate", "remove", "m03").exits(0)
 	dir := q.dir + "/m03/cluster"
 	q.until("m03 has dropped data and key", func() bool {
@@ -296,8 +299,9 @@ func testCandidateFiles(t *testing.T, binary string) {
 
 // A candidate that is killed at any moment of a change has the version before or the
 // new one, whole, and answers from it as soon as it is back.
-func testCandidateKilled(t *testing.T, binary string) {
-	q := startQuorum(t, binary, 2)
+func TestFleetCandidateKilled(t *testing.T) {
+	t.Parallel()
+	q := startQuorum(t, program.Today(t), 2)
 	for i := range 12 {
 		before := int64(q.show().Serial)
 		change := q.root.start("cluster", "set-master", q.names[i%2])

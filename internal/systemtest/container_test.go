@@ -11,10 +11,13 @@ import (
 	"testing"
 
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 )
 
 // As process 1 of a container, the agent reaps orphans and obeys signals.
-func testProcessOne(t *testing.T, binary string) {
+func TestFleetProcessOne(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	if os.Getuid() != 0 {
 		t.Skipf("SKIPPED %s: it needs root, to make a PID namespace", t.Name())
 	}

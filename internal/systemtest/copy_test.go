@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dominion/internal/fleettest/program"
 )
 
 // rooms gives each machine of a site a directory of its own under one name.
@@ -195,8 +197,9 @@ func sourceTree(t *testing.T, dir string) {
 }
 
 // What a user sees of copy and fetch.
-func testCopyAndFetch(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetCopyAndFetch(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	r := newRooms(s)
 	s.up("--autosign", "m*")
 	for _, m := range []string{"m01", "m02", "m03"} {

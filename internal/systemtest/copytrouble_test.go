@@ -38,11 +38,12 @@ func copySize(t *testing.T) int64 {
 // Of several machines one is stopped, one has a full disk, one is killed in the middle and
 // started again. The others are whole, those that are not are named with the reason, and
 // the same command completes them, going on from what is there.
-func testCopyThroughTrouble(t *testing.T, binary string) {
+func TestFleetCopyThroughTrouble(t *testing.T) {
+	t.Parallel()
 	const limit = 100 << 20
 	machines := night.Or(6, 20)
 	size := copySize(t)
-	s := newSite(t, binary)
+	s := newSite(t, program.Today(t))
 	r := newRooms(s)
 	s.up("--autosign", "m*")
 	agents := make(map[string]*daemon)
@@ -171,9 +172,10 @@ func testCopyThroughTrouble(t *testing.T, binary string) {
 
 // The overlord is killed while it takes a file, and while machines get it: the command
 // and the machines go on, and nobody starts anew.
-func testCopyOverlordKilled(t *testing.T, binary string) {
+func TestFleetCopyOverlordKilled(t *testing.T) {
+	t.Parallel()
 	const size = 200 << 20
-	s := newSite(t, binary)
+	s := newSite(t, program.Today(t))
 	r := newRooms(s)
 	s.up("--autosign", "m*")
 	for i := range 3 {
@@ -208,7 +210,9 @@ func testCopyOverlordKilled(t *testing.T, binary string) {
 }
 
 // Behind two sub-overlords a file travels once to each of them.
-func testCopyBelow(t *testing.T, binary string) {
+func TestFleetCopyBelow(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	const size = 8 << 20
 	tr := fleettest.NewTree(t, fleettest.TreeConfig{Binary: binary, Levels: []int{1, 1}})
 	s := newSite(t, binary)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/smalldisk"
 )
 
@@ -55,9 +56,10 @@ func (n noticed) lines(t *testing.T) []string {
 
 // Rules on machines, one of them below a sub-overlord: a disk that fills up and a plugin
 // whose answer changes are told once, whoever was killed meanwhile.
-func testEvents(t *testing.T, binary string) {
+func TestFleetEvents(t *testing.T) {
+	t.Parallel()
 	disk := smalldisk.New(t, "1m")
-	top := newSite(t, binary)
+	top := newSite(t, program.Today(t))
 	notes, flags := top.hooks("--autosign", "top-*", "--name", "top")
 	top.up(flags...)
 	mid := top.sub(top, "mid")
@@ -123,7 +125,9 @@ events:
 }
 
 // A machine of two overlords tells both, each at its own pace.
-func testEventsTwoOverlords(t *testing.T, binary string) {
+func TestFleetEventsTwoOverlords(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	disk := smalldisk.New(t, "1m")
 	a, b := startSite(t, binary, 0), newSite(t, binary)
 	for _, name := range []string{"ca/root.key", "ca/root.crt"} {

@@ -12,12 +12,15 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/program"
 )
 
 // Every module that looks after a machine is called once, as a user does it:
 // m01 is an agent on this machine, m02 one on a machine with systemd, where
 // things may be changed.
-func testEveryday(t *testing.T, binary string) {
+func TestFleetEveryday(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	s := startSite(t, binary, 1)
 	b := box.New(t, map[string]string{
 		"boot-minion.service": fmt.Sprintf("[Unit]\nConditionPathExists=/srv/dominion\n[Service]\nExecStart=/srv/dominion minion --state /srv/minion --name m02 --overlord %s --pin %s\n", s.address, s.pin),

@@ -6,12 +6,15 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // All examples of modules are on a machine: those that lack something there say so, and
 // the others can be called.
-func testExamples(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetExamples(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "m*")
 	dir, config := s.modules("m01", false)
 	files, err := filepath.Glob("../../examples/modules/*")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/smalldisk"
 	"dominion/internal/fleettest/wait"
 	"dominion/target"
@@ -24,8 +25,9 @@ import (
 var five = []string{"m01", "m02", "m03", "m04", "m05"}
 
 // Ctrl-C cancels what runs and ends with 130; a second one leaves at once.
-func testInterrupt(t *testing.T, binary string) {
-	s := startSite(t, binary, 5)
+func TestFleetInterrupt(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 5)
 	nap, sleeping := naps(t, 100)
 	c := s.root.start("run", "*", "--", "sleep", nap)
 	s.until("the command runs everywhere", func() bool { return len(sleeping()) == 5 })
@@ -58,8 +60,9 @@ func testInterrupt(t *testing.T, binary string) {
 
 // An overlord that is told to end lets a call finish; the machines find its
 // successor by themselves.
-func testTermination(t *testing.T, binary string) {
-	s := startSite(t, binary, 5)
+func TestFleetOverlordTerminated(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 5)
 	l := s.ledger("runs")
 	c := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
 	s.until("it runs everywhere", func() bool { return len(l.lines()) == 5 })
@@ -114,8 +117,9 @@ func (s *site) accounted(job, status string, machines ...string) {
 // An overlord whose process is stopped keeps its connections and says nothing:
 // what users started ends by itself and says why, and when the overlord goes
 // on, so does the fleet.
-func testStoppedOverlord(t *testing.T, binary string) {
-	s := startSite(t, binary, 2)
+func TestFleetOverlordStopped(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 2)
 	s.overlord.signal(syscall.SIGSTOP)
 	var all []*command
 	for _, words := range [][]string{{"ping", "*"}, {"status"}, {"minions"}, {"call", "*", "test.ping"}, {"cert", "list"}, {"audit", "list"}} {
@@ -132,8 +136,9 @@ func testStoppedOverlord(t *testing.T, binary string) {
 
 // On a full disk orders are refused and everything else goes on; nothing that
 // was acknowledged is lost.
-func testFullDisk(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetFullDisk(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	small := smalldisk.New(t, "16m")
 	s.state = filepath.Join(small, "state")
 	s.root = s.user("root", "DOMINION_STATE="+s.state)
@@ -229,8 +234,9 @@ func fillDisk(t *testing.T, path string) {
 
 // Much output passes through the overlord while the machine is pinged: neither
 // process keeps it.
-func testBigOutput(t *testing.T, binary string) {
-	s := startSite(t, binary, 0)
+func TestFleetBigOutput(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
 	m := s.minion("m01")
 	s.await(1)
 	size := night.Or[int64](192<<20, 1<<30)
@@ -292,8 +298,9 @@ func (u *user) discards(args ...string) *command {
 
 // The demo shows its tour and leaves nothing behind, whether it ends by itself
 // or by Ctrl-C.
-func testDemo(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetDemo(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	u := s.user("visitor")
 	temp := filepath.Join(s.dir, "tmp")
 	if err := os.Mkdir(temp, 0o700); err != nil {

@@ -26,6 +26,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -108,7 +109,9 @@ func putImage(t *testing.T, n *fleettest.TreeNode, name string, seed byte, size 
 // A rack below a sub-overlord is switched on: the capsule leaves the top once, also
 // when the sub-overlord is killed in the middle; and if the top's bytes are others
 // than it says, nobody takes them.
-func testFilesFromAbove(t *testing.T, binary string) {
+func TestFleetFilesFromAbove(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	const size, slack = 50 << 20, 1 << 20
 	clients := night.Or(4, 20)
 	tr := fleettest.NewTree(t, fleettest.TreeConfig{Binary: binary, Levels: []int{1}, Machines: 1, Config: provisioning})

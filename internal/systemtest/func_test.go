@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
 )
 
 // funcPython calls a machine with Python's own xmlrpc.client, as docs/func.md says; only
@@ -33,11 +34,12 @@ s = x.ServerProxy("https://" + addr, transport=Transport(context=context), allow
 
 // A program of a site that ran Func calls a machine, on the port on which the overlord
 // dials it; what it did is on both logs, also when the machine was killed meanwhile.
-func testFuncFace(t *testing.T, binary string) {
+func TestFleetFuncFace(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("SKIPPED FuncFace: python3 is not installed")
 	}
-	s := newSite(t, binary)
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "m*")
 	port, acl := freeport.Address(t, "tcp"), filepath.Join(s.dir, "acl")
 	if err := os.Mkdir(acl, 0o700); err != nil {

@@ -5,11 +5,14 @@ package systemtest_test
 import (
 	"strings"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // A sub-overlord tells by methods with Func's shapes who is below it, and who wants to be.
-func testFuncBelow(t *testing.T, binary string) {
-	top, mid, _ := tree(t, binary)
+func TestFleetFuncBelow(t *testing.T) {
+	t.Parallel()
+	top, mid, _ := tree(t, program.Today(t))
 	value := func(method, args, want string) {
 		t.Helper()
 		top.root.run("call", "mid", "func."+method, "args="+args, "-o", "jsonl").exits(0).prints(`"result":{"value":` + want + `}`)

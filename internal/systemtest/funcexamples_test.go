@@ -12,15 +12,17 @@ import (
 	"testing"
 
 	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
 )
 
 // The programs in examples/func, as a site runs them: through the overlord, and to
 // machines that answer XML-RPC.
-func testFuncExamples(t *testing.T, binary string) {
+func TestFleetFuncExamples(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("SKIPPED FuncExamples: python3 is not installed")
 	}
-	s := newSite(t, binary)
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "m*")
 	bin := filepath.Join(s.dir, "bin")
 	for _, dir := range []string{bin, filepath.Join(s.dir, "acl")} {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/store/pgtest"
 )
@@ -118,13 +119,14 @@ func (p *pair) sleep() time.Duration {
 
 // The active host is killed in the middle of a job: the other completes it within 15 s,
 // nothing runs twice, and there is one log.
-func testTwoHosts(t *testing.T, binary string) {
+func TestFleetTwoHosts(t *testing.T) {
+	t.Parallel()
 	minions, rounds := 6, night.Or(1, 3)
 	if s := os.Getenv("DOMINION_TAKEOVERS"); s != "" { // ten, with 50 machines
 		rounds, _ = strconv.Atoi(s)
 		minions = 50
 	}
-	p := newPair(t, binary, minions)
+	p := newPair(t, program.Today(t), minions)
 	p.hosts[1].root.run("status").exits(1).tells("this host of overlord/overlord stands by, with ", "another overlord uses the store")
 	var took []time.Duration
 	for round := range rounds {
@@ -151,8 +153,9 @@ func testTwoHosts(t *testing.T, binary string) {
 
 // A sub-overlord knows both hosts of its parent. It goes over to the one that takes over, with
 // the order that it carries out; the map is there for the next one.
-func testTwoHostsAbove(t *testing.T, binary string) {
-	p := newPair(t, binary, 1)
+func TestFleetTwoHostsAbove(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, program.Today(t), 1)
 	_, token := p.hosts[0].token("low.sub", "--role", "overlord", "--name", "low")
 	low, flags := p.hosts[0].below("low", "--token-file", token)
 	low.up(append(flags, "--parent", p.hosts[1].address+","+p.hosts[0].address)...) // the first one stands by

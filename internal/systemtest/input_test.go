@@ -8,13 +8,15 @@ import (
 	"syscall"
 	"testing"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
 // Configuration that does not hold is refused with line and key, and by the
 // daemons as by config check.
-func testBadConfiguration(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetBadConfiguration(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	u := s.user("admin")
 	overlord := s.write("overlord.yaml", "name: dc1\n# two\nlisten: 127.0.0.1:0\nlissten: 127.0.0.1:1\n")
 	minion := s.write("minion.yaml", "name: web1\npinn: sha256:00\n")
@@ -63,8 +65,9 @@ func testBadConfiguration(t *testing.T, binary string) {
 }
 
 // Words that do not fit are refused before anything is sent.
-func testBadWords(t *testing.T, binary string) {
-	s := startSite(t, binary, 1)
+func TestFleetBadWords(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
 	before := s.status().LogSize
 	for _, x := range []struct {
 		words []string
@@ -124,8 +127,9 @@ func testBadWords(t *testing.T, binary string) {
 
 // Two daemons on one state directory, another name, and a policy that does not
 // hold.
-func testBadState(t *testing.T, binary string) {
-	s := startSite(t, binary, 1)
+func TestFleetBadState(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
 	s.root.run("overlord", "--state", s.state, "--listen", "127.0.0.1:0", "--config", s.config).exits(1).tells(s.state, "in use by another process")
 	s.root.run("minion", "--state", filepath.Join(s.dir, "m01"), "--name", "m01", "--overlord", s.address, "--pin", s.pin, "--config", s.config).
 		exits(1).tells("m01", "in use by another process")

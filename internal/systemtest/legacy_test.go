@@ -17,13 +17,15 @@ import (
 	"time"
 
 	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
 // Machines that boot with the old program's initramfs are provisioned by an
 // overlord in their old master's place.
-func testOldProtocol(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetOldProtocol(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	files := filepath.Join(s.dir, "perceus")
 	config := func(listen, approve string) string {
 		return s.write("overlord.yaml", fmt.Sprintf("provision:\n  enabled: true\n  statedir: %s\n  listen: 127.0.0.1:0\n  legacy_listen: %s\n  approve: %s\n", files, listen, approve))

@@ -11,12 +11,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // Every module that looks after a machine is called over a real fleet, and
 // does to it what it says.
-func testMachineModules(t *testing.T, binary string) {
-	s := startSite(t, binary, 2)
+func TestFleetMachineModules(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 2)
 	dir, err := filepath.EvalSymlinks(filepath.Join(s.dir))
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -91,8 +92,9 @@ top-1: {}
 
 // A tree of three layers is built, shown, and found again by each of its overlords;
 // then branches of it die.
-func testMap(t *testing.T, binary string) {
-	top, dc1, dc2, rack1 := branches(t, binary)
+func TestFleetMap(t *testing.T) {
+	t.Parallel()
+	top, dc1, dc2, rack1 := branches(t, program.Today(t))
 	alice := top.login("alice")
 	top.root.run("map", "show").exits(1).silent().tells("make one with: dominion map build")
 	alice.run(top.orders("map", "build", "-v")...).exits(0).prints("asking dc1/rack1", "dc1/rack1 answered: 2 machines", "merged dc1: 4 places behind it",
@@ -142,8 +144,9 @@ func testMap(t *testing.T, binary string) {
 
 // The old map: one that cannot be read, one with a circle, and one that stays
 // when a building is interrupted, or its overlord killed.
-func testOldMap(t *testing.T, binary string) {
-	top := newSite(t, binary)
+func TestFleetOldMap(t *testing.T) {
+	t.Parallel()
+	top := newSite(t, program.Today(t))
 	top.up("--autosign", "top-*", "--name", "top")
 	dc1 := top.sub(top, "dc1")
 	dc1.minion("dc1-1")
@@ -195,7 +198,9 @@ func testOldMap(t *testing.T, binary string) {
 }
 
 // Machines of one name below different overlords are named, and not routed.
-func testMapConflict(t *testing.T, binary string) {
+func TestFleetMapConflict(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	top := newSite(t, binary)
 	top.up("--autosign", "top-*", "--name", "top")
 	dc1, dc2 := top.sub(top, "dc1"), top.sub(top, "dc2")

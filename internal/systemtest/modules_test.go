@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dominion/internal/fleettest/program"
 )
 
 // shellModule is a module in shell whose method do is a script.
@@ -72,8 +74,9 @@ func sleepers(seconds string) (pids []int) {
 
 // Modules of a site on two machines: whatever they do, their calls fail with the
 // reason, others are unharmed, and nothing is left running.
-func testSiteModules(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetSiteModules(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "m*")
 	dir, config := s.modules("m01", false)
 	nap := fmt.Sprintf("100.%09d", time.Now().UnixNano()%1e9)
@@ -166,8 +169,9 @@ func brokenModules(s *site, nap string) {
 }
 
 // Modules that come by orders, in several versions, and how the overlord chooses.
-func testModulePush(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetModulePush(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "m*")
 	dirs := map[string]string{}
 	for i, push := range []bool{true, true, true, false} {
@@ -217,8 +221,9 @@ func testModulePush(t *testing.T, binary string) {
 }
 
 // A module of a machine two overlords below is called from the top.
-func testModulesBelow(t *testing.T, binary string) {
-	top := newSite(t, binary)
+func TestFleetModulesBelow(t *testing.T) {
+	t.Parallel()
+	top := newSite(t, program.Today(t))
 	top.up("--autosign", "top-*", "--name", "top")
 	mid := top.sub(top, "mid")
 	low := mid.sub(top, "low")

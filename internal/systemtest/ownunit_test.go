@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/program"
 	"dominion/packaging"
 )
 
 // The shipped units of an agent and a sub-overlord run under other names, and restart themselves.
-func testOwnUnit(t *testing.T, binary string) {
+func TestFleetOwnUnit(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	s := startSite(t, binary, 0)
 	unit := func(role, name, flags string) string {
 		text, err := packaging.Files.ReadFile("systemd/dominion-" + role + ".service")

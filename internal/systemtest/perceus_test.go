@@ -6,13 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // Called by the name of an older program, which dominion links makes, it is that
 // program; the overlord admits and records what is done as ever. A group is one thing
 // for nodes and machines.
-func testPerceus(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetPerceus(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	config := s.write("overlord.yaml", "provision: {enabled: true, listen: '127.0.0.1:0'}\n")
 	s.up("--config", config, "--autosign", "m*")
 	s.minion("m01")

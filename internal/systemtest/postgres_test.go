@@ -9,19 +9,22 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 	"dominion/internal/store/pgtest"
 )
 
 // What holds for an overlord that is killed holds on PostgreSQL, too.
-func testPostgresOverlordKilled(t *testing.T, binary string) {
-	killedOverlord(t, startSite(t, binary, 5, "--store", pgtest.New(t).Database()))
+func TestFleetPostgresOverlordKilled(t *testing.T) {
+	t.Parallel()
+	killedOverlord(t, startSite(t, program.Today(t), 5, "--store", pgtest.New(t).Database()))
 }
 
 // Without its database an overlord refuses orders, and says why; what runs goes on,
 // and its results are stored when the database is back.
-func testPostgresStopped(t *testing.T, binary string) {
+func TestFleetPostgresStopped(t *testing.T) {
+	t.Parallel()
 	server := pgtest.New(t)
-	s := startSite(t, binary, 5, "--store", server.Database())
+	s := startSite(t, program.Today(t), 5, "--store", server.Database())
 	before := s.root.run("call", "*", "test.ping", "-o", "json").exits(0).account(five...).Job
 	l := s.ledger("stopped")
 	running := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
@@ -67,12 +70,13 @@ func testPostgresStopped(t *testing.T, binary string) {
 
 // Another server takes the place of the one that crashes in the middle of a job. As
 // it had each commit before the overlord heard of it, nothing is lost.
-func testPostgresPromoted(t *testing.T, binary string) {
+func TestFleetPostgresPromoted(t *testing.T) {
+	t.Parallel()
 	primary := pgtest.New(t)
 	primary.Database()
 	standby := primary.Standby("second")
 	primary.Set("synchronous_standby_names", "second")
-	s := startSite(t, binary, 5, "--store", primary.URL("d1", standby))
+	s := startSite(t, program.Today(t), 5, "--store", primary.URL("d1", standby))
 	before := s.root.run("call", "*", "test.ping", "-o", "json").exits(0).account(five...).Job
 	short, long := s.ledger("short"), s.ledger("long")
 	quick := s.root.start("run", "*", "--shell", "-o", "json", "--", short.command(0))
@@ -102,7 +106,8 @@ func testPostgresPromoted(t *testing.T, binary string) {
 
 // A synchronous standby that is away holds up every write: who gives an order is told
 // so and need not wait, and what runs ends when there is none to wait for.
-func testPostgresStandbyAway(t *testing.T, binary string) {
+func TestFleetPostgresStandbyAway(t *testing.T) {
+	t.Parallel()
 	primary := pgtest.New(t)
 	primary.Database()
 	standby := primary.Standby("second")
@@ -111,7 +116,7 @@ func testPostgresStandbyAway(t *testing.T, binary string) {
 	if err := os.WriteFile(config, []byte("grace: 1s\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := startSite(t, binary, 0, "--store", primary.URL("d1"), "--config", config)
+	s := startSite(t, program.Today(t), 0, "--store", primary.URL("d1"), "--config", config)
 	quiet := s.write("minion.yaml", "inventory: off") // The write of a report would pass for that of the last order.
 	for _, name := range five {
 		s.minion(name, "--config", quiet)

@@ -10,11 +10,14 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/program"
 )
 
 // A machine with systemd is restarted by an order that waits for it: the job
 // ends when it is back, answered by the machine itself.
-func testReboot(t *testing.T, binary string) {
+func TestFleetReboot(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	s := startSite(t, binary, 0)
 	b := box.New(t, map[string]string{"boot-minion.service": fmt.Sprintf(`[Unit]
 ConditionPathExists=/srv/dominion

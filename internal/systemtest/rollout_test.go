@@ -6,12 +6,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // An overlord that is killed in the middle of a stage changes nothing: the roll-out
 // stops where it would have, and nobody runs the order twice.
-func testRollout(t *testing.T, binary string) {
-	s := startSite(t, binary, 12)
+func TestFleetRollout(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 12)
 	var twelve []string
 	for i := range 12 {
 		twelve = append(twelve, fmt.Sprintf("m%02d", i+1))

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -54,8 +55,9 @@ func (s *site) orders(words ...string) []string {
 
 // Three layers, by token and by hand, and orders at each of them by an operator of
 // the top.
-func testSubOverlords(t *testing.T, binary string) {
-	top, mid, low := tree(t, binary)
+func TestFleetSubOverlords(t *testing.T) {
+	t.Parallel()
+	top, mid, low := tree(t, program.Today(t))
 	alice := top.login("alice")
 	alice.run(top.orders("call", "*", "test.ping")...).exits(0).prints("mid,top-1 (2): ok: true")
 	alice.run(mid.orders("call", "*", "test.ping")...).exits(0).prints("low,mid-1 (2): ok: true")
@@ -91,8 +93,9 @@ func testSubOverlords(t *testing.T, binary string) {
 }
 
 // A sub-overlord works alone, starts alone, and finds its parent again.
-func testParentGone(t *testing.T, binary string) {
-	top, mid, low := tree(t, binary)
+func TestFleetParentGone(t *testing.T) {
+	t.Parallel()
+	top, mid, low := tree(t, program.Today(t))
 	alice := top.login("alice")
 	mid.overlord.kill()
 	low.until("the parent is missed", func() bool { return !low.status().Parent.Connected })
@@ -119,8 +122,9 @@ func testParentGone(t *testing.T, binary string) {
 
 // What the top revokes counts everywhere within seconds; machines of a
 // sub-overlord are revoked at it, by the top.
-func testRevocationGoesDown(t *testing.T, binary string) {
-	top, mid, low := tree(t, binary)
+func TestFleetRevocationGoesDown(t *testing.T) {
+	t.Parallel()
+	top, mid, low := tree(t, program.Today(t))
 	alice := top.login("alice")
 	low.minion("low-2")
 	low.await(2)
@@ -161,7 +165,9 @@ func testRevocationGoesDown(t *testing.T, binary string) {
 }
 
 // What an overlord may not become, and what a sub-overlord may not do.
-func testSubOverlordRefused(t *testing.T, binary string) {
+func TestFleetSubOverlordRefused(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	top := newSite(t, binary)
 	top.up("--autosign", "*", "--name", "top")
 	mid := top.sub(top, "mid")
@@ -254,8 +260,9 @@ func (s *site) backUp() (restore func()) {
 
 // A sub-overlord whose store was put back to an older one: its machines refuse it, and
 // for a token of the top the root explains it.
-func testSubOverlordRestored(t *testing.T, binary string) {
-	top, _, low := tree(t, binary)
+func TestFleetSubOverlordRestored(t *testing.T) {
+	t.Parallel()
+	top, _, low := tree(t, program.Today(t))
 	alice := top.login("alice")
 	low.overlord.stop()
 	restore := low.backUp()

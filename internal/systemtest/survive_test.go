@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -65,7 +66,10 @@ func (l *ledger) once(n int) {
 // An overlord that is killed in the middle of jobs goes on with them when it is
 // back: what ran runs on, what ended meanwhile is told, nothing runs twice, and
 // the very commands that waited see the end.
-func testKilledOverlord(t *testing.T, binary string) { killedOverlord(t, startSite(t, binary, 5)) }
+func TestFleetOverlordKilled(t *testing.T) {
+	t.Parallel()
+	killedOverlord(t, startSite(t, program.Today(t), 5))
+}
 
 func killedOverlord(t *testing.T, s *site) {
 	t.Helper()
@@ -111,8 +115,9 @@ func killedOverlord(t *testing.T, s *site) {
 }
 
 // What was withdrawn stays so, whoever is killed in between.
-func testKilledAfterCancel(t *testing.T, binary string) {
-	s := startSite(t, binary, 4)
+func TestFleetKilledAfterCancel(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 4)
 	m05 := s.minion("m05")
 	s.await(5)
 	long, sleeping := naps(t, 60)
@@ -133,8 +138,9 @@ func testKilledAfterCancel(t *testing.T, binary string) {
 
 // A machine that is away when the order is given gets it when it comes, if that
 // was asked for; the overlord may be killed meanwhile.
-func testAwaited(t *testing.T, binary string) {
-	s := startSite(t, binary, 3)
+func TestFleetAwaited(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 3)
 	m04, m05 := s.minion("m04"), s.minion("m05")
 	s.await(5)
 	m05.stop()
@@ -165,8 +171,9 @@ func testAwaited(t *testing.T, binary string) {
 
 // A machine that is killed in the middle of a change does not know what became
 // of it, and says so when it is back; one that only read reads again.
-func testKilledMachine(t *testing.T, binary string) {
-	s := startSite(t, binary, 1)
+func TestFleetMachineKilledAndBack(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
 	m02 := s.minion("m02")
 	s.await(2)
 	l := s.ledger("killed")
@@ -189,13 +196,14 @@ func testKilledMachine(t *testing.T, binary string) {
 // A machine that lost what it remembers, between an order and its restart, does
 // not know what became of the order, and nothing runs twice: not when its whole
 // state directory was wiped and it enrolled anew, not when only its journal was.
-func testWipedMachine(t *testing.T, binary string) {
+func TestFleetMachineWiped(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name, wiped string // below the machine's state directory
 	}{{"journal", "journal"}, {"everything", ""}} {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
-			s := startSite(t, binary, 1)
+			s := startSite(t, program.Today(t), 1)
 			m02 := s.minion("m02")
 			s.await(2)
 			l := s.ledger("wiped")

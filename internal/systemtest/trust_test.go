@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/pki"
 )
@@ -29,8 +30,9 @@ func (s *site) login(name string) *user {
 
 // A revoked machine loses its session within two seconds and gets none again;
 // a revoked operator is refused by the overlord and on every machine.
-func testRevocation(t *testing.T, binary string) {
-	s := startSite(t, binary, 2)
+func TestFleetRevocation(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 2)
 	alice := s.login("alice")
 	alice.run("call", "*", "test.ping").exits(0).prints("m[01-02] (2): ok: true")
 
@@ -101,8 +103,9 @@ func (s *site) token(file string, flags ...string) (secret, path string) {
 }
 
 // By hand, by token, by rule; and what is refused.
-func testEnrolment(t *testing.T, binary string) {
-	s := newSite(t, binary)
+func TestFleetEnrolment(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "auto*")
 	hand, no := s.minion("hand"), s.minion("no") // these two ask again after ten seconds
 	fingerprint := hand.awaitFingerprint()
@@ -165,8 +168,9 @@ func (d *daemon) awaitFingerprint() string {
 }
 
 // An operator with a home of its own and nothing else.
-func testOperator(t *testing.T, binary string) {
-	s := startSite(t, binary, 2)
+func TestFleetOperatorFromAnotherHome(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 2)
 	token := s.root.run("operator", "add", "alice").exits(0).out.String()
 	file := s.write("alice.token", token)
 	alice, mallory := s.user("alice"), s.user("mallory")
@@ -198,8 +202,9 @@ func testOperator(t *testing.T, binary string) {
 
 // A machine that lost its state asks with another key: that is held until an
 // operator says that it replaces the old one.
-func testLostState(t *testing.T, binary string) {
-	s := startSite(t, binary, 1)
+func TestFleetMachineThatLostItsState(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
 	m02 := s.minion("m02")
 	s.await(2)
 	old := s.machine("m02").Fingerprint

@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
 )
 
 // A machine that listens is dialled by the overlord; when both dial, there is
 // one session and it stays: the later one, where both began at the same time.
-func testListen(t *testing.T, binary string) {
-	s := startSite(t, binary, 0)
+func TestFleetOverlordDials(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
 	port := freeport.Address(t, "tcp")
 	m := s.minion("m01", "--listen", port)
 	s.await(1)
@@ -59,7 +61,9 @@ func testListen(t *testing.T, binary string) {
 
 // A machine refuses a revoked operator by itself: an overlord that does not
 // know of the revocation, another one of the same root here, passes the order on.
-func testRevokedAtTheMachine(t *testing.T, binary string) {
+func TestFleetRevokedAtTheMachine(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	a, b := startSite(t, binary, 0), newSite(t, binary)
 	for _, name := range []string{"ca/root.key", "ca/root.crt"} {
 		copyFile(t, filepath.Join(a.state, name), filepath.Join(b.state, name))
@@ -83,7 +87,9 @@ func testRevokedAtTheMachine(t *testing.T, binary string) {
 
 // One machine serves two overlords under one root, and neither minds what
 // happens to the other. An overlord under another root is not believed.
-func testTwoOverlords(t *testing.T, binary string) {
+func TestFleetTwoOverlords(t *testing.T) {
+	t.Parallel()
+	binary := program.Today(t)
 	a, b, c := startSite(t, binary, 0), newSite(t, binary), startSite(t, binary, 0)
 	for _, name := range []string{"ca/root.key", "ca/root.crt"} {
 		copyFile(t, filepath.Join(a.state, name), filepath.Join(b.state, name))

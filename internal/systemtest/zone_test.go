@@ -6,16 +6,19 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 // Agents, sub-overlords and operators reach an address that names its interface.
-func testAddressWithZone(t *testing.T, binary string) {
+func TestFleetAddressWithZone(t *testing.T) {
+	t.Parallel()
 	ln, err := net.Listen("tcp", "[::1]:0")
 	if err != nil {
 		t.Skipf("SKIPPED %s: it needs IPv6 on the loopback interface: %v", t.Name(), err)
 	}
 	ln.Close()
-	s := newSite(t, binary)
+	s := newSite(t, program.Today(t))
 	s.address = "[::1]:0"
 	s.up("--autosign", "m*")
 	s.address = strings.Replace(s.address, "]", "%lo]", 1)
