@@ -51,15 +51,18 @@ func readUnit(t *testing.T, file string) map[string]string {
 	return out
 }
 
-// The units run a command that exists, and systemd takes them.
-func TestUnits(t *testing.T) {
+func listUnits(t *testing.T) []string {
+	t.Helper()
 	files, err := filepath.Glob("../../packaging/systemd/*")
 	if err != nil || len(files) < 5 {
 		t.Fatalf("units %q, %v", files, err)
 	}
-	dir := t.TempDir()
-	var copies []string
-	for _, file := range files {
+	return files
+}
+
+// The units run a command that exists.
+func TestUnits(t *testing.T) {
+	for _, file := range listUnits(t) {
 		unit := readUnit(t, file)
 		name := filepath.Base(file)
 		switch filepath.Ext(name) {
@@ -79,6 +82,14 @@ func TestUnits(t *testing.T) {
 		default:
 			t.Errorf("%s is neither a service nor a timer", name)
 		}
+	}
+}
+
+func TestSystemdAcceptsUnits(t *testing.T) {
+	dir := t.TempDir()
+	var copies []string
+	for _, file := range listUnits(t) {
+		name := filepath.Base(file)
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -90,9 +101,6 @@ func TestUnits(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		return // what is above has to do
 	}
 	cmd := exec.CommandContext(t.Context(), "systemd-analyze", append([]string{"verify", "--man=no"}, copies...)...)
 	cmd.Env = append(os.Environ(), "SYSTEMD_LOG_LEVEL=warning", "XDG_RUNTIME_DIR="+dir)

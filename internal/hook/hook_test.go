@@ -147,10 +147,10 @@ func TestCannotRun(t *testing.T) {
 			return os.Symlink("nowhere", f)
 		}},
 	} {
+		if test.name == "foreign" && os.Geteuid() != 0 {
+			continue // Only root can give a file away.
+		}
 		t.Run(test.name, func(t *testing.T) {
-			if test.name == "foreign" && os.Geteuid() != 0 {
-				t.Skip("SKIPPED foreign: only root can give files away")
-			}
 			dir, log := site(t, map[string]string{"x/pre/10": "", "x/pre/20": "echo ran >>$LOG", "x/post/10": "", "x/post/20": "echo ran >>$LOG"})
 			for _, p := range []string{"x/pre/10", "x/post/10"} {
 				if err := test.do(filepath.Join(dir, p)); err != nil {

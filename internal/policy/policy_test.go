@@ -246,15 +246,15 @@ func TestLoadIsNotFooled(t *testing.T) {
 		{"a pipe", func(p string) error { return errors.Join(os.Remove(p), syscall.Mkfifo(p, 0o600)) }, "not a file"},
 		{"somebody else's", func(p string) error { return os.Chown(p, 12345, -1) }, "belongs to uid 12345"},
 	} {
+		if test.name == "somebody else's" && os.Geteuid() != 0 {
+			continue // Only root can give a file away.
+		}
 		t.Run(test.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "policy.yaml")
 			if err := os.WriteFile(path, []byte(example), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			if err := test.make(path); err != nil {
-				if errors.Is(err, os.ErrPermission) {
-					t.Skipf("SKIPPED %s: it needs root: %v", t.Name(), err)
-				}
 				t.Fatal(err)
 			}
 			p, err := Load(path)

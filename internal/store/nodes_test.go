@@ -14,12 +14,14 @@ func TestMigrateNodes(t *testing.T) {
 	for _, schema := range []int{7, 8, 9} {
 		t.Run(fmt.Sprint("sqlite/", schema), func(t *testing.T) { migrateNodes(t, filepath.Join(t.TempDir(), "store.db"), schema) })
 	}
-	t.Run("postgres", func(t *testing.T) {
-		server := pgtest.New(t)
-		migrateNodes(t, server.Database(), 7)
-		migrateNodes(t, server.Database(), 8)
-		migrateNodes(t, server.Database(), 9)
-	})
+}
+
+func TestPostgresMigratesNodes(t *testing.T) {
+	t.Parallel()
+	server := pgtest.New(t)
+	migrateNodes(t, server.Database(), 7)
+	migrateNodes(t, server.Database(), 8)
+	migrateNodes(t, server.Database(), 9)
 }
 
 func migrateNodes(t *testing.T, place string, schema int) {

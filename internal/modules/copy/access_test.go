@@ -49,12 +49,13 @@ func TestPutModeAndOwner(t *testing.T) {
 		"group given":               {old: "old", from: access{0o600, 54321, 54322}, group: "root", to: access{0o600, 54321, 0}, says: "content, owner 54321:54322 -> 54321:root"},
 		"no setuid for a new owner": {old: "new", from: access{0o4755, 54321, 0}, owner: "root", to: access{mode: 0o755}, says: "mode 4755 -> 0755, owner 54321:root -> root:root"},
 	} {
+		if tt.from.uid != 0 && os.Geteuid() != 0 {
+			continue // Only root can give a file away.
+		}
 		t.Run(name, func(t *testing.T) {
 			uid, gid := os.Geteuid(), os.Getegid()
 			if tt.from.uid == 0 {
 				tt.from.uid, tt.from.gid, tt.to.uid, tt.to.gid = uid, gid, uid, gid
-			} else if uid != 0 {
-				t.Skipf("SKIPPED %s: it needs root to give files away", t.Name())
 			}
 			path, o := filepath.Join(t.TempDir(), "f"), &overlordOf{}
 			must(t, errors.Join(os.WriteFile(path, []byte(tt.old), 0o600), os.Chown(path, tt.from.uid, tt.from.gid), syscall.Chmod(path, tt.from.mode)))

@@ -190,13 +190,11 @@ func TestDirectory(t *testing.T) {
 		{"sticky", func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777|os.ModeSticky)) }, "others can write in directory"},
 		{"below a writable one", func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777)) }, "others can write in directory"},
 		{"below a sticky one", func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777|os.ModeSticky)) }, ""},
-		{"of another", func(t *testing.T, dir string) {
-			if os.Geteuid() != 0 {
-				t.Skip("SKIPPED: only root can give a directory away")
-			}
-			must(t, os.Chown(dir, 65534, 65534))
-		}, "belongs to uid 65534"},
+		{"of another", func(t *testing.T, dir string) { must(t, os.Chown(dir, 65534, 65534)) }, "belongs to uid 65534"},
 	} {
+		if test.name == "of another" && os.Geteuid() != 0 {
+			continue // Only root can give a directory away.
+		}
 		t.Run(test.name, func(t *testing.T) {
 			top := t.TempDir()
 			must(t, os.Chmod(top, 0o755))

@@ -26,35 +26,32 @@ func controllerOf(t *testing.T, b *bmctest.BMC) Controller {
 	return Controller{Address: a, User: bmctest.User, Password: bmctest.Password, Pin: b.Pin, Pause: time.Millisecond, Timeout: wait.Patience}
 }
 
-func TestActions(t *testing.T) {
-	for name, start := range map[string]func(testing.TB) *bmctest.BMC{
-		IPMI: bmctest.IPMI, Redfish: func(t testing.TB) *bmctest.BMC { return bmctest.Redfish(t, nil) },
+func TestActionsByRedfish(t *testing.T) { checkActions(t, bmctest.Redfish(t, nil)) }
+
+func TestActionsByIPMI(t *testing.T) { checkActions(t, bmctest.IPMI(t)) }
+
+func checkActions(t *testing.T, b *bmctest.BMC) {
+	c := controllerOf(t, b)
+	for _, step := range []struct {
+		action  Action
+		state   State
+		changes string
+	}{
+		{Status, On, ""},
+		{TurnOn, On, ""},
+		{Cycle, On, "off on"},
+		{TurnOff, Off, "off on off"},
+		{TurnOff, Off, "off on off"},
+		{Status, Off, "off on off"},
+		{Cycle, On, "off on off on"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			b := start(t)
-			c := controllerOf(t, b)
-			for _, step := range []struct {
-				action  Action
-				state   State
-				changes string
-			}{
-				{Status, On, ""},
-				{TurnOn, On, ""},
-				{Cycle, On, "off on"},
-				{TurnOff, Off, "off on off"},
-				{TurnOff, Off, "off on off"},
-				{Status, Off, "off on off"},
-				{Cycle, On, "off on off on"},
-			} {
-				if state, err := c.Do(t.Context(), step.action); err != nil || state != step.state || b.Changes() != step.changes {
-					t.Fatalf("Do(%s) = %q, %v, after the changes %q; want %+v", step.action, state, err, b.Changes(), step)
-				}
-			}
-			c.Password = "wrong-one"
-			if _, err := c.Do(t.Context(), TurnOff); err == nil || !strings.Contains(err.Error(), "refuses the user") || strings.HasSuffix(b.Changes(), "off") {
-				t.Errorf("with a wrong password: %v, after the changes %q", err, b.Changes())
-			}
-		})
+		if state, err := c.Do(t.Context(), step.action); err != nil || state != step.state || b.Changes() != step.changes {
+			t.Fatalf("Do(%s) = %q, %v, after the changes %q; want %+v", step.action, state, err, b.Changes(), step)
+		}
+	}
+	c.Password = "wrong-one"
+	if _, err := c.Do(t.Context(), TurnOff); err == nil || !strings.Contains(err.Error(), "refuses the user") || strings.HasSuffix(b.Changes(), "off") {
+		t.Errorf("with a wrong password: %v, after the changes %q", err, b.Changes())
 	}
 }
 

@@ -87,30 +87,30 @@ func TestThreeFailuresStopANode(t *testing.T) {
 }
 
 func TestHangingNodeIsCycledAndProvisionedAgain(t *testing.T) {
-	for name, simulate := range map[string]func(testing.TB) *bmctest.BMC{
-		"ipmi": bmctest.IPMI, "redfish": func(t testing.TB) *bmctest.BMC { return bmctest.Redfish(t, nil) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			b, r := simulate(t), newRack(t)
-			login := &apipb.BMCChange{Url: &b.URL, Pin: &b.Pin, User: new(bmctest.User), Password: new(bmctest.Password)}
-			if _, err := r.Conn.Nodes.SetNodes(t.Context(), connect.NewRequest(&apipb.SetNodesRequest{Target: "n1", Bmc: login})); err != nil {
-				t.Fatal(err)
-			}
-			dead := r.hang(b)
-			resp, err := r.Conn.NodeControl.Power(t.Context(), connect.NewRequest(&apipb.PowerRequest{Target: "n1", Action: "cycle", Confirmed: 1}))
-			if err != nil || resp.Msg.Nodes[0].Power != "on" || b.Changes() != "off on" {
-				t.Fatalf("Power(cycle) = %v, %v, after the changes %q", resp, err, b.Changes())
-			}
-			<-dead
-			cmdline := r.start("export DOMINION_INSTALLED=$DIR/installed; installed")
-			if n := r.node(); n.FailedBoots != 1 || !strings.Contains(n.FailedReason, "restarted before") {
-				t.Errorf("after the cycle, the node is %v", n)
-			}
-			o := r.boot(cmdline, "-v", "-", "init")
-			if n := r.node(); o.exit != 0 || n.Boot != "local" || n.InstalledMs == 0 || n.FailedBoots != 0 || !r.exists("installed") {
-				t.Errorf("exit status %d, %s; the node is %v", o.exit, o.errors, n)
-			}
-		})
+	cycleHangingNode(t, bmctest.Redfish(t, nil))
+}
+
+func TestHangingNodeIsCycledByIPMI(t *testing.T) { cycleHangingNode(t, bmctest.IPMI(t)) }
+
+func cycleHangingNode(t *testing.T, b *bmctest.BMC) {
+	r := newRack(t)
+	login := &apipb.BMCChange{Url: &b.URL, Pin: &b.Pin, User: new(bmctest.User), Password: new(bmctest.Password)}
+	if _, err := r.Conn.Nodes.SetNodes(t.Context(), connect.NewRequest(&apipb.SetNodesRequest{Target: "n1", Bmc: login})); err != nil {
+		t.Fatal(err)
+	}
+	dead := r.hang(b)
+	resp, err := r.Conn.NodeControl.Power(t.Context(), connect.NewRequest(&apipb.PowerRequest{Target: "n1", Action: "cycle", Confirmed: 1}))
+	if err != nil || resp.Msg.Nodes[0].Power != "on" || b.Changes() != "off on" {
+		t.Fatalf("Power(cycle) = %v, %v, after the changes %q", resp, err, b.Changes())
+	}
+	<-dead
+	cmdline := r.start("export DOMINION_INSTALLED=$DIR/installed; installed")
+	if n := r.node(); n.FailedBoots != 1 || !strings.Contains(n.FailedReason, "restarted before") {
+		t.Errorf("after the cycle, the node is %v", n)
+	}
+	o := r.boot(cmdline, "-v", "-", "init")
+	if n := r.node(); o.exit != 0 || n.Boot != "local" || n.InstalledMs == 0 || n.FailedBoots != 0 || !r.exists("installed") {
+		t.Errorf("exit status %d, %s; the node is %v", o.exit, o.errors, n)
 	}
 }
 

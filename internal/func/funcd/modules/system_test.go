@@ -139,14 +139,19 @@ func TestCPU(t *testing.T) {
 	m.fails(t, "failed: func.minion.codes.FuncException: sampletime maximum is 18", "cpu.usage", "19")
 }
 
-func TestNetwork(t *testing.T) {
-	m := newMachine(t)
+func listenOnLoopback(t *testing.T) string {
+	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ln.Close()
+	t.Cleanup(func() { ln.Close() })
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
+	return port
+}
+
+func TestNetwork(t *testing.T) {
+	m, port := newMachine(t), listenOnLoopback(t)
 	m.gives(t, fmt.Sprintf(`[0, "connection to 127.0.0.1:%s succeeded"]`, port), "networktest.isportopen", "127.0.0.1", port)
 	m.gives(t, `[1, ["connection to 127.0.0.1:1 failed", "dial tcp 127.0.0.1:1: connect: connection refused"]]`, "networktest.isportopen", "127.0.0.1", 1)
 	m.fails(t, "failed: func.minion.codes.FuncException: You must define a count with -c!", "networktest.ping", "localhost")
@@ -166,10 +171,13 @@ func TestNetwork(t *testing.T) {
 		t.Errorf("portinfo.inventory = %q", text)
 	}
 	m.gives(t, fmt.Sprintf("%q", command), "portinfo.cmdline", os.Getpid())
+}
 
+func TestNetstatListsAListener(t *testing.T) {
 	if _, err := os.Stat("/usr/bin/netstat"); err != nil {
 		t.Skip("SKIPPED networktest.netstat: netstat is not installed (Debian: net-tools)")
 	}
+	m, port := newMachine(t), listenOnLoopback(t)
 	lines := m.get(t, "networktest.netstat", "-n", "-t", "-l").([]any)
 	if len(lines) < 3 || lines[len(lines)-1] != "" || !strings.Contains(fmt.Sprint(lines), "127.0.0.1:"+port) {
 		t.Errorf("netstat wrote %q", lines)
