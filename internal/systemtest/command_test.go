@@ -53,6 +53,7 @@ type command struct {
 	began    time.Time
 	done     chan struct{}
 	took     time.Duration // once done
+	hung     bool          // hung reports whether the test has killed the command for taking too long.
 }
 
 // start starts a command; a test that ends early ends it, too.
@@ -82,6 +83,7 @@ func (u *user) startTo(out *os.File, args ...string) *command {
 	go func() { // ends with the process
 		_ = c.cmd.Wait() // how it ended is asked of ProcessState
 		c.took = time.Since(c.began)
+		c.hung = errors.Is(ctx.Err(), context.DeadlineExceeded)
 		stop()
 		close(c.done)
 	}()
@@ -115,6 +117,9 @@ func (u *user) run(args ...string) *command {
 func (c *command) exits(code int) *command {
 	c.t.Helper()
 	<-c.done
+	if c.hung {
+		c.t.Fatalf(wait.TimedOut+"%s: killed after %s\nstdout: %s\nstderr: %s", c.line, c.took, c.out, c.err)
+	}
 	if got := c.cmd.ProcessState.ExitCode(); got != code {
 		c.t.Fatalf("%s: exit code %d after %s; want %d\nstdout: %s\nstderr: %s", c.line, got, c.took.Round(time.Millisecond), code, c.out, c.err)
 	}

@@ -260,7 +260,7 @@ func (d *daemon) code() int {
 	select {
 	case <-d.ended:
 	case <-time.After(hang):
-		d.t.Fatalf("%s does not end: %s", d.name, d.tail())
+		d.t.Fatalf(wait.TimedOut+"%s does not end: %s", d.name, d.tail())
 	}
 	return d.cmd.ProcessState.ExitCode()
 }

@@ -1,5 +1,5 @@
-// Package night says how much a test may do: `make test` runs before each change lands, and
-// `make night` has over an hour.
+// Package night says how much a test may do: `make test` and `make test-system` run before each
+// change lands, and `make night` has hours.
 package night
 
 import (
@@ -12,11 +12,14 @@ import (
 // On reports whether `make night` runs the tests.
 func On() bool { return os.Getenv("DOMINION_NIGHT") != "" }
 
-// Only skips a test outside `make night`, so that the last lines of the run name it.
+// Reason is the message with which [Only] skips a test.
+const Reason = "it runs in make night"
+
+// Only leaves a system test or one of its subtests to `make night`.
 func Only(t testing.TB) {
 	t.Helper()
 	if !On() {
-		t.Skip("it runs in make night")
+		t.Skip(Reason)
 	}
 }
 

@@ -12,6 +12,10 @@ import (
 // takes nearly as long, on a slow machine that does other work too.
 const Patience = time.Minute
 
+// TimedOut begins the message of a test that has run out of time. `make test-system` repeats a test once, alone, if it
+// has no other complaint.
+const TimedOut = "timed out: "
+
 // Until polls a condition, and fails the test when it is not true within Patience.
 func Until(t testing.TB, what string, ok func() bool) {
 	t.Helper()
@@ -25,7 +29,7 @@ func Within(t testing.TB, limit time.Duration, what string, ok func() bool) {
 	for began := time.Now(); !ok(); {
 		waited := time.Since(began)
 		if waited > limit {
-			t.Fatalf("it did not come true within %s that %s", limit, what)
+			t.Fatalf(TimedOut+"it did not come true within %s that %s", limit, what)
 		}
 		time.Sleep(min(2*time.Millisecond+waited/10, 500*time.Millisecond))
 	}
@@ -41,7 +45,7 @@ func Rounds(t testing.TB, n int, what string, seen func() bool) iter.Seq[int] {
 			if round <= n {
 				since = time.Now()
 			} else if time.Since(since) > Patience {
-				t.Errorf("not seen in %d rounds: %s", round, what)
+				t.Errorf(TimedOut+"not seen in %d rounds: %s", round, what)
 				return
 			}
 			if !yield(round) {
