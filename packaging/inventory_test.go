@@ -1,4 +1,4 @@
-//go:build installtest && night
+//go:build system && night
 
 package packaging_test
 

@@ -1,4 +1,4 @@
-//go:build installtest
+//go:build system
 
 package packaging_test
 
@@ -15,7 +15,7 @@ import (
 	"dominion/internal/fleettest/wait"
 )
 
-// Patterns of what make test-install has built.
+// Patterns of what make test-system has built.
 const (
 	dist    = "../.test/dist/"
 	deb     = "dominion_*_" + runtime.GOARCH + ".deb"
@@ -33,7 +33,7 @@ func built(t *testing.T, pattern string) string {
 	t.Helper()
 	files, _ := filepath.Glob(dist + pattern)
 	if len(files) != 1 {
-		t.Fatalf("%s matches %q; make test-install builds it", dist+pattern, files)
+		t.Fatalf("%s matches %q; make test-system builds it", dist+pattern, files)
 	}
 	return files[0]
 }

@@ -1,4 +1,4 @@
-//go:build fleet && bench
+//go:build system && bench
 
 package systemtest_test
 

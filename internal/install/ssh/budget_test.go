@@ -1,4 +1,4 @@
-//go:build bench && fleet
+//go:build bench && system
 
 package ssh_test
 

@@ -1,0 +1,95 @@
+// Runner runs tests for the Makefile, from the top of the repository. tools/testrun.sh starts it.
+//
+//	runner NAME ARGUMENT...   one go test with these arguments
+//	runner test-system        the system tests, each in a process of its own
+//	runner night-PART         a part of make night, likewise
+//	runner list               every test with its tier and its part of the night
+//
+// DOMINION_ONLY limits the last three forms to the tests whose "FILE NAME" matches that expression.
+// A run writes the events of go test to .test/NAME.json and its costs to .test/NAME.cpu, and appends to .test/summary.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"regexp"
+	"slices"
+	"syscall"
+)
+
+// errFailed needs no message, because the summary has the details.
+var errFailed = errors.New("tests failed")
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := dispatch(ctx, os.Args[1:])
+	stop()
+
+	if err == nil {
+		return
+	}
+	if !errors.Is(err, errFailed) {
+		fmt.Fprintln(os.Stderr, "runner:", err)
+	}
+	os.Exit(1)
+}
+
+func dispatch(ctx context.Context, args []string) error {
+	if len(args) == 0 {
+		return errors.New("usage: runner test-system | night-PART | list | NAME ARGUMENT")
+	}
+	name := args[0]
+	if len(args) > 1 {
+		return writeReport(ctx, name, func(r *report) error {
+			runGoTest(ctx, r, args[1:])
+			return nil
+		})
+	}
+
+	only, err := regexp.Compile(os.Getenv("DOMINION_ONLY"))
+	if err != nil {
+		return fmt.Errorf("read ONLY: %w", err)
+	}
+	tests, err := findTests(os.DirFS("."))
+	if err != nil {
+		return err
+	}
+	tests = slices.DeleteFunc(tests, func(t test) bool { return !only.MatchString(t.String()) })
+
+	if name == "list" {
+		for _, t := range tests {
+			fmt.Printf("%-11s %-16s %s\n", t.tier, findNightPart(t), t)
+		}
+		return nil
+	}
+
+	jobs := planJobs(name, tests)
+	if len(jobs) == 0 {
+		return fmt.Errorf("%s has no test that matches %q; make list-tests shows where each test runs", name, only)
+	}
+	return writeReport(ctx, name, func(r *report) error { return runJobs(ctx, r, jobs) })
+}
+
+// runGoTest leaves building and scheduling to go test. It repeats nothing.
+func runGoTest(ctx context.Context, r *report, args []string) {
+	flags := []string{"test", "-json", "-count=1", "-vet=off", "-timeout=40m", "-exec=env -u GOGC"}
+	cmd := newGoCommand(ctx, append(flags, args...)...)
+	r.addOutcome(collectOutcome("go test", cmd, func(e event) {
+		r.recordEvent(e)
+		if e.Test == "" && (e.Action == pass || e.Action == fail) {
+			r.showProgress(e.Action, e.Package, e.Elapsed)
+		}
+	}))
+}
+
+// newGoCommand lets compiler and linker collect garbage less often. The tests must not inherit that setting.
+func newGoCommand(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "go", args...) //nolint:gosec // The arguments come from the Makefile.
+	cmd.Env = append(os.Environ(), "GOGC=400")
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	return cmd
+}
