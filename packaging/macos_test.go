@@ -1,4 +1,4 @@
-//go:build installtest
+//go:build system && night
 
 package packaging_test
 

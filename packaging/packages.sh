@@ -1,6 +1,6 @@
 #!/bin/sh
 # packages.sh DIST ARCH...: writes the packages of bin/linux-ARCH, bin/darwin-ARCH and clients/python into DIST.
-# One commit gives the same bytes with the same tools.
+# One commit gives the same bytes with the same tools. An empty MACOS leaves out the archives for macOS.
 set -eu
 umask 022
 mkdir -p "$1"
@@ -56,6 +56,7 @@ for ARCH; do
 	name=dominion-$PACKAGE_VERSION-linux-$ARCH
 	stage "$name" /usr/local "$@"
 	archive "$name"
+	[ -n "${MACOS-yes}" ] || continue
 	mac=dominion-$PACKAGE_VERSION-darwin-$ARCH
 	install -D -t "$work/$mac/bin" "bin/darwin-$ARCH/dominion"
 	for other; do # dominion upgrade sends these

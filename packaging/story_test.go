@@ -1,8 +1,12 @@
-//go:build installtest
+//go:build system
 
 package packaging_test
 
-import "slices"
+import (
+	"slices"
+
+	"dominion/internal/fleettest/night"
+)
 
 const (
 	ctrlC = "\x03"
@@ -78,11 +82,14 @@ func firstDay() []page {
 			"systemctl stop":     {on: "clone"},
 			"minion reset":       {on: "clone"},
 			"sed -i":             {on: "clone"},
-			"darwin":             {on: "laptop", after: "tar -C /usr/local --strip-components=1 -xf " + tarball},
-			"disable --now":      {on: "clone"},
-			"rm /usr":            {on: "clone"},
-			"rm -r":              {on: "clone"},
-			"make packages":      {by: "make test-install"},
+			"darwin": {
+				on: "laptop", by: night.Or("make night-manual", ""),
+				after: "tar -C /usr/local --strip-components=1 -xf " + tarball,
+			},
+			"disable --now": {on: "clone"},
+			"rm /usr":       {on: "clone"},
+			"rm -r":         {on: "clone"},
+			"make packages": {by: "make test-system"},
 		},
 	}, {
 		path: "docs/upgrade.md",

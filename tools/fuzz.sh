@@ -21,7 +21,7 @@ fi
 # exceeded" at the end of -fuzztime); that alone is tried again, twice.
 once() {
 	for try in 1 2 3; do
-		if go test -vet=off -run '^$' -fuzz "^$2\$" -fuzztime "$each" -fuzzminimizetime 10x "$1" >.test/fuzz.log 2>&1; then
+		if go test -tags system -vet=off -run '^$' -fuzz "^$2\$" -fuzztime "$each" -fuzzminimizetime 10x "$1" >.test/fuzz.log 2>&1; then
 			return 0
 		fi
 		if ! grep -q '^    context deadline exceeded$' .test/fuzz.log || grep -q 'Failing input written' .test/fuzz.log; then

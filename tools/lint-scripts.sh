@@ -13,7 +13,7 @@ check() {
 	if command -v "$1" >/dev/null; then "$@"; else echo "lint: SKIPPED: $1 is not installed"; fi
 }
 check shellcheck packaging/*.sh internal/install/install.sh tools/progress.sh tools/fresh-root.sh \
-	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/missing-tools.sh tools/changed.sh \
+	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/testrun.sh tools/changed.sh \
 	tools/setup-web.sh "$0"
 web=$(tools/setup-web.sh)
 [ -z "$web" ] || PATH=$web/.bin:$PATH

@@ -33,23 +33,3 @@ func parse(t *testing.T, root string, mode parser.Mode) map[string]*ast.File {
 	}
 	return files
 }
-
-// `make fleet` chooses its tests by name. One with another name would never run.
-func TestMakeFindsEveryTaggedTest(t *testing.T) {
-	prefixes := map[string]string{
-		"//go:build system": "TestFleet", "//go:build system || soak": "TestFleet", "//go:build soak": "TestSoak",
-		"//go:build boottest": "TestBoot", "//go:build faults": "TestFaults",
-	}
-	for path, f := range parse(t, top, parser.ParseComments) {
-		if len(f.Comments) == 0 {
-			continue
-		}
-		want := prefixes[f.Comments[0].List[0].Text]
-		for _, d := range f.Decls {
-			fn, ok := d.(*ast.FuncDecl)
-			if ok && strings.HasPrefix(fn.Name.Name, "Test") && fn.Name.Name != "TestMain" && !strings.HasPrefix(fn.Name.Name, want) {
-				t.Errorf("%s: make does not run %s; begin its name with %s", path, fn.Name.Name, want)
-			}
-		}
-	}
-}

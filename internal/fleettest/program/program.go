@@ -20,7 +20,8 @@ func Today(t testing.TB) string { return find(t, "dominion") }
 func Provisiond(t testing.TB) string { return find(t, "provisiond") }
 
 // Faults returns the path of a program that drops and doubles frames: see internal/session/faults.go.
-func Faults(t testing.TB) string { return find(t, "dominion-faults") }
+// It is the build of [Clock]; variables of the environment turn each ability on.
+func Faults(t testing.TB) string { return Clock(t) }
 
 // Clock returns the path of a program whose clock a test can move: see package clock.
 func Clock(t testing.TB) string { return find(t, "dominion-clock") }

@@ -14,9 +14,7 @@ import (
 
 // Debian's cron runs exactly the samples that TestLeftOut expects as jobs.
 func TestFleetRealCron(t *testing.T) {
-	if night.Or(true, false) {
-		return // it installs a system and waits for a full minute
-	}
+	night.Only(t) // It installs a system and waits for a full minute.
 	b := box.NewNetwork(t, "bookworm", "cron").Add("cron")
 	all, script := samples(dialect{debian: true})
 	b.Do("sh", "-ec", "cd /; systemctl stop cron; install -m 666 /dev/null /tmp/ran\n"+script+`
