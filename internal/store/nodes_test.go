@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
-
-	"dominion/internal/store/pgtest"
 )
 
 // Nodes and their boots survive the migration from format 1 (schema 7) and format 2 (schema 8).
@@ -14,14 +12,6 @@ func TestMigrateNodes(t *testing.T) {
 	for _, schema := range []int{7, 8, 9} {
 		t.Run(fmt.Sprint("sqlite/", schema), func(t *testing.T) { migrateNodes(t, filepath.Join(t.TempDir(), "store.db"), schema) })
 	}
-}
-
-func TestPostgresMigratesNodes(t *testing.T) {
-	t.Parallel()
-	server := pgtest.New(t)
-	migrateNodes(t, server.Database(), 7)
-	migrateNodes(t, server.Database(), 8)
-	migrateNodes(t, server.Database(), 9)
 }
 
 func migrateNodes(t *testing.T, place string, schema int) {

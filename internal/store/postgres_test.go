@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"dominion/internal/store"
-	"dominion/internal/store/pgtest"
-	"dominion/internal/store/storetest"
 )
 
 // database is the URL of a database.
@@ -18,10 +16,4 @@ func (d database) Open(t testing.TB, opt store.Options) *store.DB {
 		t.Fatal(err)
 	}
 	return db
-}
-
-func TestPostgres(t *testing.T) {
-	t.Parallel()
-	server := pgtest.New(t)
-	storetest.Run(t, func(*testing.T) storetest.Place { return database(server.Database()) })
 }

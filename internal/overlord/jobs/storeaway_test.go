@@ -1,3 +1,5 @@
+//go:build system
+
 package jobs_test
 
 import (
