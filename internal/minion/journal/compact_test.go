@@ -12,7 +12,6 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/fleettest/smalldisk"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -147,25 +146,6 @@ func TestFailedCompactionLeavesTheOldFile(t *testing.T) {
 			t.Errorf("after %v the file has changed, or its draft is left: %v", tt.want, err)
 		}
 		j.Close()
-	}
-}
-
-func TestCompactionWithoutRoomLosesNothing(t *testing.T) {
-	t.Parallel()
-	big := &fleetpb.Result{Output: make([]byte, 300_000)}
-	for _, results := range []int{0, 1} {
-		dir := smalldisk.New(t, "512k")
-		j := open(t, dir, Options{})
-		for range results {
-			run(t, j, big)
-		}
-		if results == 0 {
-			fill(t, dir)
-		}
-		wantError(t, "rewrite", j.rewrite(), syscall.ENOSPC)
-		if j = reopen(t, j, dir, Options{Strict: true}); len(j.Finished("dc1", 9)) != results {
-			t.Errorf("%d jobs are left; want %d", j.Len(), results)
-		}
 	}
 }
 

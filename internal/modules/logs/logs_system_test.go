@@ -5,10 +5,12 @@ package logs
 import (
 	"context"
 	"errors"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/fleettest/box"
 	"dominion/module"
 )
@@ -67,5 +69,15 @@ func TestFleetJournal(t *testing.T) {
 	}
 	if _, err := m.journal(t.Context(), nil, JournalIn{Priority: "debug", Lines: 1, Follow: 300 * time.Millisecond}); err != nil {
 		t.Errorf("followed to its end: %v", err)
+	}
+}
+
+func TestNoJournal(t *testing.T) {
+	if _, err := exec.LookPath("journalctl"); err != nil {
+		t.Skipf("SKIPPED %s: %v (Debian: systemd)", t.Name(), err)
+	}
+	got, err := machine{args: []string{"--directory=" + t.TempDir()}}.journal(t.Context(), nil, JournalIn{Priority: "debug", Lines: 5})
+	if call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "keeps no journal") {
+		t.Errorf("%+v, %v", got, err)
 	}
 }

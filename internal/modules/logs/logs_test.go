@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"dominion/call"
 	"dominion/internal/fleettest/wait"
 	"dominion/module"
 )
@@ -140,16 +138,6 @@ func TestTailFollow(t *testing.T) {
 	got, err := tail(t.Context(), nil, TailIn{Path: file, Lines: 1, Follow: time.Millisecond})
 	if err != nil || string(got.Text) != "new\n" {
 		t.Errorf("followed to its end: %+v, %v", got, err)
-	}
-}
-
-func TestNoJournal(t *testing.T) {
-	if _, err := exec.LookPath("journalctl"); err != nil {
-		t.Skipf("SKIPPED %s: %v (Debian: systemd)", t.Name(), err)
-	}
-	got, err := machine{args: []string{"--directory=" + t.TempDir()}}.journal(t.Context(), nil, JournalIn{Priority: "debug", Lines: 5})
-	if call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "keeps no journal") {
-		t.Errorf("%+v, %v", got, err)
 	}
 }
 

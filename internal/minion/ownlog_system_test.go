@@ -1,0 +1,48 @@
+//go:build system
+
+package minion
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"dominion/api/fleetpb"
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/fleettest/smalldisk"
+)
+
+func TestFullDiskUnderTheOwnLog(t *testing.T) {
+	t.Parallel()
+	dir := smalldisk.New(t, "64k")
+	own := must[*audit.FileLog](t)(audit.OpenFileLog(filepath.Join(dir, "log"), audit.FileLogOptions{}))
+	t.Cleanup(func() { own.Close() })
+	ballast := filepath.Join(dir, "ballast")
+	if err := os.WriteFile(ballast, make([]byte, 100<<10), 0o600); err == nil {
+		t.Fatal("the disk is not full")
+	}
+	f := newFleet(t)
+	p := attach(t, newAgent(t, f, func(opt *Options) { opt.Own = own }), newOverlord(t, f).listen())
+	answered, last := int64(0), (*fleetpb.Result)(nil)
+	for range 100 { // what is left of the file's last page takes some records
+		if last = p.do(f.call(t, draft{method: "test.ping"})); call.Code(last.Code) != call.OK {
+			break
+		}
+		answered++
+	}
+	wantUnrecorded(t, last, "no space left on device")
+	if own.Size() != answered-1 {
+		t.Errorf("%d records of %d calls that ran; want all but the last", own.Size(), answered)
+	}
+	if err := os.Remove(ballast); err != nil {
+		t.Fatal(err)
+	}
+	wantCode(t, p.do(f.call(t, draft{method: "test.ping"})), call.OK)
+	if own.Size() != answered+1 {
+		t.Errorf("%d records of %d calls that ran", own.Size(), answered+1)
+	}
+	if err := own.Verify(); err != nil {
+		t.Error(err)
+	}
+}
