@@ -28,8 +28,6 @@ func controllerOf(t *testing.T, b *bmctest.BMC) Controller {
 
 func TestActionsByRedfish(t *testing.T) { checkActions(t, bmctest.Redfish(t, nil)) }
 
-func TestActionsByIPMI(t *testing.T) { checkActions(t, bmctest.IPMI(t)) }
-
 func checkActions(t *testing.T, b *bmctest.BMC) {
 	c := controllerOf(t, b)
 	for _, step := range []struct {

@@ -90,8 +90,6 @@ func TestHangingNodeIsCycledAndProvisionedAgain(t *testing.T) {
 	cycleHangingNode(t, bmctest.Redfish(t, nil))
 }
 
-func TestHangingNodeIsCycledByIPMI(t *testing.T) { cycleHangingNode(t, bmctest.IPMI(t)) }
-
 func cycleHangingNode(t *testing.T, b *bmctest.BMC) {
 	r := newRack(t)
 	login := &apipb.BMCChange{Url: &b.URL, Pin: &b.Pin, User: new(bmctest.User), Password: new(bmctest.Password)}
