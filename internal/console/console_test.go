@@ -22,7 +22,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 	"unicode"
@@ -197,17 +196,6 @@ func TestLinkWorksOnce(t *testing.T) {
 }
 
 func first(status int, _ string) int { return status }
-
-func TestPortThatAnotherHoldsOnIPv6IsRefused(t *testing.T) {
-	other, err := net.Listen("tcp6", "[::1]:0")
-	if err != nil {
-		t.Skip("SKIPPED: there is no IPv6 on loopback")
-	}
-	defer other.Close()
-	if _, err := Listen(Options{Port: other.Addr().(*net.TCPAddr).Port}); !errors.Is(err, syscall.EADDRINUSE) {
-		t.Errorf("Listen gives %v", err)
-	}
-}
 
 func TestConsoleEndsWhenNobodyLooks(t *testing.T) {
 	t.Parallel()

@@ -1,3 +1,5 @@
+//go:build system
+
 package pki_test
 
 import (

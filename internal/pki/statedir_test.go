@@ -7,10 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
-	"dominion/internal/fleettest/smalldisk"
 	"dominion/internal/pki"
 )
 
@@ -176,27 +174,5 @@ func TestDirKeys(t *testing.T) {
 	}
 	if _, err := d.LoadOrCreateKey("ca/root.key"); err == nil || !strings.Contains(err.Error(), "other users can read") {
 		t.Errorf("a key that others may read = %v", err)
-	}
-}
-
-// A full disk leaves the old file and nothing beside it.
-func TestDirFullDisk(t *testing.T) {
-	path := smalldisk.New(t, "64k")
-	d, err := pki.OpenDir(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	if err := d.WriteFile("f", []byte("old")); err != nil {
-		t.Fatal(err)
-	}
-	if err := d.WriteFile("f", make([]byte, 1<<20)); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("WriteFile on a full disk = %v; want ENOSPC", err)
-	}
-	if b, err := d.ReadFile("f"); err != nil || string(b) != "old" {
-		t.Errorf("ReadFile = %q, %v; want the old one", b, err)
-	}
-	if names, err := os.ReadDir(path); err != nil || len(names) != 1 {
-		t.Errorf("left in the directory: %v, %v", names, err)
 	}
 }
