@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"net"
@@ -53,9 +52,11 @@ type scriptFleet struct {
 	subs    map[string]*fleettest.Fleet
 }
 
-func TestScripts(t *testing.T) {
+func TestScripts(t *testing.T) { runScripts(t, "testdata/script") }
+
+func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		UpdateScripts:       os.Getenv("UPDATE_SCRIPTS") != "",
 		Setup: func(env *testscript.Env) error {
@@ -76,33 +77,28 @@ func TestScripts(t *testing.T) {
 			env.Setenv("LAB", lab)
 			return os.MkdirAll(filepath.Join(env.WorkDir, "home"), 0o700)
 		},
-		Condition: func(word string) (bool, error) {
-			if word != "root" {
-				return false, fmt.Errorf("unknown condition %q", word)
-			}
-			return os.Geteuid() == 0, nil
-		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits":    cmdExits,
-			"fleet":    cmdFleet,
-			"site":     cmdSite,
-			"watched":  cmdWatched,
-			"boots":    cmdBoots,
-			"bmc":      cmdBMC,
-			"reports":  cmdReports,
-			"enrol":    cmdEnrol,
-			"leave":    cmdLeave,
-			"await":    cmdAwait,
-			"keep":     cmdKeep,
-			"jobid":    cmdJobID,
-			"sub":      cmdSub,
-			"dies":     cmdDies,
-			"returns":  cmdReturns,
-			"database": cmdDatabase,
-			"port":     cmdPort,
-			"serve":    cmdServe,
-			"oldsite":  cmdOldSite,
-			"face":     cmdFace,
+			"exits":      cmdExits,
+			"eventually": cmdEventually,
+			"fleet":      cmdFleet,
+			"site":       cmdSite,
+			"watched":    cmdWatched,
+			"boots":      cmdBoots,
+			"bmc":        cmdBMC,
+			"reports":    cmdReports,
+			"enrol":      cmdEnrol,
+			"leave":      cmdLeave,
+			"await":      cmdAwait,
+			"keep":       cmdKeep,
+			"jobid":      cmdJobID,
+			"sub":        cmdSub,
+			"dies":       cmdDies,
+			"returns":    cmdReturns,
+			"database":   cmdDatabase,
+			"port":       cmdPort,
+			"serve":      cmdServe,
+			"oldsite":    cmdOldSite,
+			"face":       cmdFace,
 		},
 	})
 }
@@ -125,6 +121,16 @@ func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 	if got != want {
 		ts.Fatalf("exit code %d; want %d", got, want)
 	}
+}
+
+// cmdEventually runs "eventually COMMAND…", and repeats the command until it succeeds.
+func cmdEventually(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 {
+		ts.Fatalf("usage: eventually COMMAND…")
+	}
+	wait.Until(ts.Value(testKey{}).(testing.TB), strings.Join(args, " ")+" succeeds", func() bool {
+		return ts.Exec(args[0], args[1:]...) == nil
+	})
 }
 
 // cmdKeep runs "keep VARIABLE FILE [FROM [TO]]": the file's text without line

@@ -12,7 +12,7 @@ import (
 
 // Each module is called in some script from the command line that it is for.
 func TestEveryModuleIsCalledByAScript(t *testing.T) {
-	files, err := filepath.Glob("testdata/script/*.txtar")
+	files, err := filepath.Glob("testdata/*/*.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
