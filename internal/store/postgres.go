@@ -80,6 +80,9 @@ func sessionSetup(fromURL map[string]string) string {
 	// A pooler without a reset query passes on the prepared statements of the session's last client.
 	// The writer needs the server's warnings: see noteWarning.
 	text := "DEALLOCATE ALL; SET client_min_messages = warning"
+	// A prepared statement keeps its plan until the next ANALYZE. A scan suits a small table, but would make an import
+	// quadratic, so plans must use an index where there is one. The penalty on the other scans would set off the JIT.
+	text += "; SET enable_seqscan = off; SET jit = off"
 	// The server must also notice when this client is gone, because the old link holds locks.
 	for _, s := range [][2]string{{"tcp_keepalives_idle", "10"}, {"tcp_keepalives_interval", "5"}, {"tcp_keepalives_count", "2"}} {
 		if _, set := fromURL[s[0]]; !set {
