@@ -228,20 +228,18 @@ mutate:
 vulncheck:
 	@tools/vulncheck.sh
 
-## bench: every budget and every promised time beside its measured figure
+BENCH = DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) run ./internal/fleettest/budget/bench \
+  -only '$(ONLY)' $(if $(TRIAL),-trial)
+
+## bench: times beside their goals, into docs/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
 .PHONY: bench
-bench:
-	@$(MAKE) --no-print-directory -k -j1 budgets
+bench: setup build $(firstword $(RELEASED))
+	@$(BENCH) -prefix TestBench -page docs/performance.md $(call tagged,bench)
 
-.PHONY: budgets
-budgets: build $(firstword $(RELEASED))
-	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,system -run TestBudgets -count=1 -v -timeout 60m $(call tagged,bench)
-
-## bench-scale: time, CPU and memory for 19,000 simulated machines at one overlord, 95,000 below five, and large copies
+## bench-scale: the same for large fleets and copies, into docs/performance-scale.md
 .PHONY: bench-scale
-bench-scale: build
-	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,system -run TestScale -count=1 -v -timeout 40m \
-	  ./internal/fleettest/ ./internal/systemtest/
+bench-scale: setup build
+	@$(BENCH) -prefix TestScale -page docs/performance-scale.md $(call tagged,bench)
 
 ## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint
 .PHONY: lint

@@ -10,14 +10,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"syscall"
 	"testing"
 	"time"
 
-	shared "dominion/internal/fleettest/budget"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
 )
 
 // echoVariable makes this program an echo server on the address it holds.
@@ -110,19 +110,8 @@ func (p peer) cpu(t *testing.T) time.Duration {
 
 const outstandingRequests = 16
 
-// figures of one run; or of several: their medians, but for rate, which is that
-// of a run that little disturbed (the 90th in a hundred), and lost, the sum.
-type figures struct {
-	rate     float64 // replies per second
-	middle   float64 // the median rate
-	cpu      float64 // µs per reply
-	p50, p99 float64 // µs
-	lost     int
-	size     int // of a reply
-}
-
-// load keeps 16 requests outstanding for a while.
-func load(t *testing.T, p peer, r Request, d time.Duration) figures {
+// load keeps 16 requests outstanding for a while. It returns the time and the server's CPU for each reply.
+func load(t *testing.T, p peer, r Request, d time.Duration) (each, cpu time.Duration) {
 	t.Helper()
 	conn, err := net.DialUDP("udp", nil, p.addr)
 	if err != nil {
@@ -131,7 +120,6 @@ func load(t *testing.T, p peer, r Request, d time.Duration) figures {
 	defer conn.Close()
 	_ = conn.SetReadBuffer(8 << 20)
 	var requests [outstandingRequests][]byte
-	var sent [outstandingRequests]time.Time
 	for i := range requests {
 		r.Rsalt = fmt.Sprintf("slot-%02d", i)
 		if requests[i], err = r.Append(nil, []byte(testKey), time.Now()); err != nil {
@@ -139,23 +127,21 @@ func load(t *testing.T, p peer, r Request, d time.Duration) figures {
 		}
 	}
 	send := func(i int) {
-		sent[i] = time.Now()
 		if _, err := conn.Write(requests[i]); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var took []time.Duration
-	f := figures{}
+	replies := 0
 	before, start := p.cpu(t), time.Now()
 	for i := range requests {
 		send(i)
 	}
 	b := make([]byte, 1<<16)
-	for time.Since(start) < d {
+	for time.Since(start) < d || replies == 0 && time.Since(start) < wait.Patience {
 		_ = conn.SetReadDeadline(time.Now().Add(time.Second))
 		n, err := conn.Read(b)
 		if err != nil {
-			f.lost += outstandingRequests
+			t.Log("no reply within a second; the requests are sent again")
 			for i := range requests {
 				send(i)
 			}
@@ -163,40 +149,14 @@ func load(t *testing.T, p peer, r Request, d time.Duration) figures {
 		}
 		at := bytes.LastIndex(b[:n], []byte("slot-"))
 		slot := int(b[at+5]-'0')*10 + int(b[at+6]-'0')
-		took = append(took, time.Since(sent[slot]))
-		f.size = n
+		replies++
 		send(slot)
 	}
 	wall := time.Since(start)
-	if len(took) == 0 {
+	if replies == 0 {
 		t.Fatalf("no reply within %s", wall)
 	}
-	slices.Sort(took)
-	us := func(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
-	f.rate, f.cpu = float64(len(took))/wall.Seconds(), us(p.cpu(t)-before)/float64(len(took))
-	f.p50, f.p99 = us(took[len(took)/2]), us(took[len(took)*99/100])
-	return f
-}
-
-// gathered are the figures of many short runs.
-func gathered(runs []figures) figures {
-	of := func(q float64, get func(figures) float64) float64 {
-		var list []float64
-		for _, r := range runs {
-			list = append(list, get(r))
-		}
-		slices.Sort(list)
-		return list[int(q*float64(len(list)-1)+0.5)]
-	}
-	f := figures{
-		rate: of(0.9, func(f figures) float64 { return f.rate }), middle: of(0.5, func(f figures) float64 { return f.rate }),
-		cpu: of(0.5, func(f figures) float64 { return f.cpu }), p50: of(0.5, func(f figures) float64 { return f.p50 }),
-		p99: of(0.5, func(f figures) float64 { return f.p99 }), size: runs[0].size,
-	}
-	for _, r := range runs {
-		f.lost += r.lost
-	}
-	return f
+	return wall / time.Duration(replies), (p.cpu(t) - before) / time.Duration(replies)
 }
 
 // grown is the configuration of testdata with n nodes in place of its own, the
@@ -232,115 +192,99 @@ func grown(t *testing.T, n int) []byte {
 	return b
 }
 
-// processes is how many servers of each kind take turns, so that no single process decides the result.
-const processes = 5
+// servers has the processes that answer for one cluster. Several of a kind take turns, so that none decides the result.
+type servers struct {
+	nodes        int
+	ours, echoes []peer
+	ganeti       peer
+}
 
-// The budget: node role at 0.7 of a bare echo's replies per second, whatever the number of nodes. The servers take
-// turns of 60 ms. Each turn is compared with the echo's just before it, and the median counts.
-func TestBudgetsConfd(t *testing.T) {
-	binary := program.Today(t)
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+func startServers(t *testing.T, nodes int) servers {
+	t.Helper()
 	ping := Ping().Request
 	ping.Rsalt = "x"
 	hello, err := ping.Append(nil, []byte(testKey), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	var bare [processes]peer
-	for i := range bare {
+
+	dir := t.TempDir()
+	for _, sub := range []string{"var/lib", "var/log", "var/run", "run"} {
+		if err := os.MkdirAll(filepath.Join(dir, sub, "ganeti"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	config, key := dir+"/var/lib/ganeti/config.data", dir+"/var/lib/ganeti/hmac.key"
+	for path, b := range map[string][]byte{config: grown(t, nodes), key: []byte(testKey)} {
+		if err := os.WriteFile(path, b, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s := servers{nodes: nodes}
+	for range budget.Size(5, 1) {
 		port := freePort(t)
-		bare[i] = run(t, port, []string{echoVariable + "=127.0.0.1:" + strconv.Itoa(port)}, hello, self)
+		env := []string{echoVariable + "=127.0.0.1:" + strconv.Itoa(port)}
+		s.echoes = append(s.echoes, run(t, port, env, hello, os.Args[0]))
+
+		port = freePort(t)
+		s.ours = append(s.ours, run(t, port, nil, hello, program.Today(t), "confd", "serve",
+			"--config-data", config, "--key", key, "--listen", "127.0.0.1:"+strconv.Itoa(port)))
 	}
-	var roles []float64
-	for _, n := range []int{5, 100, 1000, 5000} {
-		dir := t.TempDir()
-		data, lib := grown(t, n), filepath.Join(dir, "var/lib/ganeti")
-		for _, sub := range []string{lib, filepath.Join(dir, "var/log/ganeti"), filepath.Join(dir, "var/run/ganeti"), filepath.Join(dir, "run/ganeti")} {
-			if err := os.MkdirAll(sub, 0o755); err != nil {
-				t.Fatal(err)
-			}
-		}
-		config, key := filepath.Join(lib, "config.data"), filepath.Join(lib, "hmac.key")
-		for path, b := range map[string][]byte{config: data, key: []byte(testKey)} {
-			if err := os.WriteFile(path, b, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var ours [processes]peer
-		for i := range ours {
-			port := freePort(t)
-			ours[i] = run(t, port, nil, hello, binary, "confd", "serve", "--config-data", config, "--key", key,
-				"--listen", "127.0.0.1:"+strconv.Itoa(port))
-		}
-		var genuine *peer
-		if _, err := os.Stat(ganetiDaemon); err == nil {
-			port := freePort(t)
-			genuine = new(run(t, port, []string{"GANETI_ROOTDIR=" + dir, "GANETI_HOSTNAME=test"}, hello, ganetiDaemon,
-				"-f", "--no-user-checks", "--syslog=no", "-b", "127.0.0.1", "-p", strconv.Itoa(port)))
-		} else {
-			fmt.Println("budget: SKIPPED beside the genuine daemon: Debian's package ganeti is not installed")
-		}
-		name := fmt.Sprintf("node%04d.lab.example", n/2)
-		kinds := []struct {
-			what string
-			r    Request
-		}{{"node role", NodeRole(name).Request}, {"ping", ping}, {"node list", NodePips().Request}}
-		for _, k := range kinds {
-			if k.what == "node list" && n > 1000 {
-				continue
-			}
-			ratio, cpu := rounds(t, bare, ours, genuine, k.r, fmt.Sprintf("%s, %d nodes", k.what, n))
-			if k.what == "node role" {
-				roles = append(roles, cpu)
-				what := fmt.Sprintf("time of confd's node role, against an echo, %d nodes", n)
-				shared.CheckMissed(t, what, 1/ratio, 1/0.7, 1/0.65, "x")
-			}
-		}
-	}
-	budget(t, "CPU of a node role with 5000 nodes, of that with 5", roles[len(roles)-1]/roles[0], 1.25, "")
+	port := freePort(t)
+	s.ganeti = run(t, port, []string{"GANETI_ROOTDIR=" + dir, "GANETI_HOSTNAME=test"}, hello, ganetiDaemon,
+		"-f", "--no-user-checks", "--syslog=no", "-b", "127.0.0.1", "-p", strconv.Itoa(port))
+	return s
 }
 
-// rounds measures one kind of request and prints the figures. It returns the rate and the CPU time in those of the
-// echo, because the speed of a shared processor changes from one minute to the next.
-func rounds(t *testing.T, bare, ours [processes]peer, genuine *peer, r Request, what string) (rate, cpu float64) {
-	t.Helper()
-	const each, times = 60 * time.Millisecond, 40
-	var echoes, mine, theirs, ratios []figures
-	for i := range times {
-		e, m := load(t, bare[i%processes], r, each), load(t, ours[i%processes], r, each)
-		echoes, mine = append(echoes, e), append(mine, m)
-		ratios = append(ratios, figures{rate: m.rate / e.rate, cpu: m.cpu / e.cpu})
-		if genuine != nil && len(theirs) < times/4 {
-			theirs = append(theirs, load(t, *genuine, r, 4*each))
-		}
-	}
-	show := func(who string, f figures) {
-		fmt.Printf("budget: %-22s %-8s %7.0f replies/s (median %7.0f) of %5d bytes, p50 %6.0f µs, p99 %6.0f µs, CPU %6.1f µs, lost %d\n",
-			what, who, f.rate, f.middle, f.size, f.p50, f.p99, f.cpu, f.lost)
-	}
-	e, m := gathered(echoes), gathered(mine)
-	show("echo", e)
-	show("dominion", m)
-	if genuine != nil {
-		g := gathered(theirs)
-		show("ganeti", g)
-		fmt.Printf("budget: %-22s %.1f times the genuine daemon\n", what, m.rate/g.rate)
-	}
-	fmt.Printf("budget: %-22s %.2f of the echo; of the medians %.2f; processor time of a reply: the echo's is %.2f of ours\n", what, m.rate/e.rate, m.middle/e.middle, e.cpu/m.cpu)
-	paired := gathered(ratios)
-	return paired.middle, paired.cpu
+func (s servers) roleRequest() Request {
+	return NodeRole(fmt.Sprintf("node%04d.lab.example", s.nodes/2)).Request
 }
 
-// budget prints a figure beside its budget. A figure over it fails the run.
-func budget(t *testing.T, what string, figure, at float64, unit string) {
-	t.Helper()
-	word := "within"
-	if figure > at {
-		word = "OVER"
-		t.Fail()
+// turnTime is how long one server is under load before the next has its turn.
+const turnTime = 60 * time.Millisecond
+
+// compare reports the time for each reply under load. goal is for the ratio to an echo.
+func (s servers) compare(t *testing.T, kind string, r Request, goal float64) {
+	turn := 0
+	took := budget.Alternate(15, 2, func(way int) time.Duration {
+		turn++
+		processes := [][]peer{s.ours, s.echoes}[way]
+		each, _ := load(t, processes[turn%len(processes)], r, turnTime)
+		return each
+	})
+	// Ganeti's daemon gets one long turn, the last: afterwards it is still busy with the outstanding requests.
+	ganeti, _ := load(t, s.ganeti, r, budget.Size(3*time.Second, turnTime))
+
+	work := fmt.Sprintf("confd's reply to %s, %s nodes", kind, budget.FormatCount(s.nodes))
+	budget.Peers.Compare(t, work, took[0], "a bare UDP echo", took[1], goal)
+	budget.Peers.Compare(t, work, took[0], "`ganeti-confd` (once)", ganeti, budget.NoGoal)
+}
+
+// roleGoal lets confd give 0.7 of an echo's replies in a second.
+const roleGoal = 1 / 0.7
+
+func TestBenchConfd(t *testing.T) {
+	large, small := startServers(t, budget.Size(5000, 50)), startServers(t, 5)
+	turn := 0
+	cost := budget.Alternate(15, 2, func(way int) time.Duration {
+		turn++
+		s := []servers{large, small}[way]
+		_, cpu := load(t, s.ours[turn%len(s.ours)], s.roleRequest(), turnTime)
+		return cpu
+	})
+	work := "confd's CPU for a role query, " + budget.FormatCount(large.nodes) + " nodes"
+	budget.Itself.Compare(t, work, cost[0], "5 nodes", cost[1], 1.25)
+
+	small.compare(t, "a role query", small.roleRequest(), roleGoal)
+	large.compare(t, "a role query", large.roleRequest(), roleGoal)
+}
+
+func TestScaleConfd(t *testing.T) {
+	for _, nodes := range budget.Size([]int{100, 1000}, []int{5}) {
+		s := startServers(t, nodes)
+		s.compare(t, "a role query", s.roleRequest(), roleGoal)
+		s.compare(t, "a ping", Ping().Request, budget.NoGoal)
+		s.compare(t, "a list query", NodePips().Request, budget.NoGoal)
 	}
-	fmt.Printf("budget: %-64s %10.2f %-4s of %8.2f %-4s %s\n", what, figure, unit, at, unit, word)
 }

@@ -3,20 +3,20 @@
 package delegation_test
 
 import (
-	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"dominion/delegation"
+	"dominion/internal/fleettest/budget"
 )
 
-// TestBudgetsMap builds, merges, writes and reads the map of 1,000 simulated
+// TestBenchMap builds, merges, writes and reads the map of 1,000 simulated
 // sub-overlords of 50 machines, and finds the routes of 100,000.
-func TestBudgetsMap(t *testing.T) {
+func TestBenchMap(t *testing.T) {
 	probe, places := simulated(1000, 50, 5*time.Millisecond)
 	path := filepath.Join(t.TempDir(), "map")
-	budget(t, "map of 1000 sub-overlords of 50, each answering in 5 ms", 2000, func() {
+	reportTime(t, "map of 1,000 sub-overlords of 50 machines, each answering in 5 ms", 2*time.Second, func() {
 		m, err := delegation.Build(t.Context(), probe, delegation.Options{Name: "top"})
 		if err != nil || m.Count().Places != places {
 			t.Fatal(m.Count(), err)
@@ -29,7 +29,7 @@ func TestBudgetsMap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	budget(t, "the same with -a: the old map read and merged", 2000, func() {
+	reportTime(t, "the same with `--append`", 2*time.Second, func() {
 		m, err := delegation.Build(t.Context(), probe, delegation.Options{Name: "top"})
 		if err != nil {
 			t.Fatal(err)
@@ -43,14 +43,11 @@ func TestBudgetsMap(t *testing.T) {
 	})
 	big := bigMap(2000, 50)
 	text := big.Append(nil)
-	var ix *delegation.Index
-	figure(t, "a map of 102,000 machines read", func() {
+	reportTime(t, "reading a map of 102,000 machines, and finding all routes", budget.NoGoal, func() {
 		if big, err = delegation.Parse(text); err != nil {
 			t.Fatal(err)
 		}
-	})
-	figure(t, "its index made", func() { ix = big.Index() })
-	figure(t, "routes of all 102,000, grouped", func() {
+		ix := big.Index()
 		r := ix.Routes(ix.Names(), func(string) bool { return true })
 		if g := delegation.Group(r.Paths); len(g.Hops) != 2000 {
 			t.Fatal(len(g.Hops))
@@ -58,30 +55,6 @@ func TestBudgetsMap(t *testing.T) {
 	})
 }
 
-// took is the best of three runs, in milliseconds.
-func took(f func()) float64 {
-	best := time.Hour
-	for range 3 {
-		start := time.Now()
-		f()
-		best = min(best, time.Since(start))
-	}
-	return float64(best.Microseconds()) / 1e3
-}
-
-// budget prints a figure beside its budget. A figure over it fails the run.
-func budget(t *testing.T, what string, at float64, f func()) {
-	t.Helper()
-	ms, word := took(f), "within"
-	if ms > at {
-		word = "OVER"
-		t.Fail()
-	}
-	fmt.Printf("budget: %-64s %10.1f %-4s of %8.1f %-4s %s\n", what, ms, "ms", at, "ms", word)
-}
-
-// figure prints a figure that has no budget.
-func figure(t *testing.T, what string, f func()) {
-	t.Helper()
-	fmt.Printf("budget: %-64s %10.1f %-4s\n", what, took(f), "ms")
+func reportTime(t *testing.T, what string, goal time.Duration, work func()) {
+	budget.Overlord.Time(t, what, budget.Repeat(3, func() time.Duration { return budget.Timed(work) }), goal)
 }

@@ -14,10 +14,11 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
 	"dominion/internal/store/pgtest"
 )
 
-func TestBudgetsInventory(t *testing.T) {
+func TestScaleInventory(t *testing.T) {
 	for _, engine := range []string{"SQLite", "PostgreSQL"} {
 		t.Run(engine, func(t *testing.T) {
 			cfg := fleettest.TreeConfig{Binary: program.Today(t), Patience: 5 * time.Minute}
@@ -26,7 +27,8 @@ func TestBudgetsInventory(t *testing.T) {
 			if engine == "PostgreSQL" {
 				driver, place = "pgx", pgtest.New(t, "fsync = on").Database()
 				cfg.Config = "store: " + place
-				size = "SELECT sum(pg_total_relation_size(oid)) FROM pg_class WHERE relkind = 'r' AND relname LIKE 'inventor%'"
+				size = "SELECT sum(pg_total_relation_size(oid)) FROM pg_class " +
+					"WHERE relkind = 'r' AND relname LIKE 'inventor%'"
 			}
 			top := fleettest.NewTree(t, cfg).Top
 			if place == "" {
@@ -43,8 +45,8 @@ func TestBudgetsInventory(t *testing.T) {
 }
 
 func measureInventories(t *testing.T, top *fleettest.TreeNode, engine string, db *sql.DB, sizeQuery string) {
-	const machines = 5000
-	count := func(query string) (n float64) {
+	machines := budget.Size(5000, 40)
+	count := func(query string) (n int) {
 		if err := db.QueryRow(query).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
@@ -65,29 +67,32 @@ func measureInventories(t *testing.T, top *fleettest.TreeNode, engine string, db
 	top.AwaitSessions(machines)
 	var one, all [2][]time.Duration // Each has the times during the reports, and those after them.
 	order := func(phase int) {
-		for range 10 {
+		for range budget.Rounds(10) {
 			one[phase] = append(one[phase], run("ok", "call", crowd.Prefix+"0001", "test.ping"))
 		}
-		all[phase] = append(all[phase], run("(5000)", "call", "*", "test.ping"))
-		time.Sleep(4 * time.Second)
+		all[phase] = append(all[phase], run(fmt.Sprintf("(%d)", machines), "call", "*", "test.ping"))
+		time.Sleep(budget.Size(4*time.Second, 0))
 	}
-	for count("SELECT count(*) FROM inventory_sections") < 9*machines && time.Since(began) < 5*time.Minute {
+	wait.Within(t, 5*time.Minute, "all have reported", func() bool {
 		order(0)
-	}
-	budget.Check(t, engine+": first reports of 5,000 machines", time.Since(began).Seconds(), 120, "s")
+		return count("SELECT count(*) FROM inventory_sections") >= 9*machines
+	})
+	what := fmt.Sprintf("first inventories of %s with 900 packages, %s (once)", formatMachines(machines), engine)
+	budget.Overlord.Time(t, what, time.Since(began), 2*time.Minute)
+	budget.Overlord.Bytes(t, "store for each of them", int64(count(sizeQuery)/machines), 10e3)
+
+	const old = `pkg("libexample7") < version("3.0.1")` // One of the 20 images has it.
+	matching := fmt.Sprintf("%d machines", machines/20)
 	var condition, versions []time.Duration
-	for range 5 {
+	for range budget.Rounds(5) {
 		order(1)
-		condition = append(condition,
-			run("250 machines", "call", "*", "test.ping", "--dry-run", "--where", `pkg("libexample7") < version("3.0.1")`))
+		condition = append(condition, run(matching, "call", "*", "test.ping", "--dry-run", "--where", old))
 		versions = append(versions, run("3.0.19-1", "inventory", "*", "packages", "libexample7"))
 	}
-	for what, times := range map[string][2][]time.Duration{"one": one, "all": all} {
-		ratio := median(times[0]).Seconds() / median(times[1]).Seconds()
-		known := map[string]float64{"all": 2.3}[what]
-		budget.CheckMissed(t, engine+": an order to "+what+" meanwhile, against later", ratio, 2, known, "x")
-	}
-	budget.Check(t, engine+": a condition on a package", median(condition).Seconds(), 0.3, "s")
-	budget.Check(t, engine+": store for each machine", count(sizeQuery)/machines/1000, 10, "KB")
-	fmt.Printf("measured: %s: the versions of a package: %s; orders to all: %s\n", engine, median(versions), all)
+	budget.Overlord.Time(t, "a condition on one of their packages", budget.Median(condition), 300*time.Millisecond)
+	budget.Overlord.Time(t, "the versions of that package", budget.Median(versions), budget.NoGoal)
+
+	during := " during first inventories, " + engine
+	budget.Itself.Compare(t, "order to one"+during, budget.Median(one[0]), "later", budget.Median(one[1]), 2)
+	budget.Itself.Compare(t, "order to all"+during, budget.Median(all[0]), "later", budget.Median(all[1]), 2)
 }

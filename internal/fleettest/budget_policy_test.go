@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -28,10 +27,11 @@ func newPolicedRig(t *testing.T, lines string) *rig {
 	}
 	r.overlord, r.address = fleettest.StartOverlord(t, r.state, "127.0.0.1:0")
 	r.dial()
-	r.crowd(5000)
-	r.await(5000)
+	racks := budget.Size(125, 1)
+	r.crowd(40 * racks)
+	r.await(40 * racks)
 	labels := new(apipb.SetLabelsRequest)
-	for rack := range 125 {
+	for rack := range racks {
 		labels.Changes = append(labels.Changes, &apipb.LabelChange{
 			Machines: fmt.Sprintf("s[%04d-%04d]", 40*rack+1, 40*rack+40),
 			Set:      map[string]string{"rack": fmt.Sprint(rack), "env": []string{"prod", "test"}[rack%2]},
@@ -50,32 +50,25 @@ func newPolicedRig(t *testing.T, lines string) *rig {
 }
 
 // Only the last line allows the order, and its condition reads all four variables.
-func TestBudgetsConditions(t *testing.T) {
+func TestScaleConditions(t *testing.T) {
 	const line = "- {teams: t%d, methods: test.add, targets: 's*', when: '%s'}\n"
-	for name, teams := range map[string]int{"of 100 teams": 100, "all hers": 1} {
-		t.Run(name, func(t *testing.T) {
+	when := []string{`args.a == %d`, `args.b == %d && labels.env == "test"`, `count < %d && now.getHours() < 18`}
+	for _, teams := range []int{100, 1} {
+		t.Run(fmt.Sprint(teams), func(t *testing.T) {
 			lines := "- {teams: t0, read: '*', targets: 's*'}\n"
 			for i := range 999 {
-				when := []string{`args.a == %d`, `args.b == %d && labels.env == "test"`, `count < %d && now.getHours() < 18`}
 				lines += fmt.Sprintf(line, i%teams, fmt.Sprintf(when[i%3], 10+i))
 			}
 			lines += fmt.Sprintf(line, 0, `args.a == 1 && count > 1 && labels.rack != "x" && now.getFullYear() > 2000`)
-			rigs := []*rig{newPolicedRig(t, "- {teams: t0, methods: '*', targets: '*'}"), newPolicedRig(t, lines)}
-			var cost [2][]time.Duration
-			for round := range 2 * 41 {
-				r := rigs[round%2]
-				_, cpu := r.measured(1, func() time.Duration {
-					return r.orderWith("*", "test.add", map[string]any{"a": 1, "b": 2})
+			rigs := []*rig{newPolicedRig(t, lines), newPolicedRig(t, "- {teams: t0, methods: '*', targets: '*'}")}
+			cost := budget.Alternate(41, 2, func(way int) time.Duration {
+				_, cpu := rigs[way].measure(1, func() time.Duration {
+					return rigs[way].orderWith("*", "test.add", map[string]any{"a": 1, "b": 2})
 				})
-				cost[round%2] = append(cost[round%2], cpu)
-			}
-			var ratios []float64 // Each order is compared with its neighbour, because the machine's speed drifts.
-			for i := range cost[0] {
-				ratios = append(ratios, float64(cost[1][i])/float64(cost[0][i]))
-			}
-			slices.Sort(ratios)
-			what := fmt.Sprintf("CPU of an order to 5,000 with 1,000 conditions %s, against %s", name, median(cost[0]))
-			budget.Check(t, what, ratios[len(ratios)/2], 1.1, "x")
+				return cpu
+			})
+			work := fmt.Sprintf("CPU of an order, %d %% of 1,000 conditions apply", 100/teams)
+			budget.Itself.Compare(t, work, cost[0], "one plain line", cost[1], 1.1)
 		})
 	}
 }

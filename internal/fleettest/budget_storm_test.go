@@ -25,7 +25,7 @@ import (
 )
 
 // largestCrowd keeps an overlord and its crowd below 20,000 open files each.
-const largestCrowd = 19_000
+var largestCrowd = budget.Size(19_000, 100)
 
 // startLargeTree starts overlords that wait long enough for large crowds. Only the test binary can write profiles.
 func startLargeTree(t *testing.T, levels ...int) *fleettest.Tree {
@@ -81,7 +81,7 @@ func startYielding(t *testing.T, n *fleettest.TreeNode) {
 func restartInStorm(t *testing.T, n *fleettest.TreeNode, sessions int) time.Duration {
 	t.Helper()
 	n.Kill()
-	time.Sleep(2 * time.Second)
+	time.Sleep(budget.Size(2*time.Second, 0))
 	startYielding(t, n)
 	defer (&rig{overlord: n.Process()}).profiled()()
 	began := time.Now()
@@ -101,20 +101,21 @@ func profileCrowd(crowd *fleettest.Process) (end func()) {
 }
 
 // measureIdle returns an overlord's CPU in a second, and its memory, after it had time to settle.
-func measureIdle(t *testing.T, n *fleettest.TreeNode) (cpu time.Duration, megabytes float64) {
+func measureIdle(t *testing.T, n *fleettest.TreeNode) (cpu time.Duration, memory int64) {
 	t.Helper()
 	const seconds = 30 // Two rounds of heartbeats.
-	time.Sleep(20 * time.Second)
+	time.Sleep(budget.Size(20*time.Second, 0))
 	before := fleettest.CPU(t, n.PID())
-	time.Sleep(seconds * time.Second)
-	return (fleettest.CPU(t, n.PID()) - before) / seconds, float64(fleettest.RSS(t, n.PID())) / 1e6
+	time.Sleep(budget.Size(seconds*time.Second, 0))
+	return (fleettest.CPU(t, n.PID()) - before) / seconds, fleettest.RSS(t, n.PID())
 }
 
 func readMetric(t *testing.T, n *fleettest.TreeNode, name string) float64 {
 	t.Helper()
-	socket := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(n.State, client.Socket))
-	}}
+	}
+	socket := &http.Transport{DisableKeepAlives: true, DialContext: dial}
 	page := fetchPage(t, &http.Client{Transport: socket}, "http://overlord/metrics")
 	line := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindStringSubmatch(page)
 	if line == nil {
@@ -145,13 +146,10 @@ func fetchPage(t *testing.T, c *http.Client, url string) string {
 	return string(page)
 }
 
-func TestBudgetsStorm(t *testing.T) {
+func TestScaleStorm(t *testing.T) {
 	small := startLargeTree(t)
 	crowd := startEnrolledCrowd(t, small.Top, small.Top.Simulation(0, largestCrowd/10))
-	var times []time.Duration
-	for range 3 {
-		times = append(times, restartInStorm(t, small.Top, largestCrowd/10))
-	}
+	tenth := budget.Repeat(3, func() time.Duration { return restartInStorm(t, small.Top, largestCrowd/10) })
 	crowd.Kill()
 	small.Top.Kill()
 
@@ -159,22 +157,19 @@ func TestBudgetsStorm(t *testing.T) {
 	began := time.Now()
 	crowd = startEnrolledCrowd(t, large.Top, large.Top.Simulation(0, largestCrowd))
 	t.Logf("the first connections took %.1f s", time.Since(began).Seconds())
-	time.Sleep(2 * time.Second) // The overlord stores the last arrivals.
+	time.Sleep(budget.Size(2*time.Second, 0)) // The overlord stores the last arrivals.
 	before := fleettest.CPU(t, crowd.PID())
 	endProfile := profileCrowd(crowd)
-	var took time.Duration
-	slowness := budget.WatchSlowness(func() { took = restartInStorm(t, large.Top, largestCrowd) })
+	took := restartInStorm(t, large.Top, largestCrowd)
 	endProfile()
-	fmt.Printf("budget: back after kill -9: 1,900 machines in %.1f s; 19,000 in %.1f s, with %.1f s of the overlord's CPU and %.1f s of theirs\n",
-		median(times).Seconds(), took.Seconds(), fleettest.CPU(t, large.Top.PID()).Seconds(), (fleettest.CPU(t, crowd.PID()) - before).Seconds())
-	// The small storm's time depends on the machines' random pauses, so only the large one can show a regression.
-	const knownSeconds = 26 // They are those of the reference processor.
-	what := fmt.Sprintf("19,000 machines back, against 1,900 (processor %.2f times slower)", slowness)
-	tenth := median(times).Seconds()
-	budget.CheckMissed(t, what, took.Seconds()/tenth, 12, knownSeconds*slowness/tenth, "×")
-	cpu, megabytes := measureIdle(t, large.Top)
-	budget.Check(t, "CPU in a second of an idle overlord with 19,000 machines", us(cpu)/1e3, 70, "ms")
-	budget.CheckMissed(t, "memory of that overlord", megabytes, 450, 500, "MB")
+	machines := formatMachines(largestCrowd)
+	budget.Itself.Compare(t, machines+" are back after `kill -9` (once)", took, "a tenth of them", tenth, 12)
+	t.Logf("CPU of the overlord: %s; of the machines: %s",
+		fleettest.CPU(t, large.Top.PID()), fleettest.CPU(t, crowd.PID())-before)
+
+	cpu, memory := measureIdle(t, large.Top)
+	budget.Overlord.Time(t, "CPU in an idle second with "+machines+" without facts (mean)", cpu, 70*time.Millisecond)
+	budget.Overlord.Bytes(t, "memory with them", memory, 450e6)
 	for _, part := range []string{"heap_alloc", "heap_inuse", "stack_inuse"} {
 		t.Logf("%s: %.0f MB", part, readMetric(t, large.Top, "go_memstats_"+part+"_bytes")/1e6)
 	}
@@ -183,6 +178,6 @@ func TestBudgetsStorm(t *testing.T) {
 		time.Sleep(5 * time.Second) // The other process writes the profile.
 		t.Log(large.Top.Said())
 	}
-	wasted := readMetric(t, large.Top, "dominion_handshakes_answered_total") - largestCrowd
-	budget.Check(t, "handshakes of that storm that were computed in vain", 100*wasted/largestCrowd, 1, "%")
+	wasted := readMetric(t, large.Top, "dominion_handshakes_answered_total") - float64(largestCrowd)
+	budget.Overlord.Number(t, "handshakes computed in vain when they all return", wasted, float64(largestCrowd)/100)
 }

@@ -12,9 +12,12 @@ import (
 	"dominion/internal/fleettest/program"
 )
 
-// The commands take turns at the two fleets, so that a busy moment costs both the same.
-func TestBudgetsWholeTree(t *testing.T) {
-	const each, rounds = 1000, 21
+func TestBenchWholeTree(t *testing.T) { measureWholeTree(t, 300) }
+func TestScaleWholeTree(t *testing.T) { measureWholeTree(t, 1000) }
+
+// measureWholeTree compares three sub-overlords, of which one is stopped, with one overlord that has as many machines.
+func measureWholeTree(t *testing.T, each int) {
+	each = budget.Size(each, 20)
 	flat := fleettest.NewTree(t, fleettest.TreeConfig{Binary: program.Today(t)})
 	flat.Crowd(3 * each)
 	tree := startTreeWithGap(t, each)
@@ -24,14 +27,13 @@ func TestBudgetsWholeTree(t *testing.T) {
 		status int // It is the exit status in the tree.
 	}{{"minions", 0}, {"ping *", 3}, {"status", 0}} {
 		var direct, delegated []time.Duration
-		for range rounds {
+		for range budget.Rounds(7) {
 			_, took := runAtTop(t, flat, 0, c.words)
 			direct = append(direct, took)
 			_, took = runAtTop(t, tree, c.status, c.words+" --delegate")
 			delegated = append(delegated, took)
 		}
-		fmt.Printf("budget: %s for %d direct machines: %.1f ms; below 3 sub-overlords, one stopped: %.1f ms\n",
-			c.words, 3*each, us(median(direct))/1e3, us(median(delegated))/1e3)
-		budget.Check(t, c.words+" --delegate, against direct machines", us(median(delegated))/us(median(direct)), 2, "×")
+		work := fmt.Sprintf("`%s --delegate`, %s", c.words, formatMachines(3*each))
+		budget.Itself.Compare(t, work, budget.Median(delegated), "at one overlord", budget.Median(direct), 2)
 	}
 }

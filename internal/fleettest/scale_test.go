@@ -11,17 +11,17 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"os/exec"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 )
 
-// scaleRig prints what the work on a large fleet costs. It has no bounds; the manual's sizing comes from it.
+// scaleRig reports what the work on a large fleet costs. It has no goals; the manual's sizing comes from it.
 type scaleRig struct {
 	t        *testing.T
 	tree     *fleettest.Tree
@@ -32,17 +32,17 @@ type scaleRig struct {
 func TestScaleOneOverlord(t *testing.T) {
 	r := startScaleRig(t)
 	r.measureWork()
-	r.measureRestart("restart", r.tree.Top, largestCrowd)
+	r.measureRestart("all are back after `kill -9`", r.tree.Top, largestCrowd)
 }
 
 func TestScaleThroughSubOverlords(t *testing.T) {
-	const subs = 5
+	subs := budget.Size(5, 2)
 	r := startScaleRig(t, subs)
 	r.flags = " --delegate"
-	r.measure("map build", 1, func() int64 { return r.run("map build", "") })
+	r.measure("`map build`", 1, func() int64 { return r.run("map build", "") })
 	r.measureWork()
-	r.measureRestart("restart of the top", r.tree.Top, subs)
-	r.measureRestart("restart of a sub-overlord", r.tree.Lowest()[0], largestCrowd)
+	r.measureRestart("`kill -9` of the top", r.tree.Top, subs)
+	r.measureRestart("`kill -9` of a sub-overlord", r.tree.Lowest()[0], largestCrowd)
 	r.run("ping *"+r.flags, "alive")
 }
 
@@ -63,15 +63,13 @@ func startScaleRig(t *testing.T, levels ...int) *scaleRig {
 			}
 		}
 	}
-	fmt.Printf("scale: %d machines, %d sub-overlords. Of these, CPU is the sum and memory the largest.\n",
-		r.machines, len(r.tree.Top.Below))
-	fmt.Printf("scale: %-26s %8s %9s %7s %9s %7s %10s\n", "", "time", "top CPU", "memory", "subs CPU", "memory", "command")
 	return r
 }
 
 func countWithFacts(t *testing.T, n *fleettest.TreeNode) int {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), program.Today(t), "minions", "--where", "has(facts.os)", "--fields", "name", "-o", "csv")
+	cmd := exec.CommandContext(t.Context(), program.Today(t),
+		"minions", "--where", "has(facts.os)", "--fields", "name", "-o", "csv")
 	cmd.Env = []string{"HOME=" + t.TempDir(), "DOMINION_STATE=" + n.State}
 	out, _ := cmd.Output() // It fails while no machine has facts.
 	return strings.Count(string(out), "\n") - 1
@@ -80,7 +78,10 @@ func countWithFacts(t *testing.T, n *fleettest.TreeNode) int {
 func (r *scaleRig) measureWork() {
 	all := fmt.Sprint(r.machines)
 	order := "run m* --yes-count " + all + r.flags
-	r.measure("idle for 30 s", 1, func() int64 { time.Sleep(30 * time.Second); return 0 })
+	r.measure("idle, just after all have sent their facts", 1, func() int64 {
+		time.Sleep(budget.Size(30*time.Second, 0))
+		return 0
+	})
 	for _, c := range []struct {
 		name, words, want string
 		rounds            int
@@ -88,8 +89,8 @@ func (r *scaleRig) measureWork() {
 		{"order", order + " -- uname", "6.1.0", 3},
 		{"order with a condition", order + " --where facts.memory_gb>0 -- uname", "6.1.0", 3},
 		{"rollout in 10 stages", order + " --batch 10% -- uname", "6.1.0", 1},
-		{"minions", "minions" + r.flags, "m" + all, 3},
-		{"status", "status" + r.flags, fmt.Sprintf("%d connected", r.machines+len(r.tree.Top.Below)), 3},
+		{"`minions`", "minions" + r.flags, fmt.Sprintf("m%04d", r.machines), 3},
+		{"`status`", "status" + r.flags, fmt.Sprintf("%d connected", r.machines+len(r.tree.Top.Below)), 3},
 	} {
 		r.measure(c.name, c.rounds, func() int64 { return r.run(c.words, c.want) })
 	}
@@ -113,7 +114,7 @@ func (r *scaleRig) run(words, want string) int64 {
 	return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
 }
 
-// measure prints the median time of some rounds, the mean CPU, and the memory after them.
+// measure reports the median time of some rounds, the mean CPU, and the memory after them.
 func (r *scaleRig) measure(name string, rounds int, work func() (memory int64)) {
 	top, subs := r.readCPU()
 	var times []time.Duration
@@ -124,7 +125,8 @@ func (r *scaleRig) measure(name string, rounds int, work func() (memory int64)) 
 		times = append(times, time.Since(began))
 	}
 	topAfter, subsAfter := r.readCPU()
-	r.print(name, median(times), (topAfter-top)/time.Duration(rounds), (subsAfter-subs)/time.Duration(rounds), memory)
+	r.report(name, budget.Median(times),
+		(topAfter-top)/time.Duration(rounds), (subsAfter-subs)/time.Duration(rounds), memory)
 }
 
 func (r *scaleRig) measureRestart(name string, n *fleettest.TreeNode, sessions int) {
@@ -136,7 +138,7 @@ func (r *scaleRig) measureRestart(name string, n *fleettest.TreeNode, sessions i
 	}
 	took := restartInStorm(r.t, n, sessions)
 	topAfter, subsAfter := r.readCPU()
-	r.print(name, took, topAfter-top, subsAfter-subs, 0)
+	r.report(name, took, topAfter-top, subsAfter-subs, 0)
 }
 
 func (r *scaleRig) readCPU() (top, subs time.Duration) {
@@ -146,13 +148,23 @@ func (r *scaleRig) readCPU() (top, subs time.Duration) {
 	return fleettest.CPU(r.t, r.tree.Top.PID()), subs
 }
 
-func (r *scaleRig) print(name string, took, top, subs time.Duration, commandMemory int64) {
-	sizes := []int64{0}
-	for _, n := range r.tree.Top.Below {
-		sizes = append(sizes, fleettest.RSS(r.t, n.PID()))
+func (r *scaleRig) report(name string, took, top, subs time.Duration, commandMemory int64) {
+	topMemory := fleettest.RSS(r.t, r.tree.Top.PID())
+	cells := []string{name, budget.FormatTime(took), budget.FormatTime(top), budget.FormatBytes(topMemory)}
+	if len(r.tree.Top.Below) == 0 {
+		budget.LargeFleet.Row(r.t, cells...)
+		return
 	}
-	fmt.Printf("scale: %-26s %6.2f s %7.2f s %4d MB %7.2f s %4d MB %7d MB\n", name, took.Seconds(),
-		top.Seconds(), fleettest.RSS(r.t, r.tree.Top.PID())/1e6, subs.Seconds(), slices.Max(sizes)/1e6, commandMemory/1e6)
+
+	var largest int64
+	for _, n := range r.tree.Top.Below {
+		largest = max(largest, fleettest.RSS(r.t, n.PID()))
+	}
+	budget.LargeTree.Row(r.t, append(cells, budget.FormatTime(subs), budget.FormatBytes(largest))...)
+	if commandMemory > 0 {
+		what := fmt.Sprintf("memory on your computer with %s: %s", formatMachines(r.machines), name)
+		budget.Console.Bytes(r.t, what, commandMemory, budget.NoGoal)
+	}
 }
 
 // measureConsole times the first page of a console that has just started, without a browser.
@@ -183,7 +195,8 @@ func (r *scaleRig) measureConsole() {
 	fetchPage(r.t, browser, link.String())
 	r.measure("the console's first page", 1, func() int64 {
 		want := fmt.Sprint(r.machines + len(r.tree.Top.Below))
-		if page := fetchPage(r.t, browser, "http://"+link.Host+"/"); !strings.Contains(strings.ReplaceAll(page, ",", ""), want) {
+		page := fetchPage(r.t, browser, "http://"+link.Host+"/")
+		if !strings.Contains(strings.ReplaceAll(page, ",", ""), want) {
 			r.t.Errorf("the page does not count %s machines: %.4000s", want, page)
 		}
 		return fleettest.RSS(r.t, cmd.Process.Pid)

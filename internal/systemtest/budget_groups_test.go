@@ -3,7 +3,6 @@
 package systemtest_test
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -35,32 +34,47 @@ func (s *site) importGroups(dir string, n int) time.Duration {
 	return took
 }
 
-// TestBudgetsGroups: an import is quick, and a change costs the same among few groups and among many.
-func TestBudgetsGroups(t *testing.T) {
-	const changes, rounds = 100, 11
-	old := t.TempDir()
-	oldsite.New(t, old)
-	for _, url := range []string{"", pgtest.New(t).Database()} {
-		s := startSite(t, program.Today(t), 0, "--store="+url)
-		engine, _, _ := strings.Cut(cmp.Or(url, "sqlite"), ":")
-		budget.CheckTime(t, "import func with 10,000 groups, "+engine, s.importGroups(old, 10_000).Seconds(), 10, 0, "s")
-		s.overlord.stop()
-	}
-	var sites [2]*site
-	for i, n := range []int{10, 5000} {
-		sites[i] = startSite(t, program.Today(t), 0)
-		sites[i].importGroups(old, n)
-	}
-	var cost [2][]time.Duration
-	for round := range 2 * rounds {
-		s := sites[round%2]
-		before := cpu(t, []*daemon{s.overlord})
-		for i := range changes {
-			if _, err := s.conn.Fleet.SetGroup(t.Context(), connect.NewRequest(&apipb.SetGroupRequest{Name: "g1", Members: fmt.Sprint("web", i)})); err != nil {
-				t.Fatal(err)
+// eachStore runs a subtest with an overlord on each kind of store. url is empty for SQLite.
+func eachStore(t *testing.T, measure func(s *site, engine, url string)) {
+	for _, engine := range []string{"SQLite", "PostgreSQL"} {
+		t.Run(engine, func(t *testing.T) {
+			url := ""
+			if engine == "PostgreSQL" {
+				url = pgtest.New(t).Database()
 			}
-		}
-		cost[round%2] = append(cost[round%2], (cpu(t, []*daemon{s.overlord})-before)/changes)
+			s := startSite(t, program.Today(t), 0, "--store="+url)
+			measure(s, engine, url)
+			s.overlord.stop()
+		})
 	}
-	within(t, "overlord's CPU for group set among 5,000 groups; twice that among 10", median(cost[1]), 2*median(cost[0]))
+}
+
+func TestBenchGroups(t *testing.T) {
+	const changes = 50
+	groups, old := budget.Size(10_000, 100), t.TempDir()
+	many := budget.FormatCount(groups) + " groups"
+	oldsite.New(t, old)
+	small := startSite(t, program.Today(t), 0)
+	small.importGroups(old, 10)
+
+	eachStore(t, func(large *site, engine, url string) {
+		t := large.t
+		took := large.importGroups(old, groups)
+		budget.Overlord.Time(t, "import of "+many+", "+engine+" (once)", took, 10*time.Second)
+		if url != "" { // The overlord's CPU would leave out that of the server.
+			return
+		}
+
+		cost := budget.Alternate(7, 2, func(way int) time.Duration {
+			s := []*site{large, small}[way]
+			before := cpu(t, s.overlord)
+			for i := range changes {
+				change := &apipb.SetGroupRequest{Name: "g1", Members: fmt.Sprint("web", i)}
+				_, err := s.conn.Fleet.SetGroup(t.Context(), connect.NewRequest(change))
+				noError(t, err)
+			}
+			return (cpu(t, s.overlord) - before) / changes
+		})
+		budget.Itself.Compare(t, "CPU of `group set` among "+many, cost[0], "among 10", cost[1], 2)
+	})
 }

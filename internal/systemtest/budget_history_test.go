@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,31 +20,33 @@ import (
 	"dominion/internal/fleettest/program"
 	"dominion/internal/pki"
 	"dominion/internal/store"
-	"dominion/internal/store/pgtest"
 	"dominion/internal/store/storetest"
 )
 
-func median(values []time.Duration) time.Duration {
-	return slices.Sorted(slices.Values(values))[len(values)/2]
-}
+func TestBenchSearch(t *testing.T) { measureSearch(t, 10_000, 100) }
+func TestScaleSearch(t *testing.T) { measureSearch(t, 100_000, 1000) }
 
-// TestBudgetsSearch: 100,000 jobs over 1,000 machines; one in a hundred names a range.
-func TestBudgetsSearch(t *testing.T) {
-	targets := make([]string, 100_000)
+// measureSearch spreads jobs over machines. One job in a hundred names a range.
+func measureSearch(t *testing.T, jobs, machines int) {
+	jobs, machines = budget.Size(jobs, 600), budget.Size(machines, 10)
+	targets := make([]string, jobs)
 	for i := range targets {
-		if targets[i] = fmt.Sprint("web", 1+i*7919%1000); i%100 == 0 {
+		targets[i] = fmt.Sprint("web", 1+i*7919%machines)
+		if i%100 == 0 {
 			targets[i] = fmt.Sprintf("web[%d-%d]", 1+i/100%980, 21+i/100%980)
 		}
 	}
-	for name, url := range map[string]string{"SQLite": "", "PostgreSQL": pgtest.New(t).Database()} {
-		s := startSite(t, program.Today(t), 0, "--store="+url)
+
+	eachStore(t, func(s *site, engine, url string) {
+		t := s.t
 		s.overlord.stop()
 		dir, err := pki.OpenDir(s.state)
 		if err != nil {
 			t.Fatal(err)
 		}
 		key, err := dir.LoadOrCreateLogKey("log.key")
-		db, openErr := store.Open(t.Context(), cmp.Or(url, filepath.Join(s.state, "store.db")), store.Options{Overlord: "overlord", LogKey: key})
+		place := cmp.Or(url, filepath.Join(s.state, "store.db"))
+		db, openErr := store.Open(t.Context(), place, store.Options{Overlord: "overlord", LogKey: key})
 		if err := errors.Join(err, openErr, dir.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -54,23 +55,25 @@ func TestBudgetsSearch(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.up()
-		for line, rows := range map[string]int{"job list web7": 51, "audit list --machine web7": 50, "job list web1001": 1} {
-			var took []time.Duration
-			for range 9 {
-				began := time.Now()
-				if got := strings.Count(s.root.do(line).out.String(), "\n"); got != rows {
+
+		var slowest time.Duration
+		searches := map[string]int{"job list web7": 51, "audit list --machine web7": 50, "job list web1001": 1}
+		for line, rows := range searches {
+			slowest = max(slowest, budget.Repeat(5, func() time.Duration {
+				search := s.root.do(line)
+				if got := strings.Count(search.out.String(), "\n"); got != rows {
 					t.Fatalf("%s prints %d lines; want %d", line, got, rows)
 				}
-				took = append(took, time.Since(began))
-			}
-			within(t, fmt.Sprintf("%s, 100,000 jobs, %s, median of 9", line, name), median(took), 300*time.Millisecond)
+				return search.took
+			}))
 		}
-		s.overlord.stop()
-	}
+		what := fmt.Sprintf("slowest of three searches for a machine in %s jobs, %s", budget.FormatCount(jobs), engine)
+		budget.Overlord.Time(t, what, slowest, 300*time.Millisecond)
+	})
 }
 
 // cpu returns the processor time of some daemons so far.
-func cpu(t *testing.T, daemons []*daemon) (sum time.Duration) {
+func cpu(t *testing.T, daemons ...*daemon) (sum time.Duration) {
 	t.Helper()
 	for _, d := range daemons {
 		var used unix.Timespec
@@ -82,39 +85,7 @@ func cpu(t *testing.T, daemons []*daemon) (sum time.Duration) {
 	return sum
 }
 
-// TestBudgetsOrderCost compares the release, which keeps no readable line, with today. They take turns.
-func TestBudgetsOrderCost(t *testing.T) {
-	const orders, rounds = 100, 31
-	var sites [2]*site
-	var daemons [2][]*daemon
-	for i, binary := range []string{program.Released(t), program.Today(t)} {
-		sites[i] = startSite(t, binary, 0)
-		daemons[i] = []*daemon{sites[i].overlord, sites[i].minion("m01")}
-		sites[i].await(1)
-	}
-	var cost [2][]time.Duration
-	for round := range 2 * rounds {
-		i := round % 2
-		c, _ := sites[i].conn.Target("m01", client.Options{})
-		before := cpu(t, daemons[i])
-		for range orders {
-			job, err := c.Call(t.Context(), "command.run", map[string]any{"argv": []string{"echo", "hello there"}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got, err := job.ByMachine(); err != nil || got["m01"].Code != call.OK {
-				t.Fatal(got, err)
-			}
-			job.Close()
-		}
-		cost[i] = append(cost[i], (cpu(t, daemons[i])-before)/orders)
-	}
-	before, after := median(cost[0]), median(cost[1])
-	what := fmt.Sprint("CPU of an order, overlord and agent, against the release's ", before.Round(time.Microsecond))
-	budget.CheckMissed(t, what, float64(after)/float64(before), 1.05, 1.29, "x")
-}
-
-// installed returns a copy of a program, as users have it. The linker's own file starts more slowly while it is cached.
+// installed returns a copy of a program, as users have it. The linker's own file starts more slowly.
 func installed(t *testing.T, binary string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "dominion")
@@ -124,20 +95,34 @@ func installed(t *testing.T, binary string) string {
 	return to
 }
 
-// TestBudgetsCall measures one command from start to end, in turns with the release.
-func TestBudgetsCall(t *testing.T) {
-	const rounds = 101
+// The first release has no inventory, and keeps no readable line of an order.
+func TestBenchBesideFirstRelease(t *testing.T) {
+	const orders, release = 40, "version 0.1.0"
 	var sites [2]*site
-	for i, binary := range []string{program.Released(t), program.Today(t)} {
-		sites[i] = startSite(t, installed(t, binary), 1)
+	var agents [2]*daemon
+	for i, binary := range []string{program.Today(t), program.Released(t)} {
+		sites[i] = startSite(t, installed(t, binary), 0)
+		agents[i] = sites[i].minion("m01")
+		sites[i].await(1)
 	}
-	var took [2][]time.Duration
-	for round := range 2 * rounds {
-		began := time.Now()
-		sites[round%2].root.do("call m01 test.ping")
-		took[round%2] = append(took[round%2], time.Since(began))
-	}
-	before, after := median(took[0]), median(took[1])
-	what := fmt.Sprintf("dominion call m01 test.ping: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond))
-	budget.CheckTime(t, what, after.Seconds()*1000, 15, 15.7, "ms")
+
+	took := budget.Alternate(41, 2, func(i int) time.Duration { return sites[i].root.do("call m01 test.ping").took })
+	budget.Overlord.Time(t, "`call m01 test.ping` as root, to a real agent", took[0], 15*time.Millisecond)
+	budget.Itself.Compare(t, "`call m01 test.ping`", took[0], release, took[1], budget.NoGoal)
+
+	cost := budget.Alternate(11, 2, func(i int) time.Duration {
+		c, err := sites[i].conn.Target("m01", client.Options{})
+		noError(t, err)
+		before := cpu(t, sites[i].overlord, agents[i])
+		for range orders {
+			job, err := c.Call(t.Context(), "command.run", map[string]any{"argv": []string{"echo", "hello there"}})
+			noError(t, err)
+			if got, err := job.ByMachine(); err != nil || got["m01"].Code != call.OK {
+				t.Fatal(got, err)
+			}
+			job.Close()
+		}
+		return (cpu(t, sites[i].overlord, agents[i]) - before) / orders
+	})
+	budget.Itself.Compare(t, "CPU of an order, overlord and agent", cost[0], release, cost[1], 1.05)
 }

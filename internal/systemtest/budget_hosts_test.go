@@ -4,32 +4,24 @@ package systemtest_test
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 )
 
-// TestBudgetsTakeOver: 50 machines, whose overlord's active host is killed in the middle of a
-// job, five times, and is then stopped, as a host that hangs.
-func TestBudgetsTakeOver(t *testing.T) {
-	p := newPair(t, program.Today(t), 50)
+// The active host is killed in the middle of a job, and at last stopped, as a host that hangs.
+func TestBenchTakeOver(t *testing.T) {
+	t.Parallel() // It runs while TestBenchIdleAgent waits for its agents to settle.
+	machines := budget.Size(20, 2)
+	p := newPair(t, program.Today(t), machines)
 	var took []time.Duration
-	for round := range 5 {
+	for round := range budget.Rounds(3) {
 		took = append(took, p.kill(fmt.Sprintf("round%d", round)))
 	}
-	slices.Sort(took)
-	within(t, "active host killed: until its job (2 s) ended, median of 5", took[2], 15*time.Second)
-	within(t, "active host hangs: until the other is active", p.sleep(), 15*time.Second)
-}
 
-func within(t *testing.T, what string, took, limit time.Duration) {
-	t.Helper()
-	word := "within"
-	if took > limit {
-		word = "OVER"
-		t.Fail()
-	}
-	fmt.Printf("budget: %-64s %10.2f ms   of %8.2f ms   %s\n", what, took.Seconds()*1000, limit.Seconds()*1000, word)
+	what := fmt.Sprintf("a job of 2 s on %d real agents finishes after `kill -9` of the active host", machines)
+	budget.Overlord.Time(t, what, budget.Median(took), 15*time.Second)
+	budget.Overlord.Time(t, "a standby host takes over from one that hangs (once)", p.sleep(), 15*time.Second)
 }

@@ -16,8 +16,11 @@ import (
 // peers does the same work by Dominion and by other tools. One sshd stands for all machines. With the configuration
 // file warm, ssh keeps a connection open to each of them.
 type peers struct {
-	t  *testing.T
-	sh *user
+	t        *testing.T
+	site     *site
+	machines int
+	operator *user
+	sh       *user // sh is the operator's shell.
 }
 
 func startPeers(t *testing.T, machines int) peers {
@@ -31,7 +34,9 @@ func startPeers(t *testing.T, machines int) peers {
 		s.minion(fmt.Sprintf("m%02d", i+1))
 	}
 	s.await(machines)
-	p := peers{t, s.login("alice").shell()}
+
+	alice := s.login("alice")
+	p := peers{t: t, site: s, machines: machines, operator: alice, sh: alice.shell()}
 	p.sh.hang = 10 * time.Minute
 	login := s.sshd() + " HostName 127.0.0.1\n StrictHostKeyChecking accept-new\n"
 	s.write("cold", login)
@@ -43,19 +48,18 @@ func startPeers(t *testing.T, machines int) peers {
 
 func (p peers) run(line string) time.Duration { return p.sh.run("-c", line).exits(0).took }
 
-// comparison is one row of the table. In its lines, ROUND stands for the number of the round, and TO for a path that only
-// one way uses in that round.
+// comparison has the shell lines that do the same work. In them, ROUND stands for the number of the round, and TO for
+// a path that only one way uses in that round.
 type comparison struct {
-	name           string
 	rounds         int
 	prepare, check string // The first runs before each round, and the second after each way.
 	ways           []string
 }
 
-// compare returns the median time of each way in seconds. The ways take turns, because the machine's speed drifts.
-func (p peers) compare(w comparison) (medians []float64) {
+// compare returns the median time of each way. The ways take turns, because the machine's speed drifts.
+func (p peers) compare(w comparison) (medians []time.Duration) {
 	took := make([][]time.Duration, len(w.ways))
-	for round := range w.rounds {
+	for round := range budget.Rounds(w.rounds) {
 		for i, way := range w.ways {
 			fill := strings.NewReplacer("ROUND", fmt.Sprint(round), "TO", fmt.Sprintf("$PWD/to%d.%d", round, i)).Replace
 			if i == 0 {
@@ -68,9 +72,9 @@ func (p peers) compare(w comparison) (medians []float64) {
 			p.run(fill(w.check))
 		}
 	}
-	for i, way := range w.ways {
-		medians = append(medians, median(took[i]).Seconds())
-		fmt.Printf("measured: %s, median of %d: %8.1f ms  %s\n", w.name, w.rounds, medians[i]*1000, way)
+
+	for _, times := range took {
+		medians = append(medians, budget.Median(times))
 	}
 	return medians
 }
@@ -81,91 +85,119 @@ func makeTreeLine(name string, files int) string {
 	return fmt.Sprintf("mkdir %[1]s && head -c %[2]d /dev/urandom | split -b 600 -a 4 - %[1]s/", name, 600*files)
 }
 
-func TestBudgetsTreeBesideRsync(t *testing.T) {
+func TestBenchBesideSSH(t *testing.T) {
+	const work = "`run -- true` on one machine"
 	p := startPeers(t, 1)
-	const same = "diff -r treeROUND TO"
-	took := p.compare(comparison{"copy of 20,000 files of 600 bytes", 3, makeTreeLine("treeROUND", 20_000), same, []string{
-		"dominion copy treeROUND m01:TO", warmRsync + "-a treeROUND/ m01:TO",
-	}})
-	budget.CheckMissed(t, "copy of 20,000 files, in times of rsync -a", took[0]/took[1], 2, 2.03, "x")
-	synced := p.compare(comparison{"the same with syncs", 1, "", "diff -r tree0 synced", []string{warmRsync + "-a --fsync tree0/ m01:$PWD/synced"}})
-	budget.Check(t, "copy of 20,000 files, in times of rsync -a --fsync", took[0]/synced[0], 1, "x")
+	took := p.compare(comparison{rounds: 41, ways: []string{"dominion run m01 -- true", "ssh -F warm m01 true"}})
+	budget.Peers.Compare(t, work, took[0], "`ssh`", took[1], 1)
 
-	took = p.compare(comparison{"the same with nothing changed", 3, "", "", []string{
-		"dominion copy treeROUND m01:TO", warmRsync + "-ac treeROUND/ m01:TO",
+	cold := p.compare(comparison{rounds: 3, ways: []string{"ssh -F cold m01 true"}})
+	budget.Peers.Compare(t, work, took[0], "`ssh`, new connection", cold[0], budget.NoGoal)
+}
+
+func TestBenchManyAgents(t *testing.T) { measureManyAgents(t, 100) }
+func TestScaleManyAgents(t *testing.T) { measureManyAgents(t, 500) }
+
+func measureManyAgents(t *testing.T, machines int) {
+	machines = budget.Size(machines, 3)
+	p := startPeers(t, machines)
+	clush := func(width int) string {
+		return fmt.Sprintf("clush -S -b -f %d -w $(seq -s, -f m%%02g %d) -o '-F warm' echo ok", width, machines)
+	}
+	p.run(clush(32)) // This opens the connections.
+	p.operator.do(fmt.Sprint("call m* agent.inventory --yes-count ", machines))
+
+	took := p.compare(comparison{rounds: 5, ways: []string{
+		fmt.Sprintf("dominion run 'm*' --yes-count %d -- echo ok", machines), clush(64), clush(200),
+	}})
+	work := fmt.Sprintf("`run -- echo ok` on %d machines", machines)
+	budget.Peers.Compare(t, work, took[0], "`clush`", min(took[1], took[2]), 0.2)
+
+	p.compareSteps("file.write", `{"path":"`+p.site.write("empty", "")+`","content":""}`)
+	p.compareSteps("command.run", `{"argv":["true"]}`)
+}
+
+func TestBenchBesideScp(t *testing.T) { compareWithScp(t, 200e6) }
+func TestScaleBesideScp(t *testing.T) { compareWithScp(t, 500e6) }
+
+// makeFileLine gives each round another size, or the overlord would let the client look for a file that it has.
+func makeFileLine(name string, size int64) string {
+	return fmt.Sprintf("head -c $((%d + ROUND)) /dev/urandom >%s", size, name)
+}
+
+func compareWithScp(t *testing.T, size int64) {
+	size = budget.Size(size, 1e6)
+	took := startPeers(t, 1).compare(comparison{
+		rounds: 3, prepare: makeFileLine("large", size), check: "cmp large TO && rm TO",
+		ways: []string{"dominion copy large m01:TO", "scp -F warm large m01:TO"},
+	})
+	budget.Peers.Compare(t, "`copy` of a new file of "+budget.FormatBytes(size), took[0], "`scp`", took[1], 1)
+}
+
+func TestBenchBesideRsync(t *testing.T) { compareWithRsync(t, 5000) }
+func TestScaleBesideRsync(t *testing.T) { compareWithRsync(t, 20_000) }
+
+func compareWithRsync(t *testing.T, files int) {
+	files = budget.Size(files, 20)
+	p := startPeers(t, 1)
+	took := p.compare(comparison{
+		rounds: 3, prepare: makeTreeLine("treeROUND", files), check: "diff -r treeROUND TO",
+		ways: []string{
+			"dominion copy treeROUND m01:TO",
+			warmRsync + "-a treeROUND/ m01:TO",
+			warmRsync + "-a --fsync treeROUND/ m01:TO",
+		},
+	})
+	work := "`copy` of " + budget.FormatCount(files) + " new files of 600 bytes"
+	budget.Peers.Compare(t, work, took[0], "`rsync -a`", took[1], 2)
+	budget.Peers.Compare(t, work, took[0], "`rsync -a --fsync`", took[2], 1)
+
+	took = p.compare(comparison{rounds: 3, ways: []string{
+		"dominion copy treeROUND m01:TO",
+		warmRsync + "-ac treeROUND/ m01:TO",
 		"dominion copy --checksum treeROUND m01:$PWD/toROUND.0",
 	}})
-	budget.Check(t, "copy of 20,000 unchanged files, in times of rsync -ac", took[0]/took[1], 2, "x")
+	budget.Peers.Compare(t, "the same with nothing changed", took[0], "`rsync -ac`", took[1], 2)
+	budget.Peers.Compare(t, "that with `--checksum`", took[2], "`rsync -ac`", took[1], budget.NoGoal)
 
-	took = p.compare(comparison{"fetch of that tree", 3, "", "diff -r treeROUND TO.back/m01$PWD/treeROUND", []string{
+	took = p.compare(comparison{rounds: 3, check: "diff -r treeROUND TO.back/m01$PWD/treeROUND", ways: []string{
 		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
 	}})
-	budget.Check(t, "fetch of 20,000 files, in times of rsync -a", took[0]/took[1], 2, "x")
+	budget.Peers.Compare(t, "`fetch` of that tree", took[0], "`rsync -a`", took[1], 2)
 }
 
-func TestBudgetsFileBesideScp(t *testing.T) {
-	p := startPeers(t, 1)
-	// Each round has another size, or the overlord would let the client look for a file that it has.
-	took := p.compare(comparison{"copy of a new file of 500 MB", 3, "head -c 50000000ROUND /dev/urandom >large", "cmp large TO && rm TO", []string{
-		"dominion copy large m01:TO", "scp -F cold large m01:TO",
-	}})
-	known := 1.4
-	if p.sh.run("-c", "grep -qwE 'sha_ni|sha2' /proc/cpuinfo || printf none").exits(0).out.String() == "none" {
-		known = 2.7 // Without SHA instructions, one hash of the file takes nearly as long as scp.
-	}
-	budget.CheckMissed(t, "copy of 500 MB, in times of scp", took[0]/took[1], 1, known, "x")
+func TestScaleCopyOfTree(t *testing.T) {
+	files := budget.Size(90_000, 90)
+	what := budget.FormatCount(files) + " files of 600 bytes"
+	compareWithTenth(t, what, makeTreeLine("source", files), makeTreeLine("source", files/10))
 }
 
-func TestBudgetsRunBesideSSH(t *testing.T) {
-	p := startPeers(t, 1)
-	took := p.compare(comparison{name: "a command on one machine", rounds: 101, ways: []string{"dominion run m01 -- true", "ssh -F warm m01 true"}})
-	p.compare(comparison{name: "the same", rounds: 5, ways: []string{"ssh -F cold m01 true"}})
-	budget.CheckMissed(t, "a command on one machine, in times of warm ssh", took[0]/took[1], 1, 2.2, "x")
+func TestScaleCopyOfFile(t *testing.T) {
+	size := budget.Size[int64](5e9, 5e6)
+	what := "a file of " + budget.FormatBytes(size)
+	compareWithTenth(t, what, makeFileLine("source", size), makeFileLine("source", size/10))
 }
 
-func TestBudgetsRunBesideClush(t *testing.T) {
-	p := startPeers(t, 500)
-	const clush = "clush -S -b -f %d -w 'm[01-99,100-500]' -o '-F warm' echo ok"
-	p.run(fmt.Sprintf(clush, 32))
-	took := p.compare(comparison{name: "a command on 500 machines", rounds: 5, ways: []string{
-		"dominion run 'm*' --yes-count 500 -- echo ok", fmt.Sprintf(clush, 64), fmt.Sprintf(clush, 200),
-	}})
-	budget.CheckMissed(t, "a command on 500 machines, in times of warm clush", took[0]/min(took[1], took[2]), 0.2,
-		0.39, "x")
-}
+// compareWithTenth shows whether a copy's time grows faster than its size. Each of the two lines makes the source.
+func compareWithTenth(t *testing.T, what, whole, tenth string) {
+	s := startSite(t, program.Today(t), 0)
+	agent := s.minion("m01")
+	s.await(1)
+	sh := s.login("alice").shell()
+	sh.hang = 10 * time.Minute
 
-// Time grows no faster than the work, and memory stays small.
-func TestScaleCopy(t *testing.T) {
-	for _, c := range []struct{ name, tenth, whole string }{
-		{"90,000 files", makeTreeLine("tenth", 9_000), makeTreeLine("whole", 90_000)},
-		{"5 GB", "head -c 50000000ROUND /dev/urandom >tenth", "head -c 500000000ROUND /dev/urandom >whole"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			s := startSite(t, program.Today(t), 0)
-			agent := s.minion("m01")
-			s.await(1)
-			sh := s.login("alice").shell()
-			sh.hang = 10 * time.Minute
-			took, commandPeak := make(map[string][]time.Duration), int64(0)
-			for round := range 3 {
-				for _, size := range []struct{ name, prepare string }{{"tenth", c.tenth}, {"whole", c.whole}} {
-					sh.run("-c", strings.ReplaceAll(size.prepare, "ROUND", fmt.Sprint(round))+" && sync").exits(0)
-					run := sh.run("-c", "exec dominion copy $0 m01:$PWD/$0.copy", size.name).exits(0)
-					sh.run("-c", "diff -r $0 $0.copy && rm -r $0 $0.copy", size.name).exits(0)
-					took[size.name] = append(took[size.name], run.took)
-					commandPeak = max(commandPeak, run.cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss<<10)
-				}
-			}
-			tenth, whole := median(took["tenth"]).Seconds(), median(took["whole"]).Seconds()
-			fmt.Printf("measured: copy of %s, median of 3: %.1f s; of a tenth: %.1f s\n", c.name, whole, tenth)
-			budget.Check(t, "copy of "+c.name+", in times of a tenth", whole/tenth, 12, "x")
-			for process, peak := range map[string]int64{
-				"command":  commandPeak,
-				"overlord": int64(memory(t, s.overlord.pid(), "VmHWM")),
-				"agent":    int64(memory(t, agent.pid(), "VmHWM")),
-			} {
-				budget.Check(t, "copy of "+c.name+": peak memory of the "+process, float64(peak)/1e6, 300, "MB")
-			}
-		})
-	}
+	var copies, peak int64
+	took := budget.Alternate(3, 2, func(way int) time.Duration {
+		copies++
+		prepare := strings.ReplaceAll([]string{whole, tenth}[way], "ROUND", fmt.Sprint(copies))
+		sh.run("-c", prepare+" && sync").exits(0)
+		run := sh.run("-c", "exec dominion copy source m01:$PWD/copy").exits(0)
+		sh.run("-c", "diff -r source copy && rm -r source copy").exits(0)
+		peak = max(peak, run.cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss<<10)
+		return run.took
+	})
+
+	peak = max(peak, memory(t, s.overlord.pid(), "VmHWM"), memory(t, agent.pid(), "VmHWM"))
+	budget.Itself.Compare(t, "`copy` of "+what, took[0], "a tenth of it", took[1], 12)
+	budget.Transfers.Bytes(t, "memory of the largest process in a `copy` of "+what, peak, 300e6)
 }

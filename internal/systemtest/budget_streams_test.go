@@ -73,18 +73,19 @@ func (s *site) pings(done func(n int) bool) time.Duration {
 		took = append(took, time.Since(began))
 		time.Sleep(20 * time.Millisecond)
 	}
-	return median(took)
+	return budget.Median(took)
 }
 
-// TestBudgetsForward: 1 GiB each way through dominion forward, and through ssh -L without Dominion.
-func TestBudgetsForward(t *testing.T) {
+// The same bytes go each way through dominion forward, and through ssh -L without Dominion.
+func TestBenchForward(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	port := bulkServer(t)
 	alice := s.login("alice")
 	alice.hang = 10 * time.Minute // One command serves all rounds.
 	_, forward := alice.forward("m01:" + port)
 	ssh := freeport.Address(t, "tcp")
-	s.process("ssh", "ssh", "-F", s.write("ssh_config", s.sshd()), "-o", "StrictHostKeyChecking=accept-new", "-N", "-L", ssh+":127.0.0.1:"+port, "127.0.0.1")
+	s.process("ssh", "ssh", "-F", s.write("ssh_config", s.sshd()), "-o", "StrictHostKeyChecking=accept-new",
+		"-N", "-L", ssh+":127.0.0.1:"+port, "127.0.0.1")
 	s.until("ssh listens", func() bool {
 		c, err := net.Dial("tcp", ssh)
 		return err == nil && c.Close() == nil
@@ -92,31 +93,33 @@ func TestBudgetsForward(t *testing.T) {
 	idle := s.pings(func(n int) bool { return n == 50 })
 	transfer(t, forward, 1, 1)
 	before := memory(t, s.overlord.pid(), "VmRSS")
-	for way, up := range map[string]int{"to": 16, "from": 0} {
-		var ours, theirs []time.Duration
-		for range 5 { // in turns, because the machine's speed drifts
-			ours, theirs = append(ours, transfer(t, forward, up, 16-up)), append(theirs, transfer(t, ssh, up, 16-up))
-		}
-		within(t, "1 GiB "+way+" the machine, against plain ssh, median of 5", median(ours), median(theirs))
+
+	units := budget.Size(4, 1)
+	for i, direction := range []string{"from", "to"} {
+		up := i * units
+		took := budget.Alternate(3, 2, func(way int) time.Duration {
+			return transfer(t, []string{forward, ssh}[way], up, units-up)
+		})
+		work := fmt.Sprintf("`forward` of %d MiB %s a machine", 64*units, direction)
+		budget.Peers.Compare(t, work, took[0], "`ssh -L`", took[1], 1)
 	}
-	after := memory(t, s.overlord.pid(), "VmRSS")
-	t.Logf("memory of the overlord: %d KiB before, %d KiB after 10 GiB", before>>10, after>>10)
-	if after > before+16<<20 { // a small heap may hold that much garbage: see package tuning
-		t.Error("the memory of the overlord has grown by more than 16 MiB")
-	}
+	// A small heap may hold 16 MiB of garbage: see package tuning.
+	grown := memory(t, s.overlord.pid(), "VmRSS") - before
+	budget.Transfers.Bytes(t, "growth of the overlord's memory in all rounds of `forward`", grown, 16<<20)
 
 	over, busy := make(chan struct{}), make(chan time.Duration)
 	go func() { busy <- s.pings(func(int) bool { return await.Closed(over) }) }()
 	endPings := sync.OnceValue(func() time.Duration { close(over); return <-busy })
 	defer endPings() // Pings that outlast a failed test would end the whole run.
-	transfer(t, forward, 8, 8)
-	budget.CheckTime(t, "an order meanwhile, on top of an idle one, median", (endPings()-idle).Seconds()*1000, 10, 0, "ms")
+	transfer(t, forward, units, units)
+	budget.Transfers.Time(t, "extra time of an order beside a busy `forward`", endPings()-idle, 10*time.Millisecond)
 }
 
-// TestBudgetsKeystroke: a key's way from the command's input to a program on the machine, and back.
-func TestBudgetsKeystroke(t *testing.T) {
+// A key goes from the command's input to a program on the machine, and back.
+func TestBenchKeystroke(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
-	cmd := exec.CommandContext(t.Context(), s.binary, "run", "-t", "m01", "--shell", "--", "stty raw -echo; printf x; exec cat")
+	cmd := exec.CommandContext(t.Context(), s.binary, "run", "-t", "m01", "--shell", "--",
+		"stty raw -echo; printf x; exec cat")
 	cmd.Env = s.login("alice").env
 	in, _ := cmd.StdinPipe()
 	out, _ := cmd.StdoutPipe()
@@ -125,7 +128,7 @@ func TestBudgetsKeystroke(t *testing.T) {
 	key := []byte{0}
 	out.Read(key)
 	var took []time.Duration
-	for range 500 {
+	for range budget.Rounds(500) {
 		began := time.Now()
 		in.Write(key)
 		_, err := out.Read(key)
@@ -133,13 +136,16 @@ func TestBudgetsKeystroke(t *testing.T) {
 		took = append(took, time.Since(began))
 		time.Sleep(2 * time.Millisecond) // as between keys, all processes fall asleep
 	}
-	within(t, "a key and its echo, median of 500", median(took), time.Millisecond)
+	budget.Transfers.Time(t, "a key and its echo in a terminal", budget.Median(took), time.Millisecond)
 }
 
-// TestBudgetsPlaybook: 30 tasks on 20 machines. The order of the runs cancels a drift of the machine's speed. It has
-// no bound: most of the time is ssh's, with the user's own algorithms.
-func TestBudgetsPlaybook(t *testing.T) {
-	plain, tunnel := comparePlaybook(t, 20, "tunnel", "plain", "plain", "tunnel")
-	fmt.Printf("measured: a playbook, mean of 2: %.1f s through ssh-config, %.1f s with plain ssh\n",
-		tunnel.Seconds()/2, plain.Seconds()/2)
+// The sequence of the runs cancels a drift of the machine's speed. There is no goal: most of the time is ssh's.
+func TestScalePlaybook(t *testing.T) {
+	machines := budget.Size(20, 1)
+	ways := budget.Size([]string{"tunnel", "plain", "plain", "tunnel"}, []string{"tunnel", "plain"})
+	plain, tunnel := comparePlaybook(t, machines, ways...)
+
+	runs := time.Duration(len(ways) / 2)
+	work := fmt.Sprintf("Ansible by `ssh-config`, 30 tasks on %d machines (mean)", machines)
+	budget.Peers.Compare(t, work, tunnel/runs, "by `ssh`", plain/runs, budget.NoGoal)
 }

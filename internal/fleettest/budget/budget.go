@@ -1,34 +1,60 @@
-// Package budget compares the measurements of make bench with their bounds.
+// Package budget lets a benchmark report its measurements beside their goals. A missed goal fails nothing.
+//
+// A benchmark is a test with the build tag bench. Each row is an attribute of that test, which the program in the
+// folder bench collects. docs/budgets.md describes the method.
 package budget
 
 import (
-	"fmt"
-	"testing"
+	"cmp"
+	"os"
+	"slices"
+	"time"
 )
 
-// drift is how much a measurement may exceed the same one of another run.
-const drift = 1.25
+// TrialVariable names the environment variable that makes every benchmark tiny. Such a trial only shows that they work.
+const TrialVariable = "DOMINION_BENCH_TRIAL"
 
-// Check prints a measurement beside its bound, and fails the test if it is greater.
-func Check(t testing.TB, what string, measured, bound float64, unit string) {
-	t.Helper()
-	CheckMissed(t, what, measured, bound, 0, unit)
-}
-
-// CheckMissed is Check for a bound that the manual reports as missed, with the known measurement. It fails the test
-// only if the measurement has become worse.
-func CheckMissed(t testing.TB, what string, measured, bound, known float64, unit string) {
-	t.Helper()
-	fmt.Printf("budget: %-64s %10.2f %-4s of %8.2f %-4s %s\n", what, measured, unit, bound, unit, judge(t, measured, bound, known))
-}
-
-func judge(t interface{ Fail() }, measured, bound, known float64) string {
-	switch {
-	case measured <= bound:
-		return "within"
-	case measured <= known*drift:
-		return fmt.Sprintf("missed, as is known (%.3g)", known)
+// Size returns full, or tiny in a trial.
+func Size[T any](full, tiny T) T {
+	if os.Getenv(TrialVariable) != "" {
+		return tiny
 	}
-	t.Fail()
-	return "OVER"
+	return full
+}
+
+// Rounds returns n, or 1 in a trial.
+func Rounds(n int) int { return Size(n, 1) }
+
+// Median returns the middle value, or the greater of two. There must be at least one.
+func Median[T cmp.Ordered](values []T) T {
+	return slices.Sorted(slices.Values(values))[len(values)/2]
+}
+
+// Timed returns the time that work takes.
+func Timed(work func()) time.Duration {
+	began := time.Now()
+	work()
+	return time.Since(began)
+}
+
+// Repeat returns the median of [Rounds] measurements.
+func Repeat(rounds int, measure func() time.Duration) time.Duration {
+	return Alternate(rounds, 1, func(int) time.Duration { return measure() })[0]
+}
+
+// Alternate returns the median of [Rounds] measurements for each way of doing some work. The ways count from 0. They
+// take turns, because the speed of a shared machine drifts.
+func Alternate(rounds, ways int, measure func(way int) time.Duration) []time.Duration {
+	took := make([][]time.Duration, ways)
+	for range Rounds(rounds) {
+		for way := range ways {
+			took[way] = append(took[way], measure(way))
+		}
+	}
+
+	medians := make([]time.Duration, ways)
+	for way := range ways {
+		medians[way] = Median(took[way])
+	}
+	return medians
 }

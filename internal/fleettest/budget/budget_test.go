@@ -1,19 +1,45 @@
 package budget
 
-import "testing"
+import (
+	"slices"
+	"testing"
+	"time"
+)
 
-type outcome struct{ failed bool }
+type attributes []string
 
-func (o *outcome) Fail() { o.failed = true }
+func (a *attributes) Attr(key, value string) { *a = append(*a, key+" "+value) }
 
-func TestKnownMissFailsOnlyWhenItGetsWorse(t *testing.T) {
-	for _, c := range []struct {
-		measured, known float64
-		failed          bool
-	}{{100, 0, false}, {101, 0, true}, {90, 200, false}, {250, 200, false}, {251, 200, true}} {
-		var o outcome
-		if word := judge(&o, c.measured, 100, c.known); o.failed != c.failed {
-			t.Errorf("%v against a bound of 100: %s, failed: %v", c, word, o.failed)
+func TestRowsShowEachValueBesideItsGoal(t *testing.T) {
+	var got attributes
+	Peers.Compare(&got, "run", 51*time.Millisecond, "ssh", 23*time.Millisecond, 1)
+	Itself.Compare(&got, "copy", 1210*time.Second, "half", 605*time.Second, 2)
+	Agent.Time(&got, "rounded", 999_600*time.Microsecond, NoGoal)
+	Agent.Bytes(&got, "saved", -15_540, 2e6)
+	Overlord.Number(&got, FormatCount(1_019_000), 191, 190)
+
+	want := attributes{
+		"peers | run | 51 ms | ssh | 23 ms | 2.22 | 1, missed |",
+		"itself | copy | 1210 s | half | 605 s | 2 | 2 |",
+		"agent | rounded | 1 s | none |",
+		"agent | saved | -15.5 KB | 2 MB |",
+		"overlord | 1,019,000 | 191 | 190, missed |",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the rows are\n%q; want\n%q", got, want)
+	}
+}
+
+func TestWaysTakeTurnsAndATrialHasOneRound(t *testing.T) {
+	for trial, want := range map[string][]time.Duration{"": {2, 30}, "1": {9, 10}} {
+		t.Setenv(TrialVariable, trial)
+		times, turn := []time.Duration{9, 10, 1, 30, 2, 80}, -1
+		got := Alternate(3, 2, func(int) time.Duration {
+			turn++
+			return times[turn]
+		})
+		if !slices.Equal(got, want) {
+			t.Errorf("with %s=%q the medians are %v; want %v", TrialVariable, trial, got, want)
 		}
 	}
 }

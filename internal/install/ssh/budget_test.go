@@ -10,9 +10,10 @@ import (
 	"dominion/internal/fleettest/budget"
 )
 
-// 100 machines are installed within a minute, although three of them refuse, hang or lack sudo.
-func TestBudgetsInstall(t *testing.T) {
-	const machines, refuses, hangs, noSudo = 100, 17, 50, 83
+// Each machine has its own sshd. Three of them refuse, hang or lack sudo.
+func TestScaleInstall(t *testing.T) {
+	machines := budget.Size(100, 6)
+	refuses, hangs, noSudo := machines/6, machines/2, machines*5/6
 	s := newSite(t)
 	inventory := "[web]\n"
 	for n := 1; n <= machines; n++ {
@@ -25,13 +26,18 @@ func TestBudgetsInstall(t *testing.T) {
 		default:
 			s.add(n, "")
 		}
-		inventory += fmt.Sprintf("web%03d ansible_host=%s ansible_user=%s\n", n, address(n), []string{"root", "admin", "careful"}[n%3])
+		user := []string{"root", "admin", "careful"}[n%3]
+		inventory += fmt.Sprintf("web%03d ansible_host=%s ansible_user=%s\n", n, address(n), user)
 	}
 	s.write("hosts.ini", inventory)
 	began := time.Now()
-	s.run(3, "dominion install --inventory hosts.ini --sudo-password-file password", "(97): installed",
-		"web017: unreachable: the ssh connection is refused", "web050: unreachable: no ssh login within 20s", "web083: failed: sudo is not installed")
+	s.run(3, "dominion install --inventory hosts.ini --sudo-password-file password",
+		fmt.Sprintf("(%d): installed", machines-3),
+		fmt.Sprintf("web%03d: unreachable: the ssh connection is refused", refuses),
+		fmt.Sprintf("web%03d: unreachable: no ssh login within 20s", hangs),
+		fmt.Sprintf("web%03d: failed: sudo is not installed", noSudo))
 	took := time.Since(began)
-	s.run(0, "dominion ping @web", "(97): alive")
-	budget.CheckTime(t, "dominion install on 100 machines", took.Seconds(), 60, 0, "s")
+	s.run(0, "dominion ping @web", fmt.Sprintf("(%d): alive", machines-3))
+	what := fmt.Sprintf("`install` on %d machines, of which three fail (once)", machines)
+	budget.Provisioning.Time(t, what, took, time.Minute)
 }
