@@ -4,7 +4,7 @@
 set -eu
 # A checkout without tags counts from the last release that it has.
 untagged() {
-	for release in 0.2.0:428b84a 0.1.0:ae6d57e 0.0.0:; do
+	for release in 0.3.0:77fadbc 0.2.0:428b84a 0.1.0:ae6d57e 0.0.0:; do
 		commit=${release#*:}
 		[ -z "$commit" ] || git merge-base --is-ancestor "$commit" HEAD 2>/dev/null || continue
 		echo "v${release%:*}-$(git rev-list --count "${commit:+$commit..}HEAD")-g$(git rev-parse --short=7 HEAD)"

@@ -3,6 +3,7 @@
 package console
 
 import (
+	"slices"
 	"testing"
 
 	"dominion/internal/fleettest"
@@ -18,9 +19,14 @@ func TestFleetConsoleOfAReleasedOverlord(t *testing.T) {
 		if job == "" {
 			t.Fatal(body)
 		}
+		mapText, proofText := "too old", "too old"
+		if slices.Contains(program.ReleasesSince(t, program.Release030), commit) {
+			mapText, proofText = "has no sub-overlord", "followed these hashes"
+		}
 		for path, text := range map[string]string{
 			"/": "1 of 1 connected", "/machines": "m1", "/machines/m1": "kernel", job: "ok: true", "/jobs": "test.ping",
-			"/events": "No event", "/map": "too old", "/audit": "enrolled", "/audit/1": "too old", "/joining": "No request",
+			"/events": "No event", "/map": mapText, "/audit": "enrolled", "/audit/1": proofText,
+			"/joining": "No request",
 		} {
 			v.await(path, text)
 		}

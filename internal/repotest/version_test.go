@@ -1,9 +1,14 @@
 package repotest
 
 import (
+	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"dominion/internal/fleettest/program"
 )
 
 func TestVersionComesFromTheLastTag(t *testing.T) {
@@ -20,5 +25,31 @@ func TestVersionComesFromTheLastTag(t *testing.T) {
 		if !regexp.MustCompile("^" + step[1] + "$").MatchString(got) {
 			t.Errorf("after %s the version is %s; want %s", step[0], got, step[1])
 		}
+	}
+}
+
+func TestEveryReleaseHasAVersionAndAChangelog(t *testing.T) {
+	t.Parallel()
+	script, err := os.ReadFile(filepath.Join(top, "tools/version.sh"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	changelog, err := os.ReadFile(filepath.Join(top, "CHANGELOG.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var commits []string
+	for _, release := range regexp.MustCompile(`(\d+\.\d+\.\d+):(\w+)`).FindAllStringSubmatch(string(script), -1) {
+		version, commit := release[1], release[2]
+		commits = append(commits, commit)
+		if commit != program.Release010 && !strings.Contains(string(changelog), "\n## "+version+"\n") {
+			t.Errorf("CHANGELOG.md has no heading %s", version)
+		}
+	}
+	want := program.Releases(t)
+	slices.Reverse(want)
+	if !slices.Equal(commits, want) {
+		t.Errorf("tools/version.sh has the releases %q; want %q, the newest first", commits, want)
 	}
 }

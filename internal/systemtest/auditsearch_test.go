@@ -58,8 +58,7 @@ func TestFleetAuditAddressAndUntil(t *testing.T) {
 
 func TestFleetReleasedOverlordCannotIgnoreUntil(t *testing.T) {
 	t.Parallel()
-	commits := program.Releases(t)
-	s := startSite(t, program.Release(t, commits[len(commits)-1]), 0)
+	s := startSite(t, program.Release(t, program.Release020), 0)
 	s.root.binary = program.Today(t)
 	s.root.run("audit", "list", "--until", "1h").exits(1).tells("too old for --until")
 	s.root.run("job", "list", "--until", "1h").exits(1).tells("too old for --until")

@@ -201,7 +201,7 @@ func TestFleetRosterNamesWhatOldProgramsLeaveOpen(t *testing.T) {
 	s := newRosterSite(t, guardedLines)
 	low, old := s.sub(s.site, "low"), *s.site
 	low.startConfigured("low-1")
-	for i, commit := range program.Releases(t) {
+	for i, commit := range []string{program.Release010, program.Release020} { // Later releases know the roster.
 		old.binary = program.Release(t, commit)
 		old.minion(fmt.Sprint("old", i))
 	}
