@@ -12,8 +12,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/store/pgtest"
 )
@@ -21,26 +23,45 @@ import (
 // The released programs beside today's: CONTRIBUTING.md says what must go on working.
 func TestFleetReleased(t *testing.T) {
 	t.Parallel()
+	now := newHelpCache(t, program.Today(t))
 	program.EachRelease(t, func(t *testing.T, commit string) {
 		released, today := program.Release(t, commit), program.Today(t)
-		postgres := func(t *testing.T) []string { return []string{"--store", pgtest.New(t).Database()} }
-		tests := map[string]func(t *testing.T){
-			"UpgradeOnSQLite":   func(t *testing.T) { testUpgrade(t, released, today) },
-			"UpgradeOnPostgres": func(t *testing.T) { testUpgrade(t, released, today, postgres(t)...) },
-			"AgentsFirst":       func(t *testing.T) { testAgentsFirst(t, released, today) },
-			"CommandsAndFlags":  func(t *testing.T) { testCommandsAndFlags(t, released, today) },
-		}
-		if !isFirstRelease(t, released) {
-			tests["StoredOnSQLite"] = func(t *testing.T) { testStoredWork(t, released) }
-			tests["StoredOnPostgres"] = func(t *testing.T) { testStoredWork(t, released, postgres(t)...) }
-		}
-		for name, test := range tests {
-			t.Run(name, func(t *testing.T) {
+		t.Run("AgentsFirst", func(t *testing.T) {
+			t.Parallel()
+			testAgentsFirst(t, released, today)
+		})
+		t.Run("CommandsAndFlags", func(t *testing.T) {
+			t.Parallel()
+			testCommandsAndFlags(t, released, now)
+		})
+	})
+}
+
+func TestFleetUpgradeKeepsFleet(t *testing.T) {
+	t.Parallel()
+	eachReleaseAndStore(t, program.Releases(t), testUpgrade)
+}
+
+// eachReleaseAndStore runs a parallel subtest for each sampled pair of a release and a store. The test gets the
+// release's program, and the overlord's flags for the store.
+func eachReleaseAndStore(t *testing.T, commits []string, test func(t *testing.T, released string, flags ...string)) {
+	t.Helper()
+	stores := []string{"SQLite", "Postgres"}
+	for row, commit := range commits {
+		for column, store := range stores {
+			if !night.Samples(row, len(commits), column, len(stores)) {
+				continue
+			}
+			t.Run(commit+"/"+store, func(t *testing.T) {
 				t.Parallel()
-				test(t)
+				var flags []string
+				if store == "Postgres" {
+					flags = []string{"--store", pgtest.New(t).Database()}
+				}
+				test(t, program.Release(t, commit), flags...)
 			})
 		}
-	})
+	}
 }
 
 // isFirstRelease reports whether a program is the release without timed orders, rules, terminals and redactions.
@@ -54,8 +75,10 @@ func (s *site) install(binary string) { s.binary, s.root.binary = binary, binary
 
 // A fleet of the release gets today's overlord, and then today's agents and sub-overlord.
 // It keeps all that it knew, and scripts find the same keys and exit statuses.
-func testUpgrade(t *testing.T, released, today string, flags ...string) {
-	s := startSite(t, released, 1, append(flags, "--config", newSite(t, released).write("overlord.yaml", provisioning))...)
+func testUpgrade(t *testing.T, released string, flags ...string) {
+	today := program.Today(t)
+	config := newSite(t, released).write("overlord.yaml", provisioning)
+	s := startSite(t, released, 1, append(flags, "--config", config)...)
 	m02, m03 := s.minion("m02"), s.minion("m03")
 	low := s.sub(s, "low")
 	low.minion("low-1")
@@ -65,7 +88,9 @@ func testUpgrade(t *testing.T, released, today string, flags ...string) {
 	_, token := s.token("token", "--name", "new")
 	s.minion("waits")
 	s.until("a request waits", func() bool { return s.waiting()["waits"] != "" })
-	for _, line := range []string{"group set web m[01-02]", "map build", "cert revoke bob --role operator", "node add 52:54:00:00:00:01 n0001"} {
+	for _, line := range []string{
+		"group set web m[01-02]", "map build", "cert revoke bob --role operator", "node add 52:54:00:00:00:01 n0001",
+	} {
 		s.root.run(strings.Fields(line)...).exits(0)
 	}
 	done := alice.run("run", "@web", "-o", "json", "--", "echo", "before").exits(0).account("m01", "m02").Job
@@ -218,19 +243,16 @@ func testAgentsFirst(t *testing.T, released, today string) {
 
 // Today's program takes every command and flag that the release offers, hidden or not, under
 // each of the program's names.
-func testCommandsAndFlags(t *testing.T, released, today string) {
-	old, now := newSite(t, released), newSite(t, today)
-	for _, s := range []*site{old, now} {
-		s.root.run("links", s.root.home).exits(0)
-	}
-	links, err := os.ReadDir(old.root.home)
-	if err != nil {
-		t.Fatal(err)
-	}
-	flags := sameWords(old.root, now.root, helps{})
+func testCommandsAndFlags(t *testing.T, released string, now *helpCache) {
+	old := newSite(t, released).root
+	old.do("links", old.home)
+	links, err := os.ReadDir(old.home)
+	noError(t, err)
+
+	flags := sameWords(old, now, helps{})
 	for _, link := range links {
-		old.root.binary, now.root.binary = filepath.Join(old.root.home, link.Name()), filepath.Join(now.root.home, link.Name())
-		flags += sameWords(old.root, now.root, helps{})
+		old.binary = filepath.Join(old.home, link.Name())
+		flags += sameWords(old, now, helps{})
 	}
 	t.Logf("the release has %d flags", flags)
 	if flags < 500 {
@@ -238,22 +260,51 @@ func testCommandsAndFlags(t *testing.T, released, today string) {
 	}
 }
 
+// helpCache asks today's program for each help text once, for all releases.
+type helpCache struct {
+	user *user // The user's home has the program's other names.
+
+	mu      sync.Mutex
+	answers map[string]*command
+}
+
+func newHelpCache(t *testing.T, today string) *helpCache {
+	u := newSite(t, today).root
+	u.do("links", u.home)
+	return &helpCache{user: u, answers: make(map[string]*command)}
+}
+
+// runLike runs today's program under the name by which old calls the release.
+func (c *helpCache) runLike(old *user, args ...string) *command {
+	now := *c.user
+	now.t = old.t
+	if link, ok := strings.CutPrefix(old.binary, old.home); ok {
+		now.binary = now.home + link
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	line := fmt.Sprint(now.binary, args)
+	if c.answers[line] == nil {
+		c.answers[line] = now.run(args...)
+	}
+	return c.answers[line]
+}
+
 // helps are the help texts of one command in both programs.
 type helps struct{ was, is string }
 
 // sameWords tries a command of the release, with those below it, and counts their flags.
-func sameWords(old, now *user, parent helps, words ...string) (flags int) {
+func sameWords(old *user, now *helpCache, parent helps, words ...string) (flags int) {
 	old.t.Helper()
-	help := func(u *user, more ...string) *command {
-		return u.run(slices.Concat(words, []string{"--help"}, more)...)
-	}
-	was := help(old).out.String()
+	name, help := filepath.Base(old.binary), append(slices.Clone(words), "--help")
+	was := old.run(help...).out.String()
 	if was == parent.was { // the commands of Perceus share their help
 		return 0
 	}
-	is := help(now).out.String()
+	is := now.runLike(old, help...).out.String()
 	if is == parent.is || is == "" {
-		now.t.Errorf("%s has no command %q any more", now.binary, words)
+		old.t.Errorf("the command %q of %s is gone", words, name)
 	}
 	heading := ""
 	for line := range strings.Lines(was) {
@@ -265,9 +316,10 @@ func sameWords(old, now *user, parent helps, words ...string) (flags int) {
 		case strings.HasPrefix(fields[0], "-") && heading != "Examples:" && strings.HasSuffix(heading, ":"):
 			for ; len(fields) > 0 && strings.HasPrefix(fields[0], "-"); fields = fields[1:] {
 				flags++
-				listed := strings.Contains(is, "  "+fields[0]+", ") || strings.Contains(is, "  "+fields[0]+" ") || strings.Contains(is, ", "+fields[0]+" ")
-				if !listed && strings.Contains(help(now, fields[0]).err.String(), "unknown") {
-					now.t.Errorf("%s %s has no flag %s any more", now.binary, words, fields[0])
+				listed := strings.Contains(is, "  "+fields[0]+", ") || strings.Contains(is, "  "+fields[0]+" ") ||
+					strings.Contains(is, ", "+fields[0]+" ")
+				if !listed && strings.Contains(now.runLike(old, append(help, fields[0])...).err.String(), "unknown") {
+					old.t.Errorf("the flag %s of %s %s is gone", fields[0], name, words)
 				}
 			}
 		case strings.HasSuffix(heading, "Commands:") || isGroupOfCommands(old, words, heading):

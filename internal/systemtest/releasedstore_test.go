@@ -16,6 +16,11 @@ import (
 	"dominion/internal/fleettest/program"
 )
 
+func TestFleetUpgradeKeepsWork(t *testing.T) {
+	t.Parallel()
+	eachReleaseAndStore(t, program.ReleasesSince(t, program.Release020), testStoredWork)
+}
+
 // What a release has stored since the first one is whole after the upgrade, and still in force.
 func testStoredWork(t *testing.T, released string, flags ...string) {
 	c := clock.New(t, 1) // the release ignores it
@@ -60,12 +65,7 @@ func testStoredWork(t *testing.T, released string, flags ...string) {
 	low.minion("low-1")
 	low.await(1)
 	s.await(2)
-	after := s.values(lists)
-	for what := range before {
-		if !after[what] {
-			t.Errorf("only before the upgrade: dominion %s", what)
-		}
-	}
+	s.wantValues(before, s.values(lists))
 	s.root.do("events --open").prints("kept")
 	s.root.do("cluster show").prints("m01")
 	s.root.do("job replay " + recorded).prints("on the record")
@@ -116,6 +116,16 @@ func (s *site) values(lines []string) map[string]bool {
 		})
 	}
 	return found
+}
+
+// wantValues wants each value from before the upgrade among those after it.
+func (s *site) wantValues(before, after map[string]bool) {
+	s.t.Helper()
+	for what := range before {
+		if !after[what] {
+			s.t.Errorf("only before the upgrade: dominion %s", what)
+		}
+	}
 }
 
 // usesLaterMethods tries on m02, and on low-1 below a sub-overlord, what came after the first release.
