@@ -15,8 +15,8 @@ import (
 	"dominion/internal/fleettest/program"
 )
 
-// promised matches the lines of apidiff about packages that users' programs may import.
-const promised = `(?m)^- (\./|package dominion/)(client|confd|call|target|module|rollout|delegation|blob|audit|api(/[\w/]+)?)[.:].*`
+// promised lists the packages that users' programs may import.
+const promised = "client confd call target module rollout delegation blob audit api/..."
 
 func output(t *testing.T, dir string, argv ...string) string {
 	t.Helper()
@@ -33,18 +33,16 @@ func output(t *testing.T, dir string, argv ...string) string {
 // these packages.
 func TestFleetReleasedPackages(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	apidiff, today := filepath.Join(dir, "apidiff"), filepath.Join(dir, "today")
-	output(t, top, "go", "build", "-modfile=tools/go.mod", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
-	output(t, top, apidiff, "-m", "-w", today, "dominion")
-	program.EachRelease(t, func(t *testing.T, commit string) {
-		released := filepath.Join(dir, commit)
-		output(t, program.ReleaseSource(t, commit), apidiff, "-m", "-w", released, "dominion")
-		changes := output(t, top, apidiff, "-m", "-incompatible", released, today)
-		for _, change := range regexp.MustCompile(promised).FindAllString(changes, -1) {
-			t.Error(change)
-		}
-	})
+	apidiff := filepath.Join(t.TempDir(), "apidiff")
+	output(t, top, "go", "build", "-modfile=tools/go.mod", "-ldflags=-s -w", "-o", apidiff,
+		"./internal/repotest/testdata/apidiff")
+	argv := []string{apidiff, promised}
+	for _, commit := range program.Releases(t) {
+		argv = append(argv, program.ReleaseSource(t, commit))
+	}
+	if changes := output(t, top, argv...); changes != "" {
+		t.Error(changes)
+	}
 }
 
 // Python scripts find every public name and parameter of a release.
@@ -61,7 +59,7 @@ func TestFleetReleasedPythonNames(t *testing.T) {
 	if !slices.Contains(today, "dominion.Client.call") {
 		t.Fatalf("dominion.Client.call is not among %q", today)
 	}
-	for _, commit := range program.Releases(t)[1:] { // the first release has no Python
+	for _, commit := range program.ReleasesSince(t, program.Release020) { // the first release has no Python
 		for _, name := range names(t, program.ReleaseSource(t, commit)) {
 			if !slices.Contains(today, name) {
 				t.Errorf("only in release %s: %s", commit, name)
@@ -73,10 +71,9 @@ func TestFleetReleasedPythonNames(t *testing.T) {
 // keys returns the configuration keys, JSON keys and message fields that struct tags name,
 // each with a file that has it. Only generated types keep their names, so other keys are
 // compared without their type.
-func keys(t *testing.T, dir string) map[string]string {
-	t.Helper()
+func keys(files map[string]*ast.File) map[string]string {
 	found := make(map[string]string)
-	for path, f := range parse(t, dir, 0) {
+	for path, f := range files {
 		if strings.HasSuffix(path, "_test.go") || strings.Contains(path, "fleettest/") {
 			continue
 		}
@@ -106,12 +103,13 @@ func keys(t *testing.T, dir string) map[string]string {
 
 func TestFleetReleasedKeys(t *testing.T) {
 	t.Parallel()
-	today := keys(t, top)
+	files := parse(t, top, 0)
+	today := keys(files)
 	// The readers of other programs' node lists have no struct tags: they name their keys in strings.
 	const readers = "provision/nodefile/"
 	var named strings.Builder
 	named.WriteString("obj_info primarynic engine_info") // These only hold other keys, which xCAT's reader finds anywhere.
-	for path, f := range parse(t, top, 0) {
+	for path, f := range files {
 		for n := range ast.Preorder(f) {
 			if s, ok := n.(*ast.BasicLit); ok && strings.Contains(path, readers) && !strings.HasSuffix(path, "_test.go") {
 				named.WriteString(s.Value)
@@ -119,7 +117,7 @@ func TestFleetReleasedKeys(t *testing.T) {
 		}
 	}
 	program.EachRelease(t, func(t *testing.T, commit string) {
-		for key, path := range keys(t, program.ReleaseSource(t, commit)) {
+		for key, path := range keys(parse(t, program.ReleaseSource(t, commit), 0)) {
 			_, name, _ := strings.Cut(key, " key ")
 			isRead := strings.Contains(path, readers) &&
 				regexp.MustCompile(`\b`+regexp.QuoteMeta(name)+`\b`).MatchString(named.String())
