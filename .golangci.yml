@@ -96,8 +96,7 @@ linters:
           list-mode: strict
           allow: [$gostd, dominion/call]
         domain:
-          files: ["**/target/*.go", "**/internal/where/*.go", "**/internal/groupsource/*.go", "**/internal/hook/*.go", "**/internal/job/*.go", "**/audit/*.go", "**/internal/policy/*.go", "**/internal/pki/*.go", "**/module/*.go", "**/internal/minion/journal/*.go", "**/delegation/*.go", "**/internal/cluster/*.go", "**/internal/provision/*.go",
-            "!**/module/docs_test.go"] # it writes the pages from the agent's table of modules
+          files: ["**/target/*.go", "**/internal/where/*.go", "**/internal/groupsource/*.go", "**/internal/hook/*.go", "**/internal/job/*.go", "**/audit/*.go", "**/internal/policy/*.go", "**/internal/pki/*.go", "**/module/*.go", "**/internal/minion/journal/*.go", "**/delegation/*.go", "**/internal/cluster/*.go", "**/internal/provision/*.go"]
           deny:
             - {pkg: database/sql, desc: "storing is for package store"}
             - {pkg: dominion/internal/store, desc: "imports point inward"}

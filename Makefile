@@ -255,7 +255,6 @@ generate:
 	$(GO) test ./api/apipb -run TestAPIPages -count=1 -update
 	$(GO) test ./cmd/dominion -run TestCommandPages -count=1 -update
 	$(GO) test ./internal/builtin -count=1 -update
-	$(GO) test ./module -run TestDocs -count=1 -update
 	$(GO) test ./internal/overlord/settings -run TestConfigurationPage -count=1 -update
 	$(GO) test ./internal/overlord/access -run TestRightsPage -count=1 -update
 

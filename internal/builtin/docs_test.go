@@ -1,7 +1,8 @@
-package module_test
+//go:build linux
+
+package builtin_test
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,16 +11,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"dominion/internal/minion"
+	"dominion/internal/repotest/pagetest"
 	"dominion/module"
 )
 
-var update = flag.Bool("update", false, "rewrite the pages in docs/modules")
-
 const (
-	docs   = "../docs/modules"
+	docs   = "../../docs/modules"
 	byHand = "\n<!-- make generate keeps the rest of this page -->\n"
 )
 
@@ -41,13 +39,7 @@ func TestDocs(t *testing.T) {
 			if _, notes, found := strings.Cut(string(got), byHand); found {
 				want += byHand + notes
 			}
-			if *update {
-				if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
-					t.Fatal(err)
-				}
-			} else if d := cmp.Diff(want, string(got)); d != "" {
-				t.Errorf("%s is not what the schema says; go test ./module -update writes it (-want +got):\n%s", file, d)
-			}
+			pagetest.Compare(t, file, want)
 		})
 	}
 	files, err := filepath.Glob(docs + "/*.md")
