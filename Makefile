@@ -160,7 +160,7 @@ screenshots: setup $(BIN)/dominion
 # internal/repotest/runner/plan.go divides the tests among these parts.
 NIGHT_TESTS = libraries commands overlord modules fleets transfers time patching upgrades random waiting \
   boot packages manual
-NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises fuzz)
+NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 
 ## night: all tests at full size, in parts of at most 25 minutes; make night-PART runs one, make night-parts lists them
 .PHONY: night night-parts $(NIGHT)
@@ -181,6 +181,9 @@ night-checks: vulncheck
 # The records of the first two tiers name the tests that promise a time.
 night-promises: check-root $(PROGRAMS)
 	@DOMINION_PROGRAMS='$(abspath $(BIN))' tools/promises.sh .test/test.json .test/test-system.json
+
+night-benchmarks:
+	@$(MAKE) --no-print-directory -k -j1 bench bench-scale TRIAL=1
 
 night-fuzz:
 	@tools/fuzz.sh share 15
@@ -233,12 +236,12 @@ BENCH = DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) run ./internal/fleettest/budge
 
 ## bench: times beside their goals, into docs/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
 .PHONY: bench
-bench: setup build $(firstword $(RELEASED))
+bench: check-root setup build $(firstword $(RELEASED))
 	@$(BENCH) -prefix TestBench -page docs/performance.md $(call tagged,bench)
 
 ## bench-scale: the same for large fleets and copies, into docs/performance-scale.md
 .PHONY: bench-scale
-bench-scale: setup build
+bench-scale: check-root setup build
 	@$(BENCH) -prefix TestScale -page docs/performance-scale.md $(call tagged,bench)
 
 ## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint

@@ -31,6 +31,7 @@ func runJobs(ctx context.Context, r *report, jobs []job) error {
 	run := func(j job, place string) *outcome {
 		cmd := newJobCommand(ctx, strings.TrimSpace(string(test2json)), paths[j.binary], j, cores)
 		o := collectOutcome(j.title(), cmd, r.recordEvent)
+		o.requireResults(j.tests)
 		r.showProgress(o.verdict(), j.title()+" "+place, o.wall.Seconds())
 		return o
 	}

@@ -84,6 +84,14 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 	}
 }
 
+func TestPlannedTestThatDoesNotRunIsAFailure(t *testing.T) {
+	source := "//go:build system\n\n" + sampleHead + "func TestMain(*testing.M) {}\nfunc TestX(*testing.T) {}\n"
+	summary, err := runSample(t, source, "test-system")
+	if err == nil || !strings.Contains(summary, "TestX did not run") {
+		t.Errorf("%v; want a failure that names TestX\n%s", err, summary)
+	}
+}
+
 func TestUnitRunFailsUnlessTestsPass(t *testing.T) {
 	for _, tt := range []struct{ name, source, want string }{
 		{"good", `func TestX(t *testing.T) {}`, "1 passed, 0 failed"},

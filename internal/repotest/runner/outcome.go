@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"os/exec"
 	"regexp"
@@ -129,6 +130,17 @@ func (o *outcome) readEvents(from io.Reader, observe func(event)) {
 		byName[name].output.WriteString(e.Output)
 		if e.Action == pass || e.Action == fail || e.Action == skip {
 			byName[name].action = e.Action
+		}
+	}
+}
+
+// requireResults turns a success into a failure if the binary lacks one of the tests. An example without output is only
+// compiled.
+func (o *outcome) requireResults(tests []test) {
+	for _, t := range tests {
+		ran := slices.ContainsFunc(o.results, func(r *result) bool { return r.name == t.name })
+		if o.err == nil && !ran && !strings.HasPrefix(t.name, "Example") {
+			o.err = fmt.Errorf("%s did not run; check the build tags of its file", t)
 		}
 	}
 }

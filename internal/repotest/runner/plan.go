@@ -24,6 +24,8 @@ var isExemptFromRace = matchAny(
 	` TestFleet`, `^internal/systemtest/`, `^internal/provision/boot/.* TestBoot`, `^packaging/`,
 	// These packages start no goroutine, and their large inputs would take a quarter of an hour.
 	`^internal/(mask|provision/nodefile)/`, `^internal/repotest/\w+\.go`, `^target/`,
+	// The detector would change what these tests count.
+	`/cost_test\.go `,
 )
 
 // isLong matches the tests that begin first, so that no core waits for them at the end.
