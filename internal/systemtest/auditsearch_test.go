@@ -4,6 +4,7 @@ package systemtest_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -45,7 +46,11 @@ func TestFleetAuditAddressAndUntil(t *testing.T) {
 		old := *s.root
 		old.binary = program.Release(t, commit)
 		old.run("audit", "verify", "--fleet").exits(0)
-		old.run("audit", "list").exits(0).prints("from 127.0.0.1")
+		if slices.Contains(program.ReleasesSince(t, program.Release030), commit) {
+			old.do("audit list --action order -o json").prints(`"address": "127.0.0.1"`)
+		} else {
+			old.do("audit list").prints("from 127.0.0.1")
+		}
 	}
 
 	// An operator is told that the overlord is down, without the URL of a request.
