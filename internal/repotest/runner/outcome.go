@@ -15,11 +15,12 @@ import (
 	"dominion/internal/fleettest/wait"
 )
 
-// These actions finish a test.
+// These are actions of events. A parallel test pauses until its turn.
 const (
-	pass = "pass"
-	fail = "fail"
-	skip = "skip"
+	pause = "pause"
+	pass  = "pass"
+	fail  = "fail"
+	skip  = "skip"
 )
 
 // An event is a line of go test -json; see go doc test2json.
@@ -35,11 +36,12 @@ type event struct {
 // A result belongs to a test, to a subtest, or to a package if its name is empty.
 type result struct {
 	pkg, name string
-	action    string // action is empty if the process died before the test finished.
+	action    string // action is the last one that changed its state.
 	output    strings.Builder
 }
 
-func (r *result) failed() bool { return r.action != pass && r.action != skip }
+// failed is also true for a test that was running when its process died.
+func (r *result) failed() bool { return r.action != pass && r.action != skip && r.action != pause }
 
 func (r *result) title() string {
 	return strings.TrimSpace(strings.TrimPrefix(r.pkg, "dominion/") + " " + r.name)
@@ -128,7 +130,7 @@ func (o *outcome) readEvents(from io.Reader, observe func(event)) {
 			o.results = append(o.results, byName[name])
 		}
 		byName[name].output.WriteString(e.Output)
-		if e.Action == pass || e.Action == fail || e.Action == skip {
+		if slices.Contains([]string{pass, fail, skip, pause, "cont"}, e.Action) {
 			byName[name].action = e.Action
 		}
 	}
@@ -168,7 +170,7 @@ func (o *outcome) hasFailedBelow(parent *result) bool {
 func (o *outcome) onlyTimedOut() bool {
 	failures := o.failures()
 	for _, r := range failures {
-		if r.action == "" || hasCrash(r.output.String()) {
+		if r.action != fail || hasCrash(r.output.String()) {
 			return false
 		}
 		complaints := slices.DeleteFunc(r.messages(), isNote)

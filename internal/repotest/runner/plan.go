@@ -29,7 +29,7 @@ var isExemptFromRace = matchAny(
 )
 
 // isLong matches the tests that begin first, so that no core waits for them at the end.
-var isLong = matchAny(` TestManual$`)
+var isLong = matchAny(` Test(Manual|Boot|FleetYears|FleetUpgrade.*|FleetWaitingWork|FleetRandomLife)$`)
 
 // nightParts divides all tests among the parts of make night. A test belongs to the first part that matches it.
 // The Makefile lists the same names.

@@ -105,7 +105,7 @@ func (r *report) addOutcome(o *outcome) {
 			if !o.hasFailedBelow(res) {
 				r.addFailure(describeFailure(res))
 			}
-		case res.name == "":
+		case res.name == "", res.action == pause:
 		case res.action == skip:
 			r.addSkip(res)
 		default:
@@ -168,7 +168,10 @@ func (r *report) addSkip(res *result) {
 	}
 }
 
-// describeFailure returns the name of a test with the beginning of its complaints, and the reasons that machines gave.
+// givesReason matches the line at which a script failed, and the reason that a machine gave.
+var givesReason = matchAny(`FAIL: testdata/`, `"reason": `)
+
+// describeFailure returns the name of a test with the beginning of its complaints.
 func describeFailure(res *result) string {
 	const maxLines, linesPerMessage = 12, 6
 
@@ -176,12 +179,14 @@ func describeFailure(res *result) string {
 	for line := range strings.SplitSeq(res.output.String(), "\n") {
 		message := messageStart.FindStringSubmatch(line)
 		switch {
+		case strings.HasPrefix(line, "    testscript.go:"): // A script's log begins with its environment.
+			left = 0
 		case message != nil && !isNote(message[1]), hasCrash(line):
 			left = linesPerMessage
 		case !strings.HasPrefix(line, "        "):
 			left = 0
 		}
-		if left > 0 || strings.Contains(line, `"reason": `) {
+		if left > 0 || givesReason(line) {
 			lines = append(lines, fmt.Sprintf("%.300s", line))
 			left--
 		}
