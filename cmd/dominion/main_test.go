@@ -337,7 +337,7 @@ func cmdAwait(ts *testscript.TestScript, neg bool, args []string) {
 			return err == nil && slices.ContainsFunc(all.Schemas, func(s module.Schema) bool { return s.Name == args[1] })
 		})
 	case len(args) == 2 && args[0] == "output":
-		f.Until("there is something in "+args[1], func() bool {
+		wait.Until(ts.Value(testKey{}).(testing.TB), "there is something in "+args[1], func() bool {
 			info, err := os.Stat(ts.MkAbs(args[1]))
 			return err == nil && info.Size() > 0
 		})
