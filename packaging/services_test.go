@@ -121,7 +121,7 @@ END
 	dpkg-deb -b $p
 done`
 
-// What make test installs neither runs nor starts at the next boot, even after an interruption.
+// What make test-system installs neither runs nor starts at the next boot, even after an interruption.
 func TestToolsLeaveNoServiceEnabled(t *testing.T) {
 	t.Parallel()
 	m := add(t, box.NewNetwork(t, "bookworm"), "dev")

@@ -30,6 +30,7 @@ if [ "${1:-}" = linters ]; then
 	for p in shellcheck mypy npm; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 	install
 fi
+command -v gcc >/dev/null 2>&1 && [ -e /usr/include/stdlib.h ] || need="$need gcc libc6-dev" # for the race detector
 command -v nodeset >/dev/null 2>&1 || need="$need clustershell"
 command -v curl >/dev/null 2>&1 || need="$need curl"
 command -v jq >/dev/null 2>&1 || need="$need jq" # for an example of docs/files.md
