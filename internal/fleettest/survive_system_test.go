@@ -91,8 +91,8 @@ func TestFleetNoFaults(t *testing.T) {
 		if got := strings.Contains(string(text), "DOMINION_FAULTS"); got != want {
 			t.Errorf("%s drops and doubles frames when it is told to: %t; want %t", path, got, want)
 		}
-		if strings.Contains(string(text), "DOMINION_TEST_CLOCK") {
-			t.Errorf("%s lets its environment move its clock", path)
+		if got := strings.Contains(string(text), "DOMINION_TEST_CLOCK"); got != want {
+			t.Errorf("%s lets its environment move its clock: %t; want %t", path, got, want)
 		}
 	}
 }

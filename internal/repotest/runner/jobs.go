@@ -62,7 +62,8 @@ func newJobCommand(ctx context.Context, test2json, program string, j job, cores 
 	}
 
 	//nolint:gosec // Go has just built both programs.
-	cmd := exec.CommandContext(ctx, test2json, "-t", "-p", "dominion/"+j.dir, program,
+	cmd := exec.CommandContext(ctx, test2json, "-t", "-p", "dominion/"+j.dir,
+		"env", "--default-signal=INT,QUIT", program, // test2json ignores them, and tests would inherit that.
 		"-test.v=test2json", "-test.paniconexit0", "-test.timeout=25m",
 		fmt.Sprint("-test.parallel=", 2*cores), "-test.run=^("+strings.Join(names, "|")+")$")
 	cmd.Dir = j.dir

@@ -16,8 +16,11 @@ const sampleHead = `package p
 
 import (
 	"os"
+	"os/signal"
 	"testing"
 )
+
+var isDeaf = signal.Ignored(os.Interrupt)
 
 const late = "` + wait.TimedOut + `no answer"
 
@@ -54,7 +57,7 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 		name, firstRun   string
 		repeated, failed bool
 	}{
-		{"Good", ``, false, false},
+		{"Good", `if isDeaf { t.Error("Ctrl-C is ignored") }`, false, false},
 		{"Late", `t.Log("DOMINION_SEED=1"); t.Fatal(late)`, true, false},
 		{"SubtestLate", lateSubtest, true, false},
 		{"AlwaysLate", `t.Fatal(late) } else { t.Fatal(late)`, true, true},
