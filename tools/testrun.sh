@@ -12,11 +12,7 @@ if [ -z "${DOMINION_TEST_SHARED:-}" ]; then
 	export TMPDIR DOMINION_TEST_SHARED="$TMPDIR"
 	free=$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo 2>/dev/null || echo 0) # Only Linux has it.
 	if [ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ] && unshare -m mount -t tmpfs tmpfs "$TMPDIR" 2>/dev/null; then
-		# Each agent's inventory would have apt read this host's package lists. Dozens at once starve the tests.
-		# shellcheck disable=SC2016 # The inner shell expands them.
-		unshare -m sh -ec 'mount -t tmpfs tmpfs "$TMPDIR"
-			if [ -d /var/lib/apt/lists ]; then mount -t tmpfs tmpfs /var/lib/apt/lists; fi
-			exec "$@"' sh "$0" "$@"
+		tools/small-host.sh "$0" "$@"
 		exit
 	fi
 fi

@@ -34,6 +34,8 @@ type TreeConfig struct {
 	Rooms bool
 	// Config is the content of every overlord's overlord.yaml. It may be empty.
 	Config string
+	// MachineConfig is the content of every agent's minion.yaml. It may be empty.
+	MachineConfig string
 	// Env is added to the environment of every process.
 	Env []string
 	// Patience is the timeout for starting the tree, and for every wait; 0: twice wait.Patience.
@@ -51,12 +53,12 @@ type Tree struct {
 	Top *TreeNode
 	Pin string // of the root
 
-	cfg    TreeConfig
-	began  time.Time
-	empty  string // an empty configuration file
-	config string // the overlords' configuration file
-	all    []*TreeNode
-	named  map[string]*TreeNode
+	cfg           TreeConfig
+	began         time.Time
+	machineConfig string // the agents' configuration file
+	config        string // the overlords' configuration file
+	all           []*TreeNode
+	named         map[string]*TreeNode
 }
 
 // NewTree starts a tree and returns when every node is connected.
@@ -67,8 +69,8 @@ func NewTree(t testing.TB, cfg TreeConfig) *Tree {
 	if cfg.Binary == "" && cfg.Machines > 0 {
 		t.Fatal("a tree of this test binary has no machines that are processes; use Crowd")
 	}
-	tr.empty = filepath.Join(tr.Dir, "empty.yaml")
-	if err := os.WriteFile(tr.empty, nil, 0o600); err != nil {
+	tr.machineConfig = filepath.Join(tr.Dir, "minion.yaml")
+	if err := os.WriteFile(tr.machineConfig, []byte(cfg.MachineConfig), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	tr.config = filepath.Join(tr.Dir, "overlord.yaml")

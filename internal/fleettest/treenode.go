@@ -176,7 +176,7 @@ func (n *TreeNode) command() (*exec.Cmd, error) {
 	var args []string
 	config := tr.config
 	if n.Machine {
-		config = tr.empty
+		config = tr.machineConfig
 		args = []string{"minion", "--overlord", parent}
 		for _, o := range n.others {
 			args = append(args, "--overlord", o.Address)

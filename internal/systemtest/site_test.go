@@ -20,6 +20,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/wait"
 )
 
@@ -177,11 +178,22 @@ func (s *site) minion(name string, flags ...string) *daemon {
 // agent is minion without an overlord to dial.
 func (s *site) agent(name string, flags ...string) *daemon {
 	s.t.Helper()
-	args := []string{"minion", "--state", filepath.Join(s.dir, name), "--name", name, "--config", s.config}
+	args := []string{"minion", "--state", filepath.Join(s.dir, name), "--name", name, "--config", s.chooseConfig(name)}
 	if !slices.Contains(flags, "--pin") {
 		args = append(args, "--pin", s.pin)
 	}
 	return s.daemon(name, append(args, flags...)...)
+}
+
+// cheapInventory is a line of minion.yaml. Only at night does it let an agent scan the host's packages and ports.
+func cheapInventory() string { return night.Or("inventory_skip: [packages, updates, ports]\n", "") }
+
+// chooseConfig returns the file for an agent without one of its own. With a fast clock it scans every second.
+func (s *site) chooseConfig(agent string) string {
+	if filepath.Base(s.binary) != "dominion-clock" || filepath.Base(s.config) != "empty.yaml" {
+		return s.config
+	}
+	return s.write(agent+".default.yaml", cheapInventory())
 }
 
 // daemon is a process that runs until it is ended, at the latest by the end of

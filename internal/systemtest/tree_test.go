@@ -33,7 +33,8 @@ type forest struct {
 // newForest starts a tree; mapped: the top has its map.
 func newForest(t *testing.T, binary string, mapped bool) *forest {
 	t.Helper()
-	f := &forest{Tree: fleettest.NewTree(t, fleettest.TreeConfig{Binary: binary, Levels: []int{3, 3}, Machines: 4}), t: t}
+	config := fleettest.TreeConfig{Binary: binary, Levels: []int{3, 3}, Machines: 4, MachineConfig: cheapInventory()}
+	f := &forest{Tree: fleettest.NewTree(t, config), t: t}
 	s := newSite(t, binary)
 	f.dir, f.root = s.dir, s.user("root", "DOMINION_STATE="+f.Top.State)
 	if mapped {

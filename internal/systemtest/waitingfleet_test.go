@@ -131,12 +131,14 @@ func (f *waitingFleet) switchOn(m *member) {
 	if m.place == cutOff {
 		address = f.networks[m.at].address()
 	}
+	config := cheapInventory()
 	if m.released {
-		s.binary = timedRelease(f.t)
+		s.binary, config = timedRelease(f.t), ""
 	}
-	if s.config = s.write(m.name+".yaml", ""); !m.streams {
-		s.config = s.write(m.name+".yaml", "max_running: 1\n")
+	if !m.streams {
+		config += "max_running: 1\n"
 	}
+	s.config = s.write(m.name+".yaml", config)
 	m.agent = s.agent(m.name, "--overlord", address)
 	m.pids = append(m.pids, strconv.Itoa(m.agent.pid()))
 }

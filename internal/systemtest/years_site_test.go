@@ -138,12 +138,12 @@ func (y *lasting) on(name string) {
 	if err != nil {
 		y.t.Fatal(err)
 	}
-	config := s.config
+	config := s.chooseConfig(name)
 	switch {
 	case n == 1:
 		config = y.faceConfig(s)
 	case n <= 4:
-		config = s.write(name+".yaml", fmt.Sprintf("confd: {listen: '127.0.1.%d:%d'}\n", n, y.port))
+		config = s.write(name+".yaml", cheapInventory()+fmt.Sprintf("confd: {listen: '127.0.1.%d:%d'}\n", n, y.port))
 	}
 	flags := []string{"--config", config}
 	for _, h := range y.hosts[1:] {
