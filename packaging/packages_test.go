@@ -58,6 +58,7 @@ func checkLinks(t *testing.T, dir string) {
 
 // Programs outside the tree build as the README says, with the checkout and with its URL.
 func TestGoPrograms(t *testing.T) {
+	night.Only(t) // Each commit is a new version to compile. TestFleetOutsideModule runs in CI.
 	t.Parallel()
 	top := program.Source(t)
 	head := strings.TrimSpace(here(t, "git rev-parse HEAD"))

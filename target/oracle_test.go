@@ -112,7 +112,7 @@ func TestOracleExpand(t *testing.T) {
 	}
 }
 
-const oracleRounds = 2000
+var oracleRounds = night.Or(300, 2000)
 
 // clusterShell runs a program in Python with nodeset's own interpreter.
 func clusterShell(t *testing.T, script string, input any) []byte {
@@ -194,7 +194,7 @@ func oracleExpr(r *rand.Rand, groups []string, globs bool) string {
 }
 
 // Ranges, set algebra, groups, exclusions and wildcards name the same sets as
-// ClusterShell's: in 2,000 random expressions.
+// ClusterShell's: in random expressions.
 func TestOracleAlgebra(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	var known []string

@@ -25,7 +25,7 @@ func TestFleetRandomLife(t *testing.T) {
 	t.Parallel()
 	const steps = 35
 	seed, end := night.Seed(t), time.Now().Add(night.Or(0, 10*time.Minute))
-	for lane := range uint64(4) {
+	for _, lane := range night.Or([]uint64{0, 3}, []uint64{0, 1, 2, 3}) {
 		t.Run(fmt.Sprint("lane ", lane), func(t *testing.T) {
 			t.Parallel()
 			for n := uint64(0); !t.Failed() && (n == 0 || time.Now().Before(end)); n++ {

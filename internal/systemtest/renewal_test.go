@@ -13,6 +13,7 @@ import (
 
 	"dominion/internal/fleettest/clock"
 	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/pki"
 )
@@ -60,7 +61,7 @@ func (s *site) setTo(c *clock.Clock, ahead time.Duration) {
 	s.until("root may give orders", func() bool { return s.root.run("call", "*", "test.ping").cmd.ProcessState.ExitCode() == 0 })
 }
 
-// busy has somebody ping and call those machines, which are all, without a pause until stop
+// busy has somebody ping and call those machines, which are all, at night without a pause, until stop
 // is called. Every answer has to be complete. The clock is set while still is held: an order
 // that is on its way then would have taken days.
 func (s *site) busy(still *sync.Mutex, machines ...string) (stop func()) {
@@ -72,7 +73,7 @@ func (s *site) busy(still *sync.Mutex, machines ...string) (stop func()) {
 			select {
 			case <-over:
 				return
-			default:
+			case <-time.After(night.Or(300*time.Millisecond, 0)):
 			}
 			for _, words := range [][]string{{"call", "*", "test.ping", "-o", "json"}, {"ping", "*", "-o", "json"}} {
 				still.Lock()

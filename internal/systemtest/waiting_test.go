@@ -307,10 +307,10 @@ func (c change) outcome(k judge.Kind) string {
 // Every kind of work meets every change of a ground, on machines in every place. Each change has one fleet.
 func TestFleetWaitingWork(t *testing.T) {
 	t.Parallel()
-	for _, c := range changes {
+	for column, c := range changes {
 		t.Run(c.title, func(t *testing.T) {
 			t.Parallel()
-			x := &trial{waitingFleet: newWaitingFleet(t), change: c}
+			x := &trial{waitingFleet: newWaitingFleet(t, column), change: c}
 			x.begin()
 			x.checkNamed(c.apply(x.waitingFleet))
 			x.bringBack()

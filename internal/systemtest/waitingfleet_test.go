@@ -17,7 +17,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
+	"dominion/internal/overlord/judge"
 )
 
 // timedRelease returns the program of the first release that keeps timed orders. It can only cancel them.
@@ -85,7 +87,9 @@ const bobsPolicy = `
 - {operators: alice, methods: '*', targets: '*'}
 `
 
-func newWaitingFleet(t *testing.T) *waitingFleet {
+// newWaitingFleet starts the fleet for a column of the table. In CI, the columns take turns in having most machines
+// below a sub-overlord or at the top. At night each has both.
+func newWaitingFleet(t *testing.T, column int) *waitingFleet {
 	f := &waitingFleet{clock: clock.New(t, 1), networks: make(map[*site]*network)}
 	f.site = newSite(t, program.Clock(t), f.clock.Env())
 	f.up("--autosign", "a-*", "--config", f.write("overlord.yaml", "policy: "+f.write("policy.yaml", bobsPolicy)))
@@ -93,8 +97,13 @@ func newWaitingFleet(t *testing.T) *waitingFleet {
 	beyond := *f.site
 	beyond.address = f.uplink.address()
 	f.low, f.far = f.sub(f.site, "low"), beyond.sub(f.site, "far")
-	for prefix, s := range map[string]*site{"a": f.site, "low": f.low} {
+	for level, s := range []*site{f.low, f.site} {
 		f.networks[s] = newNetwork(t, s.address)
+		// Only the machines at the top can show that a revoked sub-overlord does not affect them.
+		if !night.Samples(level, 2, column, len(changes)) && changes[column].ground != judge.OverlordRevoked {
+			continue
+		}
+		prefix := []string{"low", "a"}[level]
 		f.join(&member{name: prefix + "-by", at: s, place: connected, bystander: true})
 		f.join(&member{name: prefix + "-bycut", at: s, place: cutOff, bystander: true})
 		f.join(&member{name: prefix + "-on", at: s, place: connected})

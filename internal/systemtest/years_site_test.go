@@ -21,12 +21,13 @@ import (
 
 	"dominion/internal/fleettest/clock"
 	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/store/pgtest"
 )
 
-// lasting is a fleet that years pass over: an overlord on one host or two, 20 machines with
-// all that the configuration can turn on, a sub-overlord with 5 more, and operators.
+// lasting is a fleet that years pass over: an overlord on one host or two, machines with
+// all that the configuration can turn on, a sub-overlord with some more, and operators.
 type lasting struct {
 	t        *testing.T
 	clock    *clock.Clock
@@ -52,11 +53,10 @@ type following struct {
 	home string
 }
 
-const (
-	lastingMachines = 20
-	lastingBelow    = 5
-	waitsDivided    = 600 // ten minutes are a second, and an hour is six
-)
+const waitsDivided = 600 // ten minutes are a second, and an hour is six
+
+// These are the numbers of machines at the overlord, and below the sub-overlord.
+var lastingMachines, lastingBelow = night.Or(6, 20), night.Or(1, 5)
 
 // newLasting starts the fleet; url is that of a database for two hosts, or empty.
 func newLasting(t *testing.T, server *pgtest.Server) *lasting {

@@ -78,11 +78,11 @@ func (y *lasting) happens(n, weeks int) {
 	y.t.Helper()
 	switch n {
 	case weeks / 8:
-		y.off("m20", "m19")
+		y.off("m05", "m06")
 	case weeks / 4:
 		y.low.overlord.stop()
 	case weeks / 2: // the three years are more than a year on: longer than any certificate of theirs lasts
-		y.back("m20", "m19")
+		y.back("m05", "m06")
 		y.subBack()
 	}
 	switch n % 8 {
@@ -133,7 +133,7 @@ func (y *lasting) subBack() {
 			y.hosts[0].root.run("cert", "sign", "overlord/low", "--fingerprint", key).exits(0)
 		}
 		st := y.low.status()
-		return st.Connected == lastingBelow && st.Parent.GetConnected()
+		return st.Connected == uint64(lastingBelow) && st.Parent.GetConnected()
 	})
 }
 
@@ -194,7 +194,8 @@ func (y *lasting) weekly() {
 	y.confd.site = y.hosts[y.active]
 	y.confd.ask("m02", y.confd.names...)
 	if !y.low.overlord.hasEnded() {
-		y.alice.run(y.low.orders("call", "*", "test.ping", "-o", "json")...).exits(0).account("low-1", "low-2", "low-3", "low-4", "low-5")
+		below := []string{"low-1", "low-2", "low-3", "low-4", "low-5"}[:lastingBelow]
+		y.alice.run(y.low.orders("call", "*", "test.ping", "-o", "json")...).exits(0).account(below...)
 	}
 	y.verified()
 }
