@@ -10,7 +10,8 @@ RELEASES = ae6d57e 428b84a 77fadbc
 export CGO_ENABLED = 0
 export GOFLAGS := $(sort $(shell GOTOOLCHAIN=local $(GO) env GOFLAGS 2>/dev/null || true) -trimpath)
 
-# make shake sets these three.
+# make shake sets these four.
+TEST_PACKAGES = test-packages
 BIN = bin
 TAGS =
 OVERLAY =
@@ -101,7 +102,9 @@ endif
 
 ## test-system: the tests that need root or other programs, which it installs (ONLY=REGEXP chooses by file or name)
 .PHONY: test-system
-test-system: check-root setup setup-boot $(PROGRAMS) test-packages
+test-system: check-root setup setup-boot
+	@echo "test-system: build the programs and packages"
+	@$(MAKE) -s -j$(CORES) $(TEST_PACKAGES) $(PROGRAMS)
 	@$(RUNNER)
 
 ## list-tests: each test with its tier and its part of the night (ONLY=REGEXP)
@@ -205,7 +208,7 @@ shake: setup
 	@rm -rf .test/shake/src && mkdir -p .test/shake/src
 	@$(GO) run ./internal/shake/overlay $(CURDIR)/.test/shake/src >.test/shake/overlay.json \
 	  $$($(GO) list -deps -f '{{if and .Module .Module.Main}}{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}{{end}}' ./cmd/...)
-	@$(MAKE) --no-print-directory -k -o test-packages test test-system ONLY='^[^p]' \
+	@$(MAKE) --no-print-directory -k test test-system TEST_PACKAGES= ONLY='^[^p]' \
 	  TAGS=shake BIN=.test/shake OVERLAY=.test/shake/overlay.json
 
 ## soak: 200 machines, 20 orders, and 40 by the map, while everything breaks (DOMINION_SEED repeats a run)

@@ -22,16 +22,17 @@ func Until(t testing.TB, what string, ok func() bool) {
 	Within(t, Patience, what, ok)
 }
 
-// Within is Until with another limit. The pauses grow, since a condition may start a process
-// and other tests need the cores.
+// Within is Until with another limit. The pauses grow with the wait and with the cost of the condition,
+// which may start a process while other tests need the cores.
 func Within(t testing.TB, limit time.Duration, what string, ok func() bool) {
 	t.Helper()
-	for began := time.Now(); !ok(); {
+	began := time.Now()
+	for asked := began; !ok(); asked = time.Now() {
 		waited := time.Since(began)
 		if waited > limit {
 			t.Fatalf(TimedOut+"it did not come true within %s that %s", limit, what)
 		}
-		time.Sleep(min(2*time.Millisecond+waited/10, 500*time.Millisecond))
+		time.Sleep(min(2*time.Millisecond+waited/10+2*time.Since(asked), 500*time.Millisecond))
 	}
 }
 

@@ -65,7 +65,7 @@ func newJobCommand(ctx context.Context, test2json, program string, j job, cores 
 	cmd := exec.CommandContext(ctx, test2json, "-t", "-p", "dominion/"+j.dir,
 		"env", "--default-signal=INT,QUIT", program, // test2json ignores them, and tests would inherit that.
 		"-test.v=test2json", "-test.paniconexit0", "-test.timeout=25m",
-		fmt.Sprint("-test.parallel=", 2*cores), "-test.run=^("+strings.Join(names, "|")+")$")
+		fmt.Sprint("-test.parallel=", max(2, cores)), "-test.run=^("+strings.Join(names, "|")+")$")
 	cmd.Dir = j.dir
 
 	// test2json passes no signal on, so the whole group of processes gets it.

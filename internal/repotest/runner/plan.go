@@ -29,7 +29,9 @@ var isExemptFromRace = matchAny(
 )
 
 // isLong matches the tests that begin first, so that no core waits for them at the end.
-var isLong = matchAny(` Test(Manual|Boot|FleetYears|FleetUpgrade.*|FleetWaitingWork|FleetRandomLife)$`)
+var isLong = matchAny(
+	`^packaging/`, ` TestBoot`, `^internal/systemtest/(years|waiting|upgrade|tree|evil|networks|wrongclock|teams)`,
+)
 
 // nightParts divides all tests among the parts of make night. A test belongs to the first part that matches it.
 // The Makefile lists the same names.
