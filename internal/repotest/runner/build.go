@@ -63,7 +63,7 @@ func buildTests(ctx context.Context, r *report, jobs []job, folder string) (map[
 }
 
 func buildGroup(ctx context.Context, r *report, group []binary, out string) error {
-	title := fmt.Sprintf("build the tests of %d packages", len(group))
+	title := fmt.Sprintf("build test binaries: %d", len(group))
 	tags := "system,night," + os.Getenv("DOMINION_TAGS")
 	cmd := newGoCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", out+"/")
 	if group[0].race {

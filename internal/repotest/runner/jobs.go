@@ -1,13 +1,16 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // runJobs builds and runs the jobs. Afterwards it repeats each system test that only ran out of time, once and alone.
@@ -27,48 +30,67 @@ func runJobs(ctx context.Context, r *report, jobs []job) error {
 		return fmt.Errorf("find test2json: %w", err)
 	}
 
-	cores := runtime.GOMAXPROCS(0)
 	run := func(j job, place string) *outcome {
-		cmd := newJobCommand(ctx, strings.TrimSpace(string(test2json)), paths[j.binary], j, cores)
-		o := collectOutcome(j.title(), cmd, r.recordEvent)
-		o.requireResults(j.tests)
+		o := runJob(ctx, j, paths[j.binary], strings.TrimSpace(string(test2json)), r.recordEvent)
 		r.showProgress(o.verdict(), j.title()+" "+place, o.wall.Seconds())
 		return o
 	}
 
 	timedOut := make([]*outcome, len(jobs))
-	schedule(ctx, len(jobs), cores, newIdleMeter(), func(i int) {
+	schedule(ctx, len(jobs), runtime.GOMAXPROCS(0), newIdleMeter(), func(i int) {
 		o := run(jobs[i], fmt.Sprintf("[%d/%d]", i+1, len(jobs)))
 		if jobs[i].tests[0].tier != unitTier && o.onlyTimedOut() {
 			timedOut[i] = o
-		} else if ctx.Err() == nil {
+		} else {
 			r.addOutcome(o)
 		}
 	})
 
 	for i, first := range timedOut {
-		if first != nil && ctx.Err() == nil {
+		switch {
+		case first == nil:
+		case ctx.Err() != nil:
+			r.addOutcome(first)
+		default:
 			r.addRepetition(first)
-			r.addOutcome(run(jobs[i], "[again, alone]"))
+			second := run(jobs[i], "[again, alone]")
+			second.requirePasses(first.failures())
+			r.addOutcome(second)
 		}
 	}
 	return nil
 }
 
-func newJobCommand(ctx context.Context, test2json, program string, j job, cores int) *exec.Cmd {
+// runJob converts the output afterwards. As the test's parent, test2json would hide the signal that killed it, pass no
+// signal on, and wait for any child that keeps the output open.
+func runJob(ctx context.Context, j job, program, test2json string, observe func(event)) *outcome {
+	cmd, began := newJobCommand(ctx, j, program), time.Now()
+	output, err := cmd.CombinedOutput()
+	if errors.Is(err, exec.ErrWaitDelay) {
+		err = errors.New("it left a process that holds its output open")
+	}
+
+	//nolint:gosec // Go has named the program.
+	convert := exec.CommandContext(context.WithoutCancel(ctx), test2json, "-t", "-p", "dominion/"+j.dir)
+	convert.Stdin = bytes.NewReader(output)
+	o := collectOutcome(j.title(), convert, observe)
+	o.cost, o.err = measureCost(j.title(), cmd, began), errors.Join(err, o.err)
+	o.requireResults(j.tests)
+	return o
+}
+
+func newJobCommand(ctx context.Context, j job, program string) *exec.Cmd {
 	var names []string
 	for _, t := range j.tests {
 		names = append(names, t.name)
 	}
 
-	//nolint:gosec // Go has just built both programs.
-	cmd := exec.CommandContext(ctx, test2json, "-t", "-p", "dominion/"+j.dir,
-		"env", "--default-signal=INT,QUIT", program, // test2json ignores them, and tests would inherit that.
-		"-test.v=test2json", "-test.paniconexit0", "-test.timeout=25m",
-		fmt.Sprint("-test.parallel=", max(2, cores)), "-test.run=^("+strings.Join(names, "|")+")$")
-	cmd.Dir = j.dir
+	//nolint:gosec // Go has just built the program.
+	cmd := exec.CommandContext(ctx, program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=25m",
+		fmt.Sprint("-test.parallel=", max(2, runtime.GOMAXPROCS(0))), "-test.run=^("+strings.Join(names, "|")+")$")
+	cmd.Dir, cmd.WaitDelay = j.dir, outputDelay
 
-	// test2json passes no signal on, so the whole group of processes gets it.
+	// An interruption stops the test's children too.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	return cmd

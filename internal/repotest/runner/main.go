@@ -59,6 +59,9 @@ func dispatch(ctx context.Context, args []string) error {
 		return err
 	}
 	tests = slices.DeleteFunc(tests, func(t test) bool { return !only.MatchString(t.String()) })
+	if len(tests) == 0 {
+		return fmt.Errorf(`no test matches %q; ONLY is a regular expression for "FILE NAME", without ./ or subtests`, only)
+	}
 
 	if name == "list" {
 		for _, t := range tests {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strings"
 	"testing"
 
@@ -46,7 +47,9 @@ func runSample(t *testing.T, source string, args ...string) (string, error) {
 	defer func(stdout *os.File) { os.Stdout = stdout }(os.Stdout)
 	os.Stdout = screen
 
-	err = dispatch(t.Context(), args)
+	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt) // As in main; children then do not ignore it.
+	defer stop()
+	err = dispatch(ctx, args)
 	summary, _ := os.ReadFile(".test/summary")
 	return string(summary), err
 }
@@ -59,13 +62,16 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 	}{
 		{"Good", `if isDeaf { t.Error("Ctrl-C is ignored") }`, false, false},
 		{"Late", `t.Log("DOMINION_SEED=1"); t.Fatal(late)`, true, false},
-		{"SubtestLate", lateSubtest, true, false},
+		{"SubtestLate", lateSubtest + `} else { t.Run("a", func(*testing.T) {})`, true, false},
 		{"AlwaysLate", `t.Fatal(late) } else { t.Fatal(late)`, true, true},
 		{"Wrong", `t.Error("2; want 1")`, false, true},
 		{"BeforeWrong", `t.Error("2; want 1"); t.Fatal(late)`, false, true},
 		{"CleanupWrong", `t.Cleanup(func() { t.Error("a leak") }); t.Fatal(late)`, false, true},
 		{"ParentWrong", lateSubtest + `t.Error("2; want 1")`, false, true},
 		{"SiblingSilent", lateSubtest + `t.Run("b", func(t *testing.T) { t.Fail() })`, false, true},
+		{"UnfinishedLine", `print("abc"); t.Error("2; want 1"); t.Fatal(late)`, false, true},
+		{"ThenSkipped", `t.Fatal(late) } else { t.Skip("it needs root")`, true, true},
+		{"Killed", `self, _ := os.FindProcess(os.Getpid()); self.Kill(); select {}`, false, true},
 		{"Panic", `t.Error(late); panic("a bug")`, false, true},
 		{"Exit", `t.Error(late); os.Exit(3)`, false, true},
 	}
@@ -75,12 +81,17 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 	}
 
 	summary, err := runSample(t, source, "test-system")
-	if !errors.Is(err, errFailed) || !matchAny(`REPEATED p TestLate\n.*no answer\n`)(summary) {
-		t.Errorf("%v; want a failure, and the first message of a repeated test:\n%s", err, summary)
+	for _, want := range []string{
+		`REPEATED p TestLate\n.*no answer\n`, `FAILED p TestParentWrong\n.*want 1\n`, `TestKilled: .*signal: killed`,
+	} {
+		if !errors.Is(err, errFailed) || !matchAny(want)(summary) {
+			t.Errorf("%v; want a failure, and %s in:\n%s", err, want, summary)
+		}
 	}
 	for _, c := range cases {
 		runs, _ := os.ReadFile("p/Test" + c.name)
-		named, failed := strings.Contains(summary, "REPEATED p Test"+c.name), strings.Contains(summary, "FAILED p Test"+c.name)
+		named := strings.Contains(summary, "REPEATED p Test"+c.name)
+		failed := strings.Contains(summary, "FAILED p Test"+c.name)
 		if string(runs) != map[bool]string{false: "x", true: "xx"}[c.repeated] || named != c.repeated || failed != c.failed {
 			t.Errorf("%d runs; want %+v\n%s", len(runs), c, summary)
 		}

@@ -23,9 +23,11 @@ const (
 	skip  = "skip"
 )
 
+// outputDelay is how long the output of a process may stay open after its exit.
+const outputDelay = 30 * time.Second
+
 // An event is a line of go test -json; see go doc test2json.
 type event struct {
-	Time    string `json:",omitempty"`
 	Action  string
 	Package string  `json:",omitempty"`
 	Test    string  `json:",omitempty"`
@@ -48,8 +50,8 @@ func (r *result) title() string {
 }
 
 var (
-	// messageStart matches the first line of what a test has logged or reported. Further lines are indented more.
-	messageStart = regexp.MustCompile(`(?m)^    [\w.-]+\.(?:go|s):\d+: (.*)`)
+	// messageStart matches the first line of what a test has logged or reported. It may follow other output.
+	messageStart = regexp.MustCompile(`    [\w.-]+\.(?:go|s):\d+: (.*)`)
 	// isNote matches the messages that are known not to be failures.
 	isNote = matchAny(`^(promise|figure): `, `^DOMINION_SEED=`, `^the end of the log`, `^what systemd said`)
 	// hasCrash matches what the runtime prints about a bug.
@@ -64,6 +66,9 @@ func (r *result) messages() []string {
 	}
 	return lines
 }
+
+// complaints returns the messages that may be errors.
+func (r *result) complaints() []string { return slices.DeleteFunc(r.messages(), isNote) }
 
 // A cost is what a process took. Its CPU time includes the descendants that it waited for.
 type cost struct {
@@ -92,7 +97,7 @@ func collectOutcome(title string, cmd *exec.Cmd, observe func(event)) *outcome {
 	var stderr bytes.Buffer
 	events, stdout := io.Pipe()
 	cmd.Stdout, cmd.Stderr = stdout, &stderr
-	cmd.WaitDelay = 10 * time.Second
+	cmd.WaitDelay = outputDelay
 
 	o, began := new(outcome), time.Now()
 	go func() { // readEvents waits for it.
@@ -142,9 +147,26 @@ func (o *outcome) requireResults(tests []test) {
 	for _, t := range tests {
 		ran := slices.ContainsFunc(o.results, func(r *result) bool { return r.name == t.name })
 		if o.err == nil && !ran && !strings.HasPrefix(t.name, "Example") {
-			o.err = fmt.Errorf("%s did not run; check the build tags of its file", t)
+			o.err = fmt.Errorf("%s did not run; check its build tags and TestMain", t)
 		}
 	}
+}
+
+// requirePasses turns the success of a repetition into a failure if it has skipped what failed before.
+func (o *outcome) requirePasses(before []*result) {
+	for _, first := range before {
+		passed := slices.ContainsFunc(o.results, func(r *result) bool { return r.name == first.name && r.action == pass })
+		if o.err == nil && !passed {
+			o.err = fmt.Errorf("%s was skipped when it was repeated", first.name)
+		}
+	}
+}
+
+// causes returns the failures that are not merely those of a test below them.
+func (o *outcome) causes() []*result {
+	return slices.DeleteFunc(o.failures(), func(r *result) bool {
+		return o.hasFailedBelow(r) && len(r.complaints()) == 0 && !hasCrash(r.output.String())
+	})
 }
 
 func (o *outcome) failures() []*result {
@@ -173,7 +195,7 @@ func (o *outcome) onlyTimedOut() bool {
 		if r.action != fail || hasCrash(r.output.String()) {
 			return false
 		}
-		complaints := slices.DeleteFunc(r.messages(), isNote)
+		complaints := r.complaints()
 		if len(complaints) == 0 && !o.hasFailedBelow(r) {
 			return false
 		}

@@ -93,19 +93,17 @@ func (r *report) addOutcome(o *outcome) {
 	defer r.mu.Unlock()
 
 	if o.verdict() == fail {
-		fmt.Print(o.stray)
-	}
-	if o.err != nil && len(o.failures()) == 0 {
-		r.addFailure(o.title + ": " + o.err.Error())
+		printFailures(o)
+		for _, res := range o.causes() {
+			r.addFailure(describeFailure(o, res))
+		}
+		if len(o.causes()) == 0 {
+			r.addFailure(o.title + ": " + o.err.Error())
+		}
 	}
 	for _, res := range o.results {
 		switch {
-		case res.failed():
-			fmt.Print(res.output.String())
-			if !o.hasFailedBelow(res) {
-				r.addFailure(describeFailure(res))
-			}
-		case res.name == "", res.action == pause:
+		case res.failed(), res.name == "", res.action == pause:
 		case res.action == skip:
 			r.addSkip(res)
 		default:
@@ -121,10 +119,18 @@ func (r *report) addRepetition(first *outcome) {
 	defer r.mu.Unlock()
 
 	r.repeated++
-	for _, res := range first.failures() {
-		fmt.Print(res.output.String())
-		if !first.hasFailedBelow(res) {
-			r.problems = append(r.problems, "REPEATED "+describeFailure(res))
+	printFailures(first)
+	for _, res := range first.causes() {
+		r.problems = append(r.problems, "REPEATED "+describeFailure(first, res))
+	}
+}
+
+// printFailures prints the output of the failed tests. If none has failed, the reason is outside the tests.
+func printFailures(o *outcome) {
+	fmt.Print(o.stray)
+	for _, res := range o.results {
+		if res.failed() || res.name == "" && len(o.failures()) == 0 {
+			fmt.Print(res.output.String())
 		}
 	}
 }
@@ -172,10 +178,13 @@ func (r *report) addSkip(res *result) {
 var givesReason = matchAny(`FAIL: testdata/`, `"reason": `)
 
 // describeFailure returns the name of a test with the beginning of its complaints.
-func describeFailure(res *result) string {
+func describeFailure(o *outcome, res *result) string {
 	const maxLines, linesPerMessage = 12, 6
 
 	lines, left := []string{res.title()}, 0
+	if res.action != fail {
+		lines[0] += fmt.Sprint(": it did not finish: ", cmp.Or(o.err, errors.New("exit status 0")))
+	}
 	for line := range strings.SplitSeq(res.output.String(), "\n") {
 		message := messageStart.FindStringSubmatch(line)
 		switch {
