@@ -10,8 +10,7 @@ RELEASES = ae6d57e 428b84a 77fadbc
 export CGO_ENABLED = 0
 export GOFLAGS := $(sort $(shell GOTOOLCHAIN=local $(GO) env GOFLAGS 2>/dev/null || true) -trimpath)
 
-# make shake sets these four.
-TEST_PACKAGES = test-packages
+# make shake sets these three.
 BIN = bin
 TAGS =
 OVERLAY =
@@ -26,6 +25,7 @@ export DOMINION_ONLY = $(value ONLY)
 RUNNER = DOMINION_PROGRAMS='$(abspath $(BIN))' DOMINION_BOOT_KERNEL='$(BOOT)/kernel' \
   DOMINION_TAGS='$(TAGS)' DOMINION_OVERLAY='$(OVERLAY)' tools/testrun.sh $@
 RUN = $(RUNNER) -overlay '$(OVERLAY)'
+LIST_TESTS = $(GO) run ./internal/repotest/runner list
 # Unit tests often wait for a timer, so more of them run at once than there are cores.
 UNIT_FLAGS = -p $$((2 * $(CORES))) -parallel $$((2 * $(CORES)))
 
@@ -103,14 +103,15 @@ endif
 ## test-system: the tests that need root or other programs, which it installs (ONLY=REGEXP chooses by file or name)
 .PHONY: test-system
 test-system: check-root setup setup-boot
-	@echo "test-system: build the programs and packages"
-	@$(MAKE) -s -j$(CORES) $(TEST_PACKAGES) $(PROGRAMS)
+	@echo "test-system: build the programs"
+	@tests=$$($(LIST_TESTS)) && \
+	  $(MAKE) -s -j$(CORES) $$(case $$tests in (*' packaging/'*) echo test-packages ;; esac) $(PROGRAMS)
 	@$(RUNNER)
 
 ## list-tests: each test with its tier and its part of the night (ONLY=REGEXP)
 .PHONY: list-tests
 list-tests:
-	@$(GO) run ./internal/repotest/runner list
+	@$(LIST_TESTS)
 
 ## ci: lint, test and test-system, also after a failure, and then their summaries
 .PHONY: ci
@@ -147,7 +148,7 @@ check-root:
 # Only the night builds packages for the other architecture and for macOS.
 .PHONY: test-packages
 test-packages: setup build
-	@$(MAKE) -s -o build packages DIST=.test/dist $(if $(DOMINION_NIGHT),,ARCHS=$$($(GO) env GOARCH) MACOS=)
+	@$(MAKE) -s -o build -o check-go packages DIST=.test/dist $(if $(DOMINION_NIGHT),,ARCHS=$$($(GO) env GOARCH) MACOS=)
 
 ## manual: follow the manual on fresh systems, and write changed output into its pages (when root)
 .PHONY: manual
@@ -208,7 +209,7 @@ shake: setup
 	@rm -rf .test/shake/src && mkdir -p .test/shake/src
 	@$(GO) run ./internal/shake/overlay $(CURDIR)/.test/shake/src >.test/shake/overlay.json \
 	  $$($(GO) list -deps -f '{{if and .Module .Module.Main}}{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}{{end}}' ./cmd/...)
-	@$(MAKE) --no-print-directory -k test test-system TEST_PACKAGES= ONLY='^[^p]' \
+	@$(MAKE) --no-print-directory -k test test-system ONLY='^[^p]' \
 	  TAGS=shake BIN=.test/shake OVERLAY=.test/shake/overlay.json
 
 ## soak: 200 machines, 20 orders, and 40 by the map, while everything breaks (DOMINION_SEED repeats a run)
@@ -263,6 +264,10 @@ generate:
 	$(GO) test ./internal/builtin -count=1 -update
 	$(GO) test ./internal/overlord/settings -run TestConfigurationPage -count=1 -update
 	$(GO) test ./internal/overlord/access -run TestRightsPage -count=1 -update
+
+.DEFAULT:
+	@echo "There is no target $@; make help and make night-parts list them." >&2; exit 2
+Makefile: ;
 
 ## help: this list
 .PHONY: help

@@ -4,7 +4,9 @@
 # them: neighbours in the tree first, and among those the most direct importers. Lines are short because
 # go test -failfast still builds all of its packages.
 set -eu
+git rev-parse -q --verify HEAD >/dev/null 2>&1 || { echo "make quick needs a git checkout; run make test" >&2; exit 1; }
 files=$(git diff --name-only --no-renames HEAD && git ls-files --others --exclude-standard)
+[ -n "$files" ] || git rev-parse -q --verify HEAD^ >/dev/null || files=go.mod # In a shallow clone everything is new.
 [ -n "$files" ] || files=$(git show --name-only --no-renames --format= --first-parent HEAD)
 module=$(${GO:-go} list -m)
 packages=$(${GO:-go} list -e -f 'package {{.ImportPath}} {{join .Imports " "}}
