@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -37,8 +38,9 @@ func runJobs(ctx context.Context, r *report, jobs []job) error {
 	}
 
 	timedOut := make([]*outcome, len(jobs))
-	schedule(ctx, len(jobs), runtime.GOMAXPROCS(0), newIdleMeter(), func(i int) {
-		o := run(jobs[i], fmt.Sprintf("[%d/%d]", i+1, len(jobs)))
+	var begun atomic.Int64
+	schedule(ctx, jobs, runtime.GOMAXPROCS(0), newIdleMeter(), func(i int) {
+		o := run(jobs[i], fmt.Sprintf("[%d/%d]", begun.Add(1), len(jobs)))
 		if jobs[i].tests[0].tier != unitTier && o.onlyTimedOut() {
 			timedOut[i] = o
 		} else {

@@ -28,9 +28,11 @@ var isExemptFromRace = matchAny(
 	`/cost_test\.go `,
 )
 
-// isLong matches the tests that begin first, so that no core waits for them at the end.
-var isLong = matchAny(
-	`^packaging/`, ` TestBoot`, `^internal/systemtest/(years|waiting|upgrade|tree|evil|networks|wrongclock|teams)`,
+// isHeavy matches the system tests that have dozens of processes, or a machine or a browser. At most one of them runs
+// for each core. They begin first, so that no core waits for them at the end.
+var isHeavy = matchAny(
+	`^packaging/`, ` TestBoot`, `^internal/console/`, `^internal/fleettest/survive`,
+	`^internal/systemtest/(years|waiting|tree|evil|random|wrongclock)`,
 )
 
 // nightParts divides all tests among the parts of make night. A test belongs to the first part that matches it.
@@ -73,6 +75,8 @@ type job struct {
 	tests []test
 }
 
+func (j job) isHeavy() bool { return j.tests[0].tier != unitTier && isHeavy(j.tests[0].String()) }
+
 func (j job) title() string {
 	title := j.dir
 	if len(j.tests) == 1 {
@@ -96,20 +100,20 @@ func chooseBinary(target string, t test) (binary, bool) {
 
 // planJobs returns the jobs of a make target, in the order in which they begin.
 func planJobs(target string, tests []test) []job {
-	var long, units, others []job
+	var heavy, units, others []job
 	for _, t := range tests {
 		b, chosen := chooseBinary(target, t)
 		switch {
 		case !chosen:
 		case t.tier == unitTier:
 			units = addUnitTest(units, b, t)
-		case isLong(t.String()):
-			long = append(long, job{b, []test{t}})
+		case isHeavy(t.String()):
+			heavy = append(heavy, job{b, []test{t}})
 		default:
 			others = append(others, job{b, []test{t}})
 		}
 	}
-	return slices.Concat(long, units, others)
+	return slices.Concat(heavy, units, others)
 }
 
 func addUnitTest(jobs []job, b binary, t test) []job {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -16,34 +17,47 @@ const (
 	minIdleCores = 0.2
 )
 
-// schedule calls run for the jobs 0 to n-1, and returns when all calls have. One job for each core always runs.
-// Many tests mostly wait, so more jobs begin while the machine has idle time. idleCores returns the number of
-// cores that were idle since its last call.
-func schedule(ctx context.Context, n, cores int, idleCores func() float64, run func(i int)) {
-	done := make(chan struct{})
+// schedule calls run with the index of each job, and returns when all calls have. One job runs for each core. Many
+// tests mostly wait, so more jobs begin while the machine has idle time, but no more heavy ones than there are cores.
+// idleCores returns the number of cores that were idle since its last call.
+func schedule(ctx context.Context, jobs []job, cores int, idleCores func() float64, run func(i int)) {
+	done := make(chan int)
 	ticker := time.NewTicker(idleInterval)
 	defer ticker.Stop()
 
-	running := 0
-	for i := 0; i < n && ctx.Err() == nil; {
+	var waiting []int
+	weights := make([]int, len(jobs)) // A heavy job has 1.
+	for i, j := range jobs {
+		waiting = append(waiting, i)
+		if j.isHeavy() {
+			weights[i] = 1
+		}
+	}
+
+	running, heavy := 0, 0
+	for len(waiting) > 0 && ctx.Err() == nil {
+		next := slices.IndexFunc(waiting, func(i int) bool { return heavy+weights[i] <= cores })
 		if running >= cores {
 			select {
-			case <-done:
+			case i := <-done:
 				running--
+				heavy -= weights[i]
 				continue
 			case <-ticker.C:
 			}
-			if idleCores() < minIdleCores || running >= maxJobsPerCore*cores {
+			if idleCores() < minIdleCores || running >= maxJobsPerCore*cores || next < 0 {
 				continue
 			}
 		}
 
-		go func(i int) {
-			run(i)
-			done <- struct{}{}
-		}(i)
+		i := waiting[next]
+		waiting = slices.Delete(waiting, next, next+1)
 		running++
-		i++
+		heavy += weights[i]
+		go func() {
+			run(i)
+			done <- i
+		}()
 	}
 
 	for range running {

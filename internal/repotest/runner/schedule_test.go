@@ -2,23 +2,32 @@ package main
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
+// newJobs returns 30 jobs, of which the first ones are heavy.
+func newJobs(heavy int) []job {
+	return slices.Concat(
+		slices.Repeat([]job{{tests: []test{{file: "packaging/a_test.go", tier: systemTier}}}}, heavy),
+		slices.Repeat([]job{{tests: []test{{file: "call/a_test.go", tier: systemTier}}}}, 30-heavy))
+}
+
 func TestJobsAreLimitedByCoresAndIdleTime(t *testing.T) {
 	for _, tt := range []struct {
-		name       string
-		cores      int
-		coresOfJob float64
-		want       int64
+		name         string
+		cores, heavy int
+		coresOfJob   float64
+		want         int64
 	}{
-		{"busy jobs", 2, 1, 2},
-		{"busy jobs on more cores", 8, 1, 8},
-		{"half busy jobs", 2, 0.5, 4},
-		{"waiting jobs", 2, 0, 2 * maxJobsPerCore},
+		{"busy jobs", 2, 0, 1, 2},
+		{"busy jobs on more cores", 8, 0, 1, 8},
+		{"half busy jobs", 2, 0, 0.5, 4},
+		{"waiting jobs", 2, 0, 0, 2 * maxJobsPerCore},
+		{"waiting jobs, all but three heavy", 2, 27, 0, 2 + 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var running, finished atomic.Int64
@@ -29,7 +38,7 @@ func TestJobsAreLimitedByCoresAndIdleTime(t *testing.T) {
 				}
 			})
 
-			schedule(t.Context(), 30, tt.cores, idle, func(int) {
+			schedule(t.Context(), newJobs(tt.heavy), tt.cores, idle, func(int) {
 				running.Add(1)
 				time.Sleep(time.Minute)
 				running.Add(-1)
@@ -47,7 +56,7 @@ func TestInterruptionStartsNoFurtherJob(t *testing.T) {
 	defer interrupt()
 
 	started := 0
-	schedule(ctx, 5, 1, func() float64 { return 0 }, func(int) {
+	schedule(ctx, newJobs(0), 1, func() float64 { return 0 }, func(int) {
 		started++
 		interrupt()
 	})
