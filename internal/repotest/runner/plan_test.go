@@ -61,7 +61,8 @@ func TestMakeFindsEveryTaggedTest(t *testing.T) {
 		t.Fatal(err)
 	}
 	var parts []string
-	for part := range strings.FieldsSeq(regexp.MustCompile(`(?m)^NIGHT_TESTS = (.*\\\n)*.*`).FindString(string(makefile))) {
+	definition := regexp.MustCompile(`(?m)^NIGHT_TESTS = (.*\\\n)*.*`).FindString(string(makefile))
+	for part := range strings.FieldsSeq(definition) {
 		if part[0] >= 'a' {
 			parts = append(parts, "night-"+part)
 		}
