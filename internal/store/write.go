@@ -115,6 +115,9 @@ func (w *writer) run(ctx context.Context) {
 		select {
 		case first, ok := <-queue:
 			if !ok {
+				// SQLite completes its file only when the last connection closes, and a reader may linger.
+				w.wiped = false
+				w.wipeLog(context.WithoutCancel(ctx))
 				w.leave()
 				return
 			}
