@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -177,6 +178,7 @@ func (f *queryFlags) client(ctx context.Context) (*confd.Client, error) {
 
 // addresses resolves the peers that are given by name. Commas or blanks separate peers.
 func addresses(ctx context.Context, peers []string) (out []string, err error) {
+	localhost := netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	for _, p := range input.List(strings.Join(peers, ",")) {
 		if a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(p, "["), "]")); err == nil {
 			out = append(out, a.String())
@@ -192,7 +194,9 @@ func addresses(ctx context.Context, peers []string) (out []string, err error) {
 		if err != nil {
 			return nil, cli.Usagef("--peers %s: not an IP address, and not a host name that resolves (%v)", p, err)
 		}
-		out = append(out, found[0].Unmap().String())
+		// A server that listens on localhost takes its IPv4 address, which the resolver lists second.
+		loopback := slices.IndexFunc(found, func(a netip.Addr) bool { return a.Unmap() == localhost })
+		out = append(out, found[max(loopback, 0)].Unmap().String())
 	}
 	return out, nil
 }
