@@ -171,11 +171,11 @@ func (a *App) install(ctx context.Context, f *installFlags, words []string) erro
 	r := &installRun{a: a, flags: f, view: &installView{a: a, bar: a.Bar(), hosts: hosts, interrupt: interrupt}}
 	in := &ssh.Installer{Args: f.sshArgs(), ConnectTimeout: f.connectTimeout, Timeout: f.timeout, Script: r.script}
 	in.Invoker = ssh.InvokerOf(a.Getenv)
-	if in.Program, err = exec.LookPath("ssh"); err != nil {
-		return errors.New("the ssh program is missing; install OpenSSH's client")
-	}
 	if in.Password, err = r.password(); err != nil {
 		return err
+	}
+	if in.Program, err = exec.LookPath("ssh"); err != nil {
+		return errors.New("the ssh program is missing; install OpenSSH's client")
 	}
 	if r.conn, err = a.Dial(ctx); err != nil {
 		return err
