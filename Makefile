@@ -91,6 +91,7 @@ demo: check-go
 ## test: unit tests, command scripts and small fleets; needs only Go, git and make
 .PHONY: test
 test: check-go
+	@[ -z "$$DOMINION_ONLY" ] || echo "test: ONLY chooses system tests; for one unit test, use go test -run" >&2
 	@echo "test: building and running; an empty build cache adds several minutes"
 ifeq ($(shell uname),Linux)
 	@$(RUN) -tags '$(TAGS)' $(UNIT_FLAGS) $(SLOWEST) ./...

@@ -127,6 +127,7 @@ func TestSkipForAMissingToolIsFound(t *testing.T) {
 	for reason, missing := range map[string]bool{
 		"SKIPPED: python3 is not installed":                            true,
 		`SKIPPED TestRoot: exec: "rpm": executable file not found`:     true,
+		"SKIPPED TestX: it needs root and debootstrap":                 true,
 		"softhsm2 is missing":                                          true,
 		"SKIPPED TestX: it needs root, to make a network namespace":    false,
 		"SKIPPED TestX/Vlan: this kernel has no tagged networks: none": false,

@@ -149,9 +149,10 @@ func (r *report) addPass(res *result) {
 	}
 }
 
-// isBeyondSetup matches the reasons for a skip that tools/setup.sh cannot remove.
+// isBeyondSetup matches the reasons for a skip that tools/setup.sh cannot remove. A reason that names root is
+// none of them: these tests run as root, so the tool beside it is missing.
 var isBeyondSetup = matchAny(
-	`\broot\b`, `this kernel`, `in the kernel`, `this machine`, `this host`, `cgroup`, `namespace`, `file system`,
+	`this kernel`, `in the kernel`, `this machine`, `this host`, `cgroup`, `namespace`, `file system`,
 	`pseudo-terminals`, `IPv6`, `CAP_NET_RAW`, `micromamba`,
 )
 
