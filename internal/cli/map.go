@@ -71,7 +71,7 @@ func (f *MapBuildFlags) On(cmd *cobra.Command) {
 		fl.BoolVarP(&f.onlyAlive, "only-alive", short, false, "the same as --onlyalive")
 		fl.Lookup("only-alive").Hidden, short = true, ""
 	}
-	fl.BoolVarP(&f.onlyAlive, "onlyalive", short, false, "leave out machines and sub-overlords that do not answer")
+	fl.BoolVarP(&f.onlyAlive, "onlyalive", short, false, "ping all machines, and leave out those that do not answer")
 	fl.BoolVarP(&f.Verbose, "verbose", "v", false, "show each step")
 	fl.VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's answer")
 }
@@ -136,7 +136,8 @@ interrupted build leaves the old map.
 
 A sub-overlord that does not answer appears without machines. --append keeps its
 machines from the old map, and --onlyalive leaves it out. With both, the answers
-are added to the old map.
+are added to the old map. --onlyalive also pings each machine, and waits 5
+seconds or half of --timeout, whichever is less.
 
 A name that two machines with different keys share is reported and not routed. A
 sub-overlord that appears below itself is cut off.

@@ -226,3 +226,17 @@ func TestFleetMapConflict(t *testing.T) {
 	}
 	fm.run("-v", "-a", "-o", "-t", "10", "--copy", filepath.Join("nosuch", "map")).exits(0).prints("asking this overlord", "wrote ").tells("no copy for Func")
 }
+
+// A machine that hangs keeps its session for a while, as after a power cut.
+func TestFleetOnlyAliveLeavesOutHungMachine(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	hung := s.named("hung")
+	s.await(2)
+	hung.signal(syscall.SIGSTOP)
+	defer hung.signal(syscall.SIGCONT)
+
+	c := s.root.run("map", "build", "--onlyalive", "-v").exits(0)
+	s.wantMap("--onlyalive", "---\nm01: {}\n")
+	c.prints("hung did not answer")
+}

@@ -138,7 +138,11 @@ func (b *mapBuild) say(warning bool, format string, args ...any) {
 
 // run builds the map and writes it, unless this is a dry run.
 func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, error) {
-	m, err := delegation.Build(ctx, b.rt.Probe, delegation.Options{
+	probe := b.rt.Probe
+	if b.req.OnlyAlive {
+		probe = b.rt.NewPingingProbe(func(text string) { b.say(true, "%s", text) })
+	}
+	m, err := delegation.Build(ctx, probe, delegation.Options{
 		Name: b.rt.Config.Name, Fingerprint: pki.FingerprintOf(b.rt.Keys.Server.Load().Leaf), Timeout: time.Duration(min(b.req.TimeoutMs, 1<<40)) * time.Millisecond,
 		Observe: func(e delegation.Event) { b.say(false, "%s", e) },
 	})
@@ -147,6 +151,11 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	}
 	conflicts := delegation.Conflicts(m) // before OnlyAlive: silent machines count too
 	if b.req.OnlyAlive {
+		for path, n := range m.All() {
+			if n.Life == delegation.Silent && !n.Overlord { // Build has reported the overlords.
+				b.say(false, "%s did not answer: %s", path, n.Problem)
+			}
+		}
 		m = delegation.OnlyAlive(m)
 		b.say(false, "left out what did not answer")
 	}

@@ -49,7 +49,13 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 
 // Map returns the map of the machines below this overlord; with alive, only those that are alive.
 func (h parentHandler) Map(ctx context.Context, alive bool) (delegation.Map, error) {
-	m, err := delegation.Build(ctx, h.l.Routes.Probe, delegation.Options{Name: h.l.Config.Name, Fingerprint: pki.FingerprintOf(h.l.Keys.Server.Load().Leaf)})
+	probe := h.l.Routes.Probe
+	if alive {
+		probe = h.l.Routes.NewPingingProbe(func(text string) { h.l.Log.Warn("machines not pinged", "why", text) })
+	}
+	m, err := delegation.Build(ctx, probe, delegation.Options{
+		Name: h.l.Config.Name, Fingerprint: pki.FingerprintOf(h.l.Keys.Server.Load().Leaf),
+	})
 	if err == nil && alive {
 		m = delegation.OnlyAlive(m)
 	}
