@@ -23,3 +23,15 @@ class ProgrammerError(GenericError):
 
 class ConfdClientError(GenericError):
     """A confd request cannot be sent."""
+
+
+class ConfdMagicError(GenericError, ValueError):
+    """A datagram does not begin as those of confd do."""
+
+
+class SignatureError(GenericError, ValueError):
+    """A datagram is not signed with the cluster's key."""
+
+
+class UdpDataSizeError(GenericError):
+    """A datagram is too large to be sent."""

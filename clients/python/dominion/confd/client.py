@@ -1,4 +1,7 @@
-"""A confd client with the methods and error texts of Ganeti's."""
+"""A confd client with the methods and error texts of Ganeti's.
+
+Subclasses and tests use the members with an underscore too, and replace this module's time and ConfdAsyncUDPClient.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +10,16 @@ import os
 import random
 import socket
 import time
-import weakref
 from dataclasses import dataclass, field
 from logging import Logger
 from pathlib import Path
+from time import monotonic
 from typing import Any
 
 from dominion import constants
 from dominion.confd import wire
 from dominion.confd.callbacks import (
+    CONFD_UPCALL_TYPES,
     UPCALL_EXPIRE,
     UPCALL_REPLY,
     Callback,
@@ -25,12 +29,15 @@ from dominion.confd.callbacks import (
     StoreResultCallback,
     checked,
 )
+from dominion.confd.channel import ConfdAsyncUDPClient
 from dominion.confd.wire import ConfdClientRequest
-from dominion.errors import ConfdClientError, ProgrammerError
+from dominion.errors import ConfdClientError, ProgrammerError, UdpDataSizeError
 
 __all__ = [
+    "CONFD_UPCALL_TYPES",
     "UPCALL_EXPIRE",
     "UPCALL_REPLY",
+    "ConfdAsyncUDPClient",
     "ConfdClient",
     "ConfdClientRequest",
     "ConfdCountingCallback",
@@ -42,15 +49,15 @@ __all__ = [
 
 
 @dataclass
-class _Open:
+class _Request:
     request: ConfdClientRequest
     args: object
-    expiry: float  # by the monotonic clock
-    asked: int
-    answered: set[str] = field(default_factory=set)
+    expiry: float  # It is a value of time.time().
+    sent: frozenset[str]
+    rcvd: set[str] = field(default_factory=set)
 
 
-def _family(peers: list[str]) -> socket.AddressFamily:
+def _find_family(peers: list[str]) -> socket.AddressFamily:
     versions = set()
     for peer in peers:
         try:
@@ -85,12 +92,16 @@ class ConfdClient:
     ) -> None:
         self._callback = checked(callback)
         self.UpdatePeerList(peers)
-        self._key = hmac_key.encode() if isinstance(hmac_key, str) else hmac_key
-        self._port = port or _default_port()
+        self._SetPeersAddressFamily()
+        self._hmac_key = hmac_key
+        self._confd_port = port or _default_port()
         self._logger = logger
-        self._open: dict[str, _Open] = {}
-        self._socket = socket.socket(_family(peers), socket.SOCK_DGRAM)
-        weakref.finalize(self, self._socket.close)
+        self._requests: dict[str, _Request] = {}
+        self._socket = ConfdAsyncUDPClient(self, self._family)
+
+    def close(self) -> None:
+        """Close the socket. asyncore.loop() returns when it has none left."""
+        self._socket.close()
 
     def fileno(self) -> int:
         """Return the socket, for select or asyncio. Call ReceiveReply(0) when it is readable."""
@@ -102,6 +113,22 @@ class ConfdClient:
             raise ProgrammerError("peers must be a list")
         self._peers = peers.copy()
 
+    def _SetPeersAddressFamily(self) -> None:
+        self._family = _find_family(self._peers)
+
+    def _encode_key(self) -> bytes:
+        return self._hmac_key.encode() if isinstance(self._hmac_key, str) else self._hmac_key
+
+    def _PackRequest(self, request: ConfdClientRequest, now: float | None = None) -> bytes:
+        """Return a request's datagram. Candidates compare now with their own clocks."""
+        salt = str(int(time.time() if now is None else now))
+        return wire.pack(self._encode_key(), salt, request.ToDict())
+
+    def _UnpackReply(self, payload: bytes) -> tuple[wire.ConfdReply, str]:
+        """Return a reply and its salt. Raise ConfdMagicError, SignatureError or another ValueError."""
+        salt, reply = wire.unpack(self._encode_key(), payload)
+        return reply, salt
+
     def SendRequest(
         self, request: ConfdClientRequest, args: object = None, coverage: int = 0, async_: bool = True, **old: bool
     ) -> None:
@@ -111,77 +138,81 @@ class ConfdClient:
         known = len(self._peers)
         coverage = {0: min(known, constants.CONFD_DEFAULT_REQ_COVERAGE), -1: known}.get(coverage, coverage)
         self.ExpireRequests()
-        datagram = wire.pack(self._key, str(int(time.time())), request.ToDict())
         for wrong, text in (
             (coverage > known, "Not enough MCs known to provide the desired coverage"),
             (not request.rsalt, "Missing request rsalt"),
-            (request.rsalt in self._open, "Duplicate request rsalt"),
+            (request.rsalt in self._requests, "Duplicate request rsalt"),
             (request.type not in constants.CONFD_REQS, "Invalid request type"),
-            (len(datagram) > constants.MAX_UDP_DATA_SIZE, "Request too big"),
         ):
             if wrong:
                 raise ConfdClientError(text)
-        targets = set(random.sample(self._peers, known)[:coverage])
-        expiry = time.monotonic() + constants.CONFD_CLIENT_EXPIRE_TIMEOUT
-        self._open[request.rsalt] = _Open(request, args, expiry, len(targets))
-        self._socket.settimeout(None)
+
+        now = time.time()
+        targets = frozenset(random.sample(self._peers, known)[:coverage])
+        datagram = self._PackRequest(request, now=now)
+        self._requests[request.rsalt] = _Request(request, args, now + constants.CONFD_CLIENT_EXPIRE_TIMEOUT, targets)
+        try:
+            self._send_datagram(datagram, targets)
+        except UdpDataSizeError:
+            del self._requests[request.rsalt]
+            raise ConfdClientError("Request too big") from None
+        if not old.get("async", async_):
+            self.FlushSendQueue()
+
+    def _send_datagram(self, datagram: bytes, targets: frozenset[str]) -> None:
         for target in targets:
             try:
-                self._socket.sendto(datagram, (target, self._port))
+                self._socket.enqueue_send(target, self._confd_port, datagram)
             except OSError as e:  # the others may still make a quorum
                 if self._logger:
                     self._logger.warning("request not sent to %s: %s", target, e)
 
     def FlushSendQueue(self) -> None:
-        """Do nothing: SendRequest has sent everything."""
+        """Send what a replaced socket has queued. The usual one sends at once."""
+        while self._socket.writable():
+            self._socket.handle_write()
 
     def ExpireRequests(self) -> None:
         """Forget the requests whose time is over, and tell the callback of each."""
-        now = time.monotonic()
-        for salt in [salt for salt, entry in self._open.items() if entry.expiry <= now]:
-            if entry := self._open.pop(salt, None):  # the callback may have come here again
+        now = time.time()
+        for salt in [salt for salt, entry in self._requests.items() if entry.expiry <= now]:
+            if entry := self._requests.pop(salt, None):  # the callback may have come here again
                 self._tell(salt, UPCALL_EXPIRE, entry)
 
-    def _tell(self, salt: str, kind: int, entry: _Open, **server: Any) -> None:
+    def _tell(self, salt: str, kind: int, entry: _Request, **server: Any) -> None:
         self._callback(ConfdUpcallPayload(salt, kind, entry.request, extra_args=entry.args, client=self, **server))
 
     def HandleResponse(self, payload: bytes, ip: str, port: int) -> None:
         """Give a datagram to the callback if it is a signed reply to an open request."""
         try:
-            salt, reply = wire.unpack(self._key, payload)
+            reply, salt = self._UnpackReply(payload)
         except ValueError as e:
             if self._logger:
                 self._logger.debug("datagram from %s dropped: %s", ip, e)
         else:
-            if entry := self._open.get(salt):
-                entry.answered.add(ip)
+            if entry := self._requests.get(salt):
+                entry.rcvd.add(ip)
                 self._tell(salt, UPCALL_REPLY, entry, server_reply=reply, server_ip=ip, server_port=port)
         self.ExpireRequests()
 
     def ReceiveReply(self, timeout: float | None = 1) -> bool:
         """Wait for one datagram and handle it. Return whether one came."""
-        self._socket.settimeout(timeout)
-        try:
-            payload, sender = self._socket.recvfrom(1 << 16)
-        except (socket.timeout, BlockingIOError):
-            return False
-        self.HandleResponse(payload, sender[0], sender[1])
-        return True
+        return self._socket.process_next_packet(timeout=timeout)
 
     @staticmethod
-    def _NeededReplies(asked: int) -> int:
-        return min(asked, asked // 2 + 1)
+    def _NeededReplies(peer_cnt: int) -> int:
+        return min(peer_cnt, peer_cnt // 2 + 1)
 
     def WaitForReply(self, salt: str, timeout: float = constants.CONFD_CLIENT_EXPIRE_TIMEOUT) -> tuple[bool, int, int]:
         """Wait for replies of a majority. Return whether time ran out, how many were asked, and how many replied."""
-        deadline = time.monotonic() + timeout
-        if entry := self._open.get(salt):
+        deadline = monotonic() + timeout
+        if entry := self._requests.get(salt):
             entry.expiry += timeout
-        while entry := self._open.get(salt):
-            left = deadline - time.monotonic()
-            missing = len(entry.answered) < self._NeededReplies(entry.asked)
+        while entry := self._requests.get(salt):
+            left = deadline - monotonic()
+            missing = len(entry.rcvd) < self._NeededReplies(len(entry.sent))
             if not missing or left <= 0:
-                return missing, entry.asked, len(entry.answered)
+                return missing, len(entry.sent), len(entry.rcvd)
             self.ReceiveReply(left)
         return True, 0, 0
 

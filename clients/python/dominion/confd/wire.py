@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from dominion import constants
-from dominion.errors import ConfdClientError
+from dominion.errors import ConfdClientError, ConfdMagicError, SignatureError
 
 MAGIC = constants.CONFD_MAGIC_FOURCC_BYTES
 
@@ -48,6 +48,18 @@ class ConfdReply:
         return asdict(self)
 
 
+def PackMagic(payload: bytes) -> bytes:
+    """Return a datagram: the four bytes that mark the protocol, and the payload."""
+    return MAGIC + payload
+
+
+def UnpackMagic(payload: bytes) -> bytes:
+    """Return a datagram without the four bytes that mark the protocol."""
+    if not payload.startswith(MAGIC):
+        raise ConfdMagicError("no confd datagram")
+    return payload[len(MAGIC) :]
+
+
 def _signature(key: bytes, salt: str, message: str) -> str:
     return hmac.digest(key, (salt + message).encode(), "sha1").hex()
 
@@ -55,17 +67,15 @@ def _signature(key: bytes, salt: str, message: str) -> str:
 def pack(key: bytes, salt: str, members: object) -> bytes:
     """Return a signed datagram."""
     message = json.dumps(members)
-    return MAGIC + json.dumps({"msg": message, "salt": salt, "hmac": _signature(key, salt, message)}).encode()
+    return PackMagic(json.dumps({"msg": message, "salt": salt, "hmac": _signature(key, salt, message)}).encode())
 
 
 def unpack(key: bytes, datagram: bytes) -> tuple[str, ConfdReply]:
     """Return the salt and the reply. Raise ValueError for anything else."""
-    if not datagram.startswith(MAGIC):
-        raise ValueError("no confd datagram")
     try:
-        outer = json.loads(datagram[len(MAGIC) :])
+        outer = json.loads(UnpackMagic(datagram))
         if not hmac.compare_digest(outer["hmac"].lower(), _signature(key, outer["salt"], outer["msg"])):
-            raise ValueError("wrong signature")
+            raise SignatureError("wrong signature")
         inner = json.loads(outer["msg"])
         numbers = {name: int(inner[name]) for name in ("protocol", "status", "serial")}
         return outer["salt"], ConfdReply(answer=inner.get("answer"), **numbers)
