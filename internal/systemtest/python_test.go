@@ -68,7 +68,7 @@ func TestFleetPythonConfd(t *testing.T) {
 	_, token := top.token("sub.token", "--role", "overlord", "--name", "sub")
 	sub, flags := top.below("sub", "--token-file", token)
 	q := quorumOf(sub, 3, flags...)
-	for _, script := range glob(t, modules+"/tests/ganeti_*.py", 3) {
+	for _, script := range glob(t, modules+"/tests/ganeti_*.py", 5) {
 		prints := func(modules, script string) string {
 			return q.python(modules).run(script, q.file, strconv.Itoa(q.port), q.addresses(q.names...)).exits(0).prints("m01").out.String()
 		}
@@ -107,4 +107,46 @@ func TestFleetFuncMapFile(t *testing.T) {
 	build("", fresh)
 	os.WriteFile(lib+"/func/map", []byte("["), 0o644)
 	build("-a", fresh).tells("the fresh one replaces it")
+}
+
+// A script reaches a machine that is newer than Func's file, and two fleets on one host never share a map.
+func TestFleetPythonUsesItsOverlordsMap(t *testing.T) {
+	t.Parallel()
+	if os.Getuid() != 0 {
+		t.Skip("SKIPPED: a mount namespace needs root")
+	}
+	first, second := startSite(t, program.Today(t), 1), newSite(t, program.Today(t))
+	second.up("--autosign", "other*")
+	second.minion("other1")
+	second.await(1)
+	lib, bin := t.TempDir(), t.TempDir()
+	first.root.run("links", bin).exits(0)
+	run := func(s *site, script string) *command {
+		t.Helper()
+		u := s.python(filepath.Join(program.Source(t), "clients/python"))
+		u.binary = "unshare"
+		return u.run("-m", "sh", "-ec", "mount --bind "+lib+" /var/lib; PATH="+bin+":/usr/bin; "+script)
+	}
+	const ping = `python3 -c 'from func.overlord.client import Overlord
+print(sorted(Overlord("*", delegate=True).test.ping()))'`
+
+	// A map from Func serves only this host's own overlord, until that has one.
+	run(first, `mkdir /var/lib/func /var/lib/dominion; echo 'm01: {}' >/var/lib/func/map
+		ln -s "$DOMINION_STATE" /var/lib/dominion/overlord; unset DOMINION_STATE; `+ping).exits(0).prints("['m01']")
+	run(second, ping).exits(1).tells("has no map yet")
+	run(second, "install -D /dev/null real/func-build-map; PATH=$PWD/real "+bin+"/func-build-map").
+		exits(0).tells("belongs to", "real/func-build-map")
+
+	run(second, "func-build-map").exits(0).tellsNothing()
+	second.minion("other2")
+	second.await(2)
+	second.root.run("map", "build", "--append").exits(0)
+	run(second, ping).exits(0).prints("['other1', 'other2']").tellsNothing()
+
+	run(first, "func-build-map --append").exits(0).tells("belongs to another fleet")
+	run(first, ping).exits(0).prints("['m01']").tellsNothing()
+	if got := fileText(t, lib+"/func/map"); got != "---\nother1: {}\n" {
+		t.Errorf("the copy is %q; want only the machine of the fleet that wrote it first", got)
+	}
+	run(first, "rm /var/lib/func/map; func-build-map; cat /var/lib/func/map").exits(0).prints("m01")
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -16,9 +14,6 @@ import (
 )
 
 const funcBuildMap = "func-build-map"
-
-// funcMapFile is where Func keeps its map.
-const funcMapFile = "/var/lib/func/map"
 
 // funcRoot builds the command func-build-map.
 func (a *app) funcRoot() *cobra.Command {
@@ -30,22 +25,29 @@ func (a *app) funcRoot() *cobra.Command {
 		Use:   funcBuildMap,
 		Short: "Build the delegation map",
 		Long: `Build the map as dominion map build does, and write a copy where Func keeps its
-own. With --append, the copy keeps the machines that only it has.`,
+own. With --append, the copy keeps the machines that only it has.
+
+Orders and Python scripts use the overlord's map. The copy is for programs that
+read the file themselves, and belongs to the first fleet that writes it.`,
 		Example: `  # Rebuild the map, and keep its old entries
   func-build-map --append --verbose`,
 		Args: cli.Args(0, 0, "flags only"),
 	})
 	f.On(cmd)
+	a.EndpointFlags(cmd)
 	cmd.Flags().StringVar(&copy, "copy", funcMapFile, "write the copy to `FILE`")
-	if err := cmd.Flags().MarkHidden("copy"); err != nil {
-		panic(err) // a bug: the flag does not exist
-	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		m, err := a.BuildMap(ctx, conn, funcBuildMap, &f, false)
 		if err != nil {
 			return err
 		}
-		if err := a.saveFuncMap(copy, m, f.Append); err != nil {
+		if copy == funcMapFile {
+			copy, err = a.claimFuncMap(ctx, conn)
+		}
+		if err == nil {
+			err = a.saveFuncMap(copy, m, f.Append)
+		}
+		if err != nil {
 			a.Note("%s: no copy for Func: %v", funcBuildMap, err)
 			return nil
 		}
@@ -57,7 +59,7 @@ own. With --append, the copy keeps the machines that only it has.`,
 	return cmd
 }
 
-// saveFuncMap writes the file that Func's clients read. With merge it keeps the file's old entries.
+// saveFuncMap writes the copy. With merge it keeps the file's old entries.
 func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
 	if merge {
 		switch old, err := delegation.Load(file); {
@@ -68,11 +70,6 @@ func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
 			}
 		case !errors.Is(err, fs.ErrNotExist):
 			a.Note("%s: the old map could not be read, and the fresh one replaces it: %s", funcBuildMap, cli.WithoutMapAdvice(err.Error()))
-		}
-	}
-	if file == funcMapFile {
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil { //nolint:gosec // scripts of all users read it
-			return err
 		}
 	}
 	return delegation.Save(file, m.Unambiguous())

@@ -29,6 +29,7 @@ DEFAULT_PORT = 51234
 DEFAULT_TIMEOUT = None
 DEFAULT_MAPLOC = "/var/lib/func/map"
 _NOBODY = "Can't find any minions matching"
+_NO_MAP = "has no map yet"
 _DENIED = " may not call "
 _DOWN_GROUP = "func-hosts-down"
 
@@ -38,12 +39,25 @@ def smart_bool(s: object) -> bool:
     return str(s or "").strip().lower() not in ("", "false", "f", "n", "0")
 
 
+def _has_only_func_map() -> bool:
+    """Return whether a site has brought a map along from Func, and its default overlord has none yet."""
+    if os.environ.get("DOMINION_STATE") or os.environ.get("DOMINION_CONTEXT"):
+        return False
+    if os.path.exists(f"{DEFAULT_MAPLOC}.fleet") or not os.access(DEFAULT_MAPLOC, os.R_OK):
+        return False
+    return _NO_MAP in transmit.run("dominion", "map", "show").stderr
+
+
 def _map_file(path: str | None) -> tuple[bool, str | None]:
     """Return whether delegation is possible, and by which file. None is the overlord's own map."""
-    if path is None or os.access(path, os.R_OK):
-        return True, path
-    if path == DEFAULT_MAPLOC:
+    if path is None:
         return True, None
+    if os.path.abspath(path) == DEFAULT_MAPLOC:
+        if not _has_only_func_map():
+            return True, None
+        print(f"the overlord has no map, and {path} may lack machines; run func-build-map", file=sys.stderr)
+    if os.access(path, os.R_OK):
+        return True, path
     print("mapfile load failed, switching delegation off", file=sys.stderr)
     return False, None
 
@@ -71,6 +85,12 @@ class Minions:
         self._mapfile = mapfile
         self.exclude_flags = program.flags(exclude=exclude_spec or None)
         self.map_flags = program.flags(delegate=self.delegate, map=mapfile)
+
+    def _describe_map(self) -> str:
+        """Return the sentence that an error adds about the map in use, if there is one."""
+        if self._mapfile:
+            return f" The map is {self._mapfile}."
+        return " The map is the overlord's; func-build-map updates it." if self.delegate else ""
 
     def get_all_hosts(self) -> list[str]:
         """Return the names. A target that names nobody gives an empty list."""
@@ -203,7 +223,7 @@ class Overlord:
         self.overlord_query = OverlordQuery()
         self._names = self.minions_class.get_all_hosts()
         if not self._names:
-            raise Func_Client_Exception(f'{_NOBODY} "{server_spec}".')
+            raise Func_Client_Exception(f'{_NOBODY} "{server_spec}".{self.minions_class._describe_map()}')
 
     @cached_property
     def minions(self) -> list[str]:

@@ -1,0 +1,75 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/cli"
+)
+
+const (
+	// funcMapFile is where Func keeps its map.
+	funcMapFile = "/var/lib/func/map"
+	// funcMapOwner has the pin of the fleet whose map is in funcMapFile.
+	funcMapOwner = funcMapFile + ".fleet"
+)
+
+// claimFuncMap returns the default file for the copy of an overlord's map. That is func/map in its state directory if
+// that folder exists, as in the demo. Otherwise it is Func's file, unless another fleet or Func itself uses that.
+func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, error) {
+	if state := a.Endpoint().State; state != "" {
+		if info, err := os.Stat(filepath.Join(state, "func")); err == nil && info.IsDir() {
+			return filepath.Join(state, "func", "map"), nil
+		}
+	}
+	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	if err != nil {
+		return "", err
+	}
+	pin := status.Msg.GetPin()
+
+	owner, err := os.ReadFile(funcMapOwner)
+	switch {
+	case err == nil && strings.TrimSpace(string(owner)) == pin:
+		return funcMapFile, nil
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return "", err
+	}
+	if _, err := os.Stat(funcMapFile); err == nil {
+		const advice = "give --copy FILE, or remove that map if nobody needs it"
+		if len(owner) > 0 {
+			return "", fmt.Errorf("%s belongs to another fleet; %s", funcMapFile, advice)
+		}
+		if program := findRealBuildMap(); program != "" {
+			return "", fmt.Errorf("%s belongs to %s; %s", funcMapFile, program, advice)
+		}
+	}
+
+	if err := os.MkdirAll(filepath.Dir(funcMapFile), 0o755); err != nil { //nolint:gosec // Scripts of all users read it.
+		return "", err
+	}
+	return funcMapFile, os.WriteFile(funcMapOwner, []byte(pin+"\n"), 0o644) //nolint:gosec // A pin is no secret.
+}
+
+// findRealBuildMap returns the path of Func's own func-build-map, or "". Dominion's is a link.
+func findRealBuildMap() string {
+	path, err := exec.LookPath(funcBuildMap)
+	if err != nil {
+		return ""
+	}
+	self, _ := os.Executable() // Without it, no file counts as this program.
+	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || cli.SameFile(path, self) {
+		return ""
+	}
+	return path
+}
