@@ -98,6 +98,27 @@ func (o *oldFunc) readModules(s rootedPath) error {
 var python2 = lazyregexp.New(`(?m)^[ \t]*(print[ \t]+[^ \t(=]|except[ \t]+([\w.]+|\([^)]*\))[ \t]*,|` +
 	`raise[ \t]+[\w.]+[ \t]*,|import[ \t]+(commands|ConfigParser|exceptions|urllib2|xmlrpclib)\b)|\.has_key\(`)
 
+// subprocessImport matches an import of subprocess, but not sub_process under that name.
+var subprocessImport = lazyregexp.New(
+	`(?m)^[ \t]*(try:[ \t]*)?(from[ \t]+|import[ \t]+([\w. \t]+,[ \t]*)*)subprocess\b`)
+
+// listPortingNotes names the first line of each kind that needs work before a module runs with Python 3.
+func listPortingNotes(text []byte) string {
+	var notes []string
+	note := func(match []int, advice string) {
+		if match != nil {
+			line := 1 + bytes.Count(text[:match[0]], []byte("\n"))
+			notes = append(notes, fmt.Sprintf("line %d %s", line, advice))
+		}
+	}
+	note(python2().FindIndex(text), "looks like Python 2: convert it with 2to3")
+	if !bytes.Contains(text, []byte("dominion_text")) {
+		note(subprocessImport().FindIndex(text),
+			"imports subprocess, whose pipes carry bytes: use sub_process.Popen for text")
+	}
+	return strings.Join(notes, "; ")
+}
+
 func (o *oldFunc) readModule(s rootedPath, name string) {
 	text, err := s.readBytes(name)
 	to := path.Join(site.DefaultDir[1:], name)
@@ -115,11 +136,7 @@ func (o *oldFunc) readModule(s rootedPath, name string) {
 		o.leave("module", name, "the modules have more than %d MiB", maxOldModules>>20)
 		return
 	}
-	f := oldModuleFile{what: "module", name: name, to: to, text: text, mode: 0o644}
-	if at := python2().FindIndex(text); at != nil {
-		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
-		f.note = fmt.Sprintf("line %d looks like Python 2: convert it with 2to3", line)
-	}
+	f := oldModuleFile{what: "module", name: name, to: to, text: text, mode: 0o644, note: listPortingNotes(text)}
 	o.modules.files, o.modules.size = append(o.modules.files, f), o.modules.size+len(text)
 }
 

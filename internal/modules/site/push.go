@@ -52,6 +52,7 @@ type Listed struct {
 	Name    string   `json:"name" doc:"name of the file and of the module"`
 	State   string   `json:"state" doc:"offered, or disabled"`
 	Reason  string   `json:"reason,omitempty" doc:"why it is disabled"`
+	Warning string   `json:"warning,omitempty" doc:"a likely mistake in a module that was written for Func"`
 	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
 	Digest  string   `json:"digest,omitempty" doc:"of the file, sha256:…"`
 	Methods []string `json:"methods,omitempty" doc:"its methods, without the module's name"`
@@ -79,6 +80,9 @@ func (s *Set) list(context.Context, *module.Env, ListIn) (ListOut, error) {
 			for _, m := range e.description.Methods {
 				l.Methods = append(l.Methods, m.Name)
 			}
+		}
+		if e.python != nil {
+			l.Warning = e.python.warning
 		}
 		out.Modules = append(out.Modules, l)
 	}

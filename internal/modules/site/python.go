@@ -26,6 +26,7 @@ type funcModule struct {
 	sources *sources
 	methods []hostMethod // in the order of the description's
 	helper  bool         // the file has no class on FuncModule
+	warning string       // warning names a likely mistake, or is empty.
 }
 
 // hostRequest and hostAnswer are the messages that the Python package func.minion.host describes.
@@ -39,6 +40,7 @@ type hostRequest struct {
 
 type hostAnswer struct {
 	Problem string            `json:"problem"`
+	Warning string            `json:"warning"`
 	Helper  bool              `json:"helper"`
 	Module  hostModule        `json:"module"`
 	Value   json.RawMessage   `json:"value"`
@@ -127,7 +129,7 @@ func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 			return fmt.Errorf("the agent has a built-in method %s; rename that method, or %s", name, e.file)
 		}
 	}
-	e.python.methods = answer.Module.Methods
+	e.python.methods, e.python.warning = answer.Module.Methods, short(answer.Warning)
 	e.description, err = answer.Module.describe(e.name, e.python.name)
 	return err
 }

@@ -283,3 +283,28 @@ func TestChangeInFuncPackageIsNoticed(t *testing.T) {
 		})
 	}
 }
+
+func TestFuncModuleWithSubprocessIsWarnedUntilItChooses(t *testing.T) {
+	s, _ := newPythonSet(t)
+	s.writeSource(t, "shell.py", "import os\nimport subprocess\nsay = lambda: subprocess.check_output(['echo'])\n")
+	source := "import shell, xmlrpc.client\n" +
+		class("get", `return {"out": [shell.say()]}, b"\xff", xmlrpc.client.Binary(b"ab")`)
+	s.writeSource(t, "undecided.py", source)
+	s.writeSource(t, "text.py", source+"    dominion_text = True\n")
+	s.writeSource(t, "binary.py", source+"    dominion_text = False\n")
+	s.writeSource(t, "unrelated.py", "import sub_process as subprocess\n"+class("get", "pass"))
+	s.Load(t.Context(), false)
+
+	const rest = `,{"base64":"/w=="},{"base64":"YWI="}]`
+	s.wantCall(t, "undecided.get", `[{"out":[{"base64":"Cg=="}]}`+rest)
+	s.wantCall(t, "binary.get", `[{"out":[{"base64":"Cg=="}]}`+rest)
+	s.wantCall(t, "text.get", `[{"out":["\n"]}`+rest)
+
+	list, err := s.list(t.Context(), nil, ListIn{})
+	must(t, err)
+	for _, m := range list.Modules {
+		if strings.HasPrefix(m.Warning, "line 2 of shell.py imports subprocess") != (m.Name == "undecided") {
+			t.Errorf("%s has the warning %q", m.Name, m.Warning)
+		}
+	}
+}

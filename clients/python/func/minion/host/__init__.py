@@ -12,7 +12,7 @@ The host prints one JSON object with one of these keys. All that the module prin
 
     problem    why the module cannot be loaded, and the next step
     helper     true: the file has no class on FuncModule
-    module     the description
+    module     the description; the key warning beside it names a likely mistake, or is empty
     value      what the method returned
     raised     the type, message and place of its exception
 

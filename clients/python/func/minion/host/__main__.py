@@ -8,7 +8,7 @@ import sys
 import traceback
 from typing import Any
 
-from func.minion.host import loader, methods, values
+from func.minion.host import loader, methods, pipes, values
 from func.minion.modules.func_module import public_methods
 
 # Modules of sites often import these modules of Func, to run programs.
@@ -23,8 +23,9 @@ def answer(request: dict[str, Any]) -> dict[str, object]:
         if module is None:
             return {"helper": True}
         if not name:
-            return {"module": methods.describe(module)}
-        return {"value": values.encode(methods.call(public_methods(module)[name], request.get("arguments") or {}))}
+            return {"module": methods.describe(module), "warning": pipes.warn_of_bytes(module, files)}
+        value = methods.call(public_methods(module)[name], request.get("arguments") or {})
+        return {"value": values.encode(value, text=bool(getattr(module, pipes.CHOICE, False)))}
     except BaseException as e:
         traceback.print_exc()
         place = find_place(e, files)
@@ -56,7 +57,7 @@ def explain(e: BaseException, place: str) -> str:
     if isinstance(e, SyntaxError):
         return f"{at}this is not Python 3 ({e.msg}); convert Python 2 with 2to3 or fissix, see docs/func-modules.md"
     if isinstance(e, ModuleNotFoundError) and (e.name or "").removeprefix(f"{loader.PACKAGE}.") in BUILT_IN:
-        return f"{at}Func's own module {e.name} is part of the agent, and cannot be imported; use subprocess"
+        return f"{at}Func's own module {e.name} is part of the agent, and cannot be imported; use sub_process.Popen"
     if isinstance(e, ModuleNotFoundError):
         return f"{at}{e}; install it for {sys.executable} and reload the agent, or use its name in Python 3"
     return f"{at}{type(e).__name__}: {str(e)[:180]}; mend that, and reload the agent"

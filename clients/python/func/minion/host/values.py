@@ -25,10 +25,12 @@ def decode(members: dict[str, Any]) -> object:
     return members
 
 
-def encode(value: Any, depth: int = 0) -> object:
-    """Return a result in the types of JSON. Raise if XML-RPC has no form for it."""
+def encode(value: Any, depth: int = 0, text: bool = False) -> object:
+    """Return a result in the types of JSON, or raise if XML-RPC has no form for it. text decodes bytes of UTF-8."""
     if depth > _MAX_DEPTH:
         raise ValueError(f"the result contains itself, or nests deeper than {_MAX_DEPTH}")
+    if text and isinstance(value, bytes):
+        value = value.decode(errors="surrogateescape")
     if type(value).__module__ == "xmlrpc.client":
         value = getattr(value, "data", getattr(value, "value", value))  # It is a Binary or a DateTime.
     if isinstance(value, os.PathLike):
@@ -49,18 +51,18 @@ def encode(value: Any, depth: int = 0) -> object:
         return value
     if isinstance(value, datetime.date):
         return value.strftime("%Y%m%dT%H:%M:%S")
-    return _encode_container(value, depth + 1)
+    return _encode_container(value, depth + 1, text)
 
 
-def _encode_container(value: Any, depth: int) -> object:
+def _encode_container(value: Any, depth: int, text: bool) -> object:
     if isinstance(value, Mapping):
-        return {_encode_key(key): encode(member, depth) for key, member in value.items()}
+        return {_encode_key(key): encode(member, depth, text) for key, member in value.items()}
     if isinstance(value, (set, frozenset)):
         value = sorted(value, key=repr)  # Equal results of machines are folded.
     if isinstance(value, Iterable):  # keys(), map() and the like gave lists in Python 2.
-        return [encode(item, depth) for item in value]
+        return [encode(item, depth, text) for item in value]
     if getattr(value, "__dict__", None) and not callable(value):
-        return _encode_container(vars(value), depth)
+        return _encode_container(vars(value), depth, text)
     raise TypeError(f"cannot marshal {type(value)} objects")
 
 
