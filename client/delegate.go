@@ -55,9 +55,17 @@ func (c *Client) checkMapped(r Resolved) error {
 // kind returns the noun that messages use for the target's machines.
 func (c *Client) kind(p plan) string {
 	if c.opt.Delegate && !p.live {
-		return "machine of the map"
+		return "machine of " + c.nameMap()
 	}
 	return "machine"
+}
+
+// nameMap returns the words for the map that routes the client's orders.
+func (c *Client) nameMap() string {
+	if c.opt.MapFile != "" {
+		return "the map " + c.opt.MapFile
+	}
+	return "the map"
 }
 
 // unreached returns the sorted names that the target matches but the order leaves out.
@@ -74,7 +82,7 @@ func (r Resolved) unreached() []string {
 func (c *Client) unreachableEvents(r Resolved) []Event {
 	why := "no machine of this name is enrolled"
 	if c.opt.Delegate {
-		why = "it is not in the map"
+		why = "it is not in " + c.nameMap()
 	}
 	var out []Event
 	for _, g := range []Group{

@@ -121,9 +121,10 @@ func (c *Client) described() string {
 // quoted quotes s for a shell.
 func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// explainNoMatch returns the clauses that say why a condition may have matched nothing.
+// explainNoMatch returns the clauses that say why a target or its condition may have matched nothing.
 func (c *Client) explainNoMatch(r Resolved) (text string) {
-	lacked, text := phrase.ConditionData(c.opt.Where), strings.Join(append([]string{""}, r.LabelHints...), "; ")
+	lacked := phrase.ConditionData(c.opt.Where)
+	text = strings.Join(slices.Concat([]string{""}, r.LabelHints, r.Hints), "; ")
 	if len(r.Unjudged) > 0 {
 		text += fmt.Sprintf("; %d lack the %s that the condition needs: %s", len(r.Unjudged), lacked, target.Fold(r.Unjudged))
 	}

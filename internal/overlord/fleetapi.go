@@ -105,11 +105,16 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 	if err != nil {
 		return nil, err
 	}
+	hints := o.routes.Hints(ctx, q.Target, res.Unknown)
+	if len(hints)+len(res.Names)+len(res.Unknown) == 0 {
+		e, _, _ := o.targets.Parse(q) // Select has parsed it.
+		hints = o.routes.HintBelow(ctx, e)
+	}
 	return &apipb.ResolveResponse{
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
 		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),
 		Unjudged: target.Fold(res.Unjudged), UnjudgedCount: uint64(len(res.Unjudged)),
-		Hints: o.routes.Hints(ctx, q.Target, res.Unknown), LabelHints: res.Hints,
+		Hints: hints, LabelHints: res.Hints,
 	}, nil
 }
 

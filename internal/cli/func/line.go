@@ -219,6 +219,11 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 		Exclude: l.exclude.String(), Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
 		Delegate: mapped || l.delegates == order.WayByMap, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
+			if len(r.Unknown) > 0 { // Otherwise the call may be right, and cron would mail the hint.
+				for _, hint := range r.Hints {
+					l.tell("%s", hint)
+				}
+			}
 			if len(r.Silent) > 0 {
 				l.tell("%s did not report the members of its groups: machines may be missing", target.Fold(r.Silent))
 			}

@@ -5,16 +5,20 @@ import (
 	"maps"
 	"slices"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/phrase"
 )
 
+const delegateUsage = "include machines below sub-overlords (default: delegate in overlord.yaml)"
+
 func (l *funcLine) pingCmd() *cobra.Command {
-	var verbose bool
+	var verbose, delegate bool
 	cmd := &cobra.Command{
 		Use: "ping", Short: "Check which machines answer",
 		Long: `Ping prints one line for each machine: [ ok ... ] HOST, or [ FAILED ] HOST. It
@@ -26,11 +30,17 @@ waits 5 seconds, unless you give -t.`,
 		Args: cli.Args(0, 0, "nothing"),
 	}
 	cmd.RunE = l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
-		opt, err := l.options(ctx, conn, false)
+		opt, err := l.options(ctx, conn, delegate)
 		if err != nil {
 			return err
 		}
-		opt.Delegate = false // a ping reaches only direct sessions
+		if opt.Delegate && !delegate { // The setting delegate is older than pings through the tree.
+			status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+			if err != nil {
+				return err
+			}
+			opt.Delegate = status.Msg.GetLevel() >= client.TreeLevel
+		}
 		c, err := conn.Target(l.target, opt)
 		if err != nil {
 			return err
@@ -67,10 +77,12 @@ waits 5 seconds, unless you give -t.`,
 		return nil
 	})
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the reason of each failure")
+	cmd.Flags().BoolVarP(&delegate, "delegate", "d", false, delegateUsage)
 	return cmd
 }
 
 func (l *funcLine) listCmd() *cobra.Command {
+	var delegate bool
 	cmd := &cobra.Command{
 		Use: "list_minions", Short: "List machines",
 		Long: `List_minions prints the names of the machines, one on each line, whether or not
@@ -83,7 +95,7 @@ they are connected.`,
 	}
 	cmd.RunE = l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		l.down.ignore = true
-		opt, err := l.options(ctx, conn, false)
+		opt, err := l.options(ctx, conn, delegate)
 		if err != nil {
 			return err
 		}
@@ -106,5 +118,6 @@ they are connected.`,
 		return nil
 	})
 	cmd.Flags().BoolP("verbose", "v", false, "accepted")
+	cmd.Flags().BoolVarP(&delegate, "delegate", "d", false, delegateUsage)
 	return cmd
 }

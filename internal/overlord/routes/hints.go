@@ -25,6 +25,25 @@ func (rt *Router) Hints(ctx context.Context, expr string, unknown []string) (out
 	return out
 }
 
+// HintBelow names a machine below a sub-overlord that a target would match by the map, if there is one.
+func (rt *Router) HintBelow(ctx context.Context, e *target.Expr) []string {
+	ix, err := rt.fleetIndex()
+	if err != nil {
+		return nil
+	}
+	known := caller.ViewOf(ctx).Select(policy.Names, ix.Names())
+	found, err := e.Resolve(target.Env{Known: known, Group: rt.Storage.Group})
+	if err != nil { // A group that is not fixed would need questions to the sub-overlords.
+		return nil
+	}
+	for _, name := range found.Names {
+		if way, ok := ix.Route(name); ok && len(way) > 1 {
+			return []string{name + " is below " + way[0] + ": add --delegate"}
+		}
+	}
+	return nil
+}
+
 // Hint suggests what an unknown name may mean, or returns "".
 func (rt *Router) Hint(ctx context.Context, name string) string {
 	if text := rt.groupHint(ctx, name); text != "" {
