@@ -177,7 +177,11 @@ func parseCommand(line string) (*cobra.Command, error) {
 	if end := slices.IndexFunc(args, func(w string) bool { return strings.Contains("|;<>()", w) || w == "#" || w == "&&" || w == "&" }); end >= 0 {
 		args = args[:end]
 	}
-	c, args, err := newApp().Root().Find(args)
+	root := newApp().Root()
+	if len(args) > 0 && slices.Contains(root.ValidArgs, args[0]) { // An older program has its own grammar.
+		return nil, nil
+	}
+	c, args, err := root.Find(args)
 	if err != nil || c.DisableFlagParsing {
 		return nil, err
 	}

@@ -81,6 +81,9 @@ func (a *App) main(ctx context.Context, args []string) int {
 		first = args[0]
 	}
 	root := a.rootFor(first) //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
+	if a.Program.named(a.name).Root == nil {
+		a.name, args = cutOldName(root.ValidArgs, args)
+	}
 	if n := a.Program.named(a.name); n.Root != nil {
 		if root = n.Root(a); n.Words != nil {
 			args = n.Words(root, args)

@@ -193,7 +193,7 @@ func subcommand(cmd *cobra.Command, words []string) (found *cobra.Command, rest 
 // unknownCommand returns the usage error for a word that names no subcommand of parent. With
 // topics, it also suggests a help topic.
 func unknownCommand(parent *cobra.Command, word string, topics bool) error {
-	var names []string
+	names := slices.Clone(parent.ValidArgs)
 	for _, c := range parent.Commands() {
 		if c.IsAvailableCommand() {
 			names = append(names, c.Name())

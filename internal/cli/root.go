@@ -36,7 +36,7 @@ func (a *App) rootFor(word string) *cobra.Command {
 		Short: "Run a fleet of Linux machines",
 		Long: `Dominion runs a fleet of Linux machines. The server is called overlord, and the
 agent on each machine minion. You give signed orders, and an audit log records
-them.`,
+them. The programs of Func and Perceus run as commands too: dominion func --help`,
 		Example: `  # Try a whole fleet on this machine
   dominion demo
   # Set up the server
@@ -97,6 +97,7 @@ them.`,
 	for _, part := range a.Program.Parts {
 		root.AddCommand(part(a)...)
 	}
+	root.ValidArgs = a.Program.listOldNames(root)
 	a.completeTargetFlags(root)
 	hideIgnoredFlags(root)
 	return root
