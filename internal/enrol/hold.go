@@ -84,6 +84,8 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 		detail = "a hook of the overlord refuses this; for the reason, run there: dominion cert pending"
 	case a.twin != nil:
 		detail = a.taken
+	case p.Conflict != "" && a.Identity.Role != pki.Operator && a.taken == "" && len(membershipCerts(a.certs)) == 0:
+		detail = "the name was removed or revoked; " + detail + " --replace"
 	case p.Conflict != "" && a.Identity.Role != pki.Operator:
 		detail = "waiting for an operator: the name is in use by another key"
 	}

@@ -35,6 +35,12 @@ func denied(node, why string) *Refusal {
 	return &Refusal{Refusal: refusalOf(http.StatusForbidden, "this node may not have that now"), node: node, why: why}
 }
 
+// denyMachine refuses a machine that has shown its certificate, and so may learn the reason and the fix.
+func denyMachine(name, why, command string) *Refusal {
+	detail := fmt.Sprintf("%s: %s; on the overlord, run: %s", name, why, command)
+	return &Refusal{Refusal: refusalOf(http.StatusForbidden, detail), node: name, why: why}
+}
+
 func invalid(err error) *Refusal {
 	return &Refusal{Refusal: refusalOf(http.StatusBadRequest, err.Error())}
 }

@@ -343,9 +343,9 @@ func (s *Service) nodeByCertificate(v View, r *http.Request) (Node, error) {
 	case err != nil:
 		return Node{}, err
 	case !ok:
-		return Node{}, denied(name, "no node has this name")
+		return Node{}, denyMachine(name, "no node has this name", "dominion node add MAC "+name)
 	case node.held():
-		return Node{}, denied(name, "the node is not approved")
+		return Node{}, denyMachine(name, "the node is not approved", "dominion node approve "+name)
 	}
 	return node, nil
 }

@@ -16,6 +16,7 @@ func (a *app) provisiondCmd() *cobra.Command {
 		Short: "Fetch and run this node's script",
 		Long: `Provisiond fetches this node's script for a state from an overlord, and runs it.
 It takes the options of Perceus's provisiond; dominion provisiond -h lists them.
+As a command of dominion it always reports failures, as with -v.
 
 In the state init, the node identifies itself by dominion.nonce= of the kernel's
 command line. In other states it uses the certificate of its minion.
@@ -30,6 +31,9 @@ The exit status is the script's, 255 if no server sent one, or 1 for wrong usage
 		Args:               cobra.ArbitraryArgs, // provisiond parses its own arguments
 		DisableFlagParsing: true,
 		RunE: a.RawAction(func(ctx context.Context, _ *cobra.Command, words []string) error {
+			if len(words) > 0 && words[0] != "--report" { // Only under Perceus's name does it fail in silence.
+				words = append([]string{"-v"}, words...)
+			}
 			if code := runProvisiond(ctx, provisiond.Name, words); code != 0 {
 				return cli.QuietExit(code)
 			}
