@@ -119,6 +119,17 @@ func watch(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 	if env == nil || env.Stdout == nil {
 		return Watched{}, call.Errorf(call.Invalid, "nobody is reading: ask for live output, or use metric.read")
 	}
+	out, err := sendSamples(ctx, env, in)
+	if ctx.Err() != nil && call.DetailOf(context.Cause(ctx)) == detailWithdrawn {
+		return out, nil // A reader who has seen enough cancels the job, and the machine has not failed.
+	}
+	return out, err
+}
+
+// detailWithdrawn is session.DetailWithdrawn, which modules may not import.
+const detailWithdrawn = "withdrawn by the operator"
+
+func sendSamples(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 	s := NewSampler(in.Names)
 	s.Begin()
 	tick := time.NewTicker(in.Interval)

@@ -16,6 +16,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/disk"
+	"dominion/internal/session"
 	"dominion/module"
 )
 
@@ -138,6 +139,17 @@ func TestWatch(t *testing.T) {
 			t.Errorf("cancelled: %s, %v", out, err)
 		}
 	})
+}
+
+func TestWatchThatItsReaderLeavesIsNoFailure(t *testing.T) {
+	for detail, want := range map[string]call.Code{session.DetailWithdrawn: call.OK, "shutdown": call.Cancelled} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(call.Errorf(call.Cancelled, "%s", detail))
+		_, err := method(t, "metric.watch").Run(ctx, &module.Env{Stdout: io.Discard}, nil)
+		if call.CodeOf(err) != want {
+			t.Errorf("after %q: %v; want %v", detail, err, want)
+		}
+	}
 }
 
 // FuzzProc: whatever the kernel writes, reading it does not panic.
