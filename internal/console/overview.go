@@ -8,7 +8,9 @@ import (
 
 	"dominion/client"
 	"dominion/internal/document"
+	"dominion/internal/machinelist"
 	"dominion/internal/ui"
+	"dominion/target"
 )
 
 const (
@@ -19,6 +21,7 @@ const (
 type overview struct {
 	Status           document.Status
 	Problems, Advice ui.Table
+	Offline          []machinelist.Machine // Offline has the first machines of Status.AwayNames.
 	Lack             error
 	Fleet            block
 	Blocks           []block
@@ -43,6 +46,9 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 		drawBlocks(d.Blocks)
 	}
 	d.Problems, d.Advice = ui.StatusProblems(d.Status), ui.NoticeRows(d.Status, false)
+	if l != nil {
+		d.Offline = l.findOffline(d.Status.AwayNames)
+	}
 	recent, recentErr := c.conn.Jobs(ctx, client.JobFilter{Limit: 50})
 	recent = slices.DeleteFunc(withoutGraphJobs(recent), func(j client.JobInfo) bool {
 		return slices.ContainsFunc(p.jobs, func(open client.JobInfo) bool { return open.ID == j.ID })
@@ -50,6 +56,17 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 	d.Jobs = slices.Concat(p.jobs, recent)
 	d.Jobs, d.Lack = d.Jobs[:min(len(d.Jobs), maxRecents)], cmp.Or(err, p.lack, recentErr)
 	return view{template: "overview", title: "Overview", section: "overview", data: d, every: pulseEvery}, nil
+}
+
+// findOffline returns the first few machines of a folded list that are not connected.
+func (l *machineList) findOffline(folded string) (found []machinelist.Machine) {
+	names, _ := target.Unfold(folded) // Without names, the page shows the text of the status.
+	for i := range l.Machines {
+		if m := &l.Machines[i]; len(found) < maxRecents && !m.Connected && slices.Contains(names, m.Name) {
+			found = append(found, *m)
+		}
+	}
+	return found
 }
 
 // countTree makes a status cover the whole tree, as status --delegate does.
