@@ -7,6 +7,9 @@ dest=$2 prefix=$3
 top=$dest$prefix
 list=$top/share/doc/dominion/installed-files
 
+# shellcheck source=packaging/old-names.sh
+. packaging/old-names.sh
+
 has_systemd() { [ -z "$dest" ] && [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; }
 
 if [ "$1" = install ]; then
@@ -14,16 +17,26 @@ if [ "$1" = install ]; then
 	stage=$(mktemp -d)
 	trap 'rm -rf "$stage"' EXIT
 	packaging/stage.sh "$stage" "$prefix" bin
+	remove_links
+	stage_old_names "$stage"
 	find "$stage" -type f -printf '%m %P\n' | while read -r mode file; do install -D -m "$mode" "$stage/$file" "$top/$file"; done
 	find "$stage" -type f -printf '%P\n' >>"$list" # with the files of earlier versions
 	sort -u -o "$list" "$list"
+	link_commands
+	link_python
 	echo "Installed below $top. On the server, go on with: sudo dominion setup overlord"
 else
 	[ -e "$list" ] || { echo "uninstall: make install has put nothing below $top"; exit; }
 	if has_systemd; then sh packaging/preremove.sh remove "$prefix"; fi
+	remove_links
+	forget_foreign_provisiond
 	while read -r file; do rm -f "$top/$file"; done <"$list"
 	rm "$list"
 	find "${list%/*}" -type d -empty -delete
+	if [ -d "$shared" ]; then
+		find "$shared" -path '*/__pycache__/*.pyc' -delete
+		find "$shared" -type d -empty -delete
+	fi
 	echo "Removed from $top. /etc/dominion and /var/lib/dominion stay."
 fi
 if has_systemd; then systemctl daemon-reload; fi

@@ -23,7 +23,7 @@ func TestContents(t *testing.T) {
 	dest := t.TempDir()
 	here(t, "make -C .. -o build install DESTDIR='"+dest+"/a b' PREFIX=/opt; find "+dest+"; grep -r ^ExecStart=/opt/bin/dominion "+dest+"/*/opt/lib", want...)
 	checkLinks(t, dest+"/a b/opt/share/doc/dominion")
-	here(t, "make -C .. uninstall DESTDIR='"+dest+"/a b' PREFIX=/opt; ! find "+dest+" -type f | grep .")
+	here(t, "make -C .. uninstall DESTDIR='"+dest+"/a b' PREFIX=/opt; ! find "+dest+" ! -type d | grep .")
 	if night.On() {
 		want = append(want, "/lib/dominion/dominion-linux-")
 	}

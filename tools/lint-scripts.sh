@@ -19,6 +19,8 @@ web=$(tools/setup-web.sh)
 [ -z "$web" ] || PATH=$web/.bin:$PATH
 check tsc --allowJs --checkJs --noEmit --strict --target es2023 --types '' internal/console/static/*.js
 check oxlint --deny-warnings -D correctness -D suspicious internal/console/static internal/systemtest/testdata/*.mjs
+check ruff check --no-cache --config clients/python/pyproject.toml packaging/*.py
+check mypy --strict --cache-dir "$cache/mypy/packaging" packaging/*.py
 for dir in clients/python contrib/ansible; do
 	(
 		cd $dir
