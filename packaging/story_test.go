@@ -40,7 +40,14 @@ func firstDay() []page {
 		notes: map[string]note{
 			"make install":   {after: "echo >>/usr/local/bin/dominion"}, // so the package is another version, to upgrade to
 			"setup overlord": {install: "web1 web2"},
-			"ping":           {says: "web[1,2] (2): alive"},
+			"dominion ping":  {says: "web[1,2] (2): alive"},
+			"sudo func '*'":  {says: "[ ok ... ] web2"},
+			"map -o -v":      {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},
+			"fc.Overlord":    {says: "{'web1': 1, 'web2': 1}", after: "rm /var/lib/dominion/overlord/map*"},
+			"command run":    {by: "TestFleetDemo"},
+			"potsdam":        {by: "TestFleetDemo"},
+			"confd query":    {by: "TestFleetDemo"},
+			"provisiond":     {by: "TestFleetDemo"},
 			"make demo":      {dialogue: []string{"/enter?key=", ctrlC}, status: 130},
 			"make test":      {by: "make test"},
 			"../dominion":    {by: "TestGoPrograms"},
@@ -289,7 +296,8 @@ func olderSystems() []page {
 		notes: map[string]note{
 			"dominion.Client": {after: "python3 block", says: "web2 "},
 			"is_error":        {after: "python3 block", says: "load average"},
-			"ConfdClient":     {after: "python3 block", says: "web1"},
+			"asyncio":         {after: "python3 block", says: "web1"},
+			"WaitForReply":    {after: "python3 block", says: "web1"},
 		},
 	}, {
 		path:   "docs/func-modules.md",
@@ -338,6 +346,7 @@ func networkBoot() []page {
 	}, {
 		path: "docs/nodescript.md",
 		notes: map[string]note{
+			"I am":    {after: "cp block 10-greet"},
 			"20-trap": {by: "TestDocs in internal/provision/nodescript"},
 			"30-good": {by: "TestDocs in internal/provision/nodescript"},
 		},

@@ -144,3 +144,16 @@ func pagesOfUsers(t *testing.T) map[string]string {
 	}
 	return texts
 }
+
+func TestIndexListsEveryPage(t *testing.T) {
+	index, err := os.ReadFile(filepath.Join(top, "docs/README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages, _ := filepath.Glob(filepath.Join(top, "docs/*.md")) // The pattern is valid.
+	for _, page := range pages {
+		if name := filepath.Base(page); name != "README.md" && !strings.Contains(string(index), "]("+name+")") {
+			t.Errorf("docs/README.md lacks %s", name)
+		}
+	}
+}
