@@ -35,7 +35,8 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		t.Errorf("the browser got %q, with the modes %q", words, modes)
 	}
 	b.do(chromedp.Navigate("file://" + dir + "/page.html"))
-	b.await("main", "@berlin", "@tokyo", "1 away", "the demo's rule", "a rollout in three stages")
+	b.await("main", "@berlin", "@tokyo", "1 away", "the demo's rule", "a rollout in three stages", "three steps as")
+	b.await("#problems", "tokyo-app4 went offline", "Show all")
 	if os.Getenv("UPDATE_MANUAL") != "" {
 		b.do(chromedp.EmulateViewport(1280, 900))
 		b.saveScreenshot("../../docs/console.png", chromedp.CaptureScreenshot())
@@ -55,8 +56,8 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	steps := strings.TrimSpace(runProgram(t, state, "steps", dir+"/steps.yaml", "web*", "--async", "-q"))
 	for _, p := range [][]string{
 		{"steps", "/jobs/" + steps, "1. command.run uname", "running", "not run", "skipped"},
-		{"machines", "/machines", "22 machines", "tokyo-app4", "away"},
-		{"machine", "/machines/web01", "kernel", "0 to 100.0%", "the demo's rule", "command.run"},
+		{"machines", "/machines", "26 machines", "tokyo-app4", "away"},
+		{"machine", "/machines/web01", "kernel", "rack", "0 to 100.0%", "the demo's rule", "command.run"},
 		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app1", "highest"},
 		{"order", "/order?target=@tokyo", "It reaches 4 machines", "Not connected now: tokyo-app4", "--delegate"},
 		{"jobs", "/jobs", "test.fail", "incomplete"},
@@ -69,8 +70,8 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		{"audit", "/audit", "command.run"},
 		{"record", "/audit/3", "followed these hashes"},
 		{"schedule", "/schedules/look", "every 10s", "3 ok"},
-		{"schedules", "/schedules", "look", "active"},
-		{"joining", "/joining", "No request waits"},
+		{"schedules", "/schedules", "look", "heartbeat", "active"},
+		{"joining", "/joining", "No request waits", "n0000"},
 		{"error", "/machines/nosuch", "no machine is named"},
 	} {
 		if p[0] == "record" { // Earlier, its runs could push the expected orders off the first pages.
@@ -89,4 +90,9 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	wait.Until(t, "the graphs' jobs have ended with their pages", func() bool {
 		return !strings.Contains(runProgram(t, state, "job", "list", "--open"), watchMethod)
 	})
+	for job := range strings.Lines(runProgram(t, state, "job", "list", "--method", watchMethod, "-o", "jsonl")) {
+		if !strings.Contains(job, `"failed":0`) {
+			t.Errorf("leaving a page has failed a job: %s", job)
+		}
+	}
 }

@@ -15,6 +15,7 @@ var (
 		`|^(client/conn|internal/(reload/reload|cli/reload))\.go$` + // They use sockets on this host.
 		`|^client/renew\.go$|^internal/provision/provisiond/link\.go$` + // Their transports dial by package dial.
 		`|^internal/stream/operator\.go$` + // Its TLS runs inside a connection.
+		`|^internal/cli/demoscenery\.go$` + // It plays a node that boots, on loopback.
 		`|^internal/cli/func/check\.go$`) // It calls a minion as Func does.
 )
 

@@ -306,7 +306,7 @@ func TestFleetDemo(t *testing.T) {
 	if err := os.Mkdir(temp, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	u.env = append(u.env, "TMPDIR="+temp)
+	u.env = append(u.env, "TMPDIR="+temp, "PYTHONPATH="+filepath.Join(program.Source(t), "clients/python"))
 	nothing := func(when string) {
 		t.Helper()
 		left, err := os.ReadDir(temp)
@@ -317,7 +317,8 @@ func TestFleetDemo(t *testing.T) {
 			t.Errorf("%s: processes %v are left", when, pids)
 		}
 	}
-	u.run("demo", "--once").exits(0).prints("12 minions", "$ dominion call '*' test.ping\ndb[01-03],web[01-09] (12): ok: true\n", "sum: 3", "(exit status 3: incomplete)", "records verified").
+	u.run("demo", "--once").exits(0).within(15*time.Second).
+		prints("12 minions", "web[01-09] (26): Linux", "(exit status 3: incomplete)", "records verified").
 		tells("web01: disk is full", "nosuch: unknown name")
 	nothing("after demo --once")
 
@@ -326,7 +327,21 @@ func TestFleetDemo(t *testing.T) {
 	_, hints, _ := strings.Cut(c.out.String(), "In another terminal:")
 	other := s.user("other")
 	other.binary = "/bin/sh"
-	other.run("-ec", hints).exits(0).prints("sum: 3")
+	other.env = append(other.env, "HOME="+temp, "XDG_CONFIG_HOME="+temp)
+	other.run("-ec", hints).exits(0).tellsNothing().
+		prints("sum: 3", "wrote a copy to "+temp, `'potsdam-app1': [0, 'Linux\n', '']`, "peers agreed", "I run Linux")
+
+	// The README's four commands follow the first two lines.
+	script := strings.Split(strings.TrimSpace(hints), "\n")[:2]
+	_, parts, _ := strings.Cut(fileText(t, filepath.Join(program.Source(t), "README.md")), "\n## The four parts")
+	parts, _, _ = strings.Cut(parts, "\n## ")
+	for line := range strings.Lines(parts) {
+		if strings.HasPrefix(line, "    ") {
+			script = append(script, line)
+		}
+	}
+	other.run("-ec", strings.Join(script, "\n")).exits(0).tellsNothing().
+		prints(`'web01': [0, 'Linux\n', '']`, "'potsdam-app2': 1", "peers agreed", "I run Linux")
 	c.signal(syscall.SIGINT)
 	c.exits(0)
 	nothing("after Ctrl-C")

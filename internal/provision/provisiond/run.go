@@ -2,6 +2,7 @@ package provisiond
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,9 +41,10 @@ func makeScriptDir(self string, s *script, sess session, environ []string) (*scr
 	return r, nil
 }
 
-// privateDir prefers memory to a disk, because the directory holds secrets.
+// privateDir prefers memory to a disk, because the directory holds secrets. RUNTIME_DIRECTORY is systemd's
+// name for a service's own such folder.
 func privateDir() (string, error) {
-	if dir, err := os.MkdirTemp("/run", "provisiond-"); err == nil {
+	if dir, err := os.MkdirTemp(cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), "/run"), "provisiond-"); err == nil {
 		return dir, nil
 	}
 	return os.MkdirTemp("", "provisiond-")
