@@ -72,7 +72,7 @@ stage_old_names() {
 
 link_commands() {
 	foreign=' '
-	for name in $(bin/dominion links "$shared" --dry-run | sed '1d; s/ .*//'); do
+	for name in $(bin/dominion links "$shared" --dry-run 2>/dev/null | sed '1d; s/ .*//'); do
 		if other=$(find_foreign_command "$name"); then
 			echo "Left $name to $other. For Dominion's, type: dominion $name"
 			foreign="$foreign$name "
