@@ -16,7 +16,7 @@ The fleet runs until you press Ctrl-C here. In another terminal:
   export DOMINION_STATE=%s
   . %s
   dominion minions
-  dominion run '@web' -- uname -r
+  dominion run 'web*' -- uname -r
   dominion call 'web*' test.add 1 2
   func 'web*' call command run 'uname -s'
   func-build-map --verbose
