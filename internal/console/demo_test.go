@@ -36,7 +36,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	}
 	b.do(chromedp.Navigate("file://" + dir + "/page.html"))
 	b.await("main", "@berlin", "@tokyo", "1 away", "the demo's rule", "a rollout in three stages", "three steps as")
-	b.await("#problems", "tokyo-app4 went offline", "Show all")
+	b.await("#problems", "tokyo-app4 since", "Show all")
 	if os.Getenv("UPDATE_MANUAL") != "" {
 		b.do(chromedp.EmulateViewport(1280, 900))
 		b.saveScreenshot("../../docs/console.png", chromedp.CaptureScreenshot())
