@@ -90,8 +90,8 @@ func (a *App) main(ctx context.Context, args []string) int {
 		}
 	}
 	AdaptTo(runtime.GOOS, root)
-	root.SetArgs(args)
-	found, _, _ := root.Find(args) // Execute reports the error
+	root.SetArgs(append([]string{}, args...)) // For nil, cobra would take the words of the process.
+	found, _, _ := root.Find(args)            // Execute reports the error
 	if root.TraverseChildren {
 		found = root
 	}
