@@ -22,6 +22,8 @@ const funcName = "func"
 
 // funcLine is one command line of Func: func [options] TARGET COMMAND [options] [words].
 type funcLine struct {
+	byMap bool // byMap is --delegate before the target, where it works for every command.
+
 	a *app
 
 	target   string
@@ -90,6 +92,7 @@ func (l *funcLine) register(cmd *cobra.Command) {
 	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "give up on a machine after `SECONDS` (default: the method's own timeout)")
 	fl.VarP(&l.exclude, "exclude", "e", "leave out the machines of `TARGET`; may be repeated")
 	fl.StringVarP(&l.conf, "conf", "c", "", "ignored: `FILE` is not read; --state and --context name the overlord")
+	fl.BoolVar(&l.byMap, "delegate", false, delegateUsage)
 	fl.Bool("version", false, "print the version") // keeps cobra from adding -v
 	fl.IntVar(&l.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
 	fl.IntVar(&l.upTo, "up-to", 0, "do not ask for confirmation if at most `N` machines match (or "+funcUpTo+")")
@@ -215,13 +218,15 @@ func (l *funcLine) check() error {
 
 // options returns the options of a command's order. mapped forces routing by the map.
 func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
+	mapped = mapped || l.byMap
 	o := client.Options{
 		Exclude: l.exclude.String(), Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
 		Delegate: mapped || l.delegates == order.WayByMap, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
 			if len(r.Unknown) > 0 { // Otherwise the call may be right, and cron would mail the hint.
 				for _, hint := range r.Hints {
-					l.tell("%s", hint)
+					// At the end of the line, the flag would be an argument of the method.
+					l.tell("%s", strings.Replace(hint, "add --delegate", "add --delegate before the target", 1))
 				}
 			}
 			if len(r.Silent) > 0 {

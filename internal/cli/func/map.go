@@ -41,6 +41,11 @@ read the file themselves, and belongs to the first fleet that writes it.`,
 		if err != nil {
 			return err
 		}
+		for path, n := range m.All() {
+			if n.Overlord && n.Problem != "" && !f.Append {
+				a.Note("%s: the map lacks the machines of %s: %s", funcBuildMap, path, n.Problem)
+			}
+		}
 		if copy == funcMapFile {
 			copy, err = a.claimFuncMap(ctx, conn)
 		}

@@ -34,7 +34,7 @@ waits 5 seconds, unless you give -t.`,
 		if err != nil {
 			return err
 		}
-		if opt.Delegate && !delegate { // The setting delegate is older than pings through the tree.
+		if opt.Delegate && !delegate && !l.byMap { // The setting delegate is older than pings through the tree.
 			status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 			if err != nil {
 				return err

@@ -109,7 +109,7 @@ func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (c
 	for _, r := range rows {
 		if m := f.known[r.Name]; m != nil && !r.LastSeen.IsZero() {
 			if m.Since, m.Reason = r.LastSeen, r.Away; r.Away == "" {
-				m.Since, m.Reason = time.UnixMilli(max(alive, apipb.Millis(r.LastSeen))), "not connected since the overlord started"
+				m.Since, m.Reason = time.UnixMilli(max(alive, apipb.Millis(r.LastSeen))), NotBackYet
 				cut = append(cut, r.Name)
 			}
 		}

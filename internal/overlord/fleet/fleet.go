@@ -86,13 +86,16 @@ func (f *Fleet) AllowRequest(name string, kind Allowance, now time.Time) bool {
 	return m.asks[kind].AllowN(now, 1)
 }
 
+// NotBackYet is the reason for a machine that may be reconnecting after a restart. Released sub-overlords send it too.
+const NotBackYet = "not connected since the overlord started"
+
 // Load replaces the known minions with names. dial holds their dial addresses.
 func (f *Fleet) Load(names []string, dial map[string]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.known, f.subs, f.clones = make(map[string]*State, len(names)), nil, make(map[string]*clone)
 	for _, n := range names {
-		f.known[n] = &State{Reason: "not connected since the overlord started", DialAddress: dial[n]}
+		f.known[n] = &State{Reason: NotBackYet, DialAddress: dial[n]}
 	}
 	f.names = slices.Sorted(maps.Keys(f.known))
 }

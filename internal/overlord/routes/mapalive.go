@@ -12,16 +12,20 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/await"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/session"
 	"dominion/internal/truncate"
 )
 
+// reconnectTime is how long after its start an overlord expects its machines to be back.
+const reconnectTime = 30 * time.Second
+
 // NewPingingProbe returns a Probe for which only a machine that answers a ping is alive, because a session outlasts a
 // power cut. If an overlord cannot ping, its sessions count, and warn gets the reason. warn is called concurrently.
 func (rt *Router) NewPingingProbe(warn func(text string)) delegation.Probe {
 	return func(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
-		answer, err := rt.Probe(ctx, path)
+		answer, err := rt.probeSettled(ctx, path)
 		if err != nil {
 			return answer, err
 		}
@@ -53,12 +57,37 @@ func (rt *Router) NewPingingProbe(warn func(text string)) delegation.Probe {
 	}
 }
 
+// probeSettled is Probe, but waits for machines that have not reconnected since their overlord started. The start of a
+// sub-overlord is not known here, so its machines get the time of a ping.
+func (rt *Router) probeSettled(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
+	wait := fleet.DefaultPing
+	if len(path) == 0 {
+		wait = reconnectTime - time.Since(rt.Started)
+	}
+	end := time.Now().Add(limitToHalf(ctx, wait))
+	isExpected := func(m delegation.Machine) bool { return !m.Alive && m.Problem == fleet.NotBackYet }
+	for {
+		answer, err := rt.Probe(ctx, path)
+		if err != nil || time.Until(end) <= 0 || !slices.ContainsFunc(answer.Machines, isExpected) {
+			return answer, err
+		}
+		if err := await.Sleep(ctx, min(time.Second, time.Until(end))); err != nil {
+			return answer, err
+		}
+	}
+}
+
+// limitToHalf shortens a wait to half of the time that ctx has left, so that the answers can still return.
+func limitToHalf(ctx context.Context, wait time.Duration) time.Duration {
+	if end, ok := ctx.Deadline(); ok {
+		return min(wait, time.Until(end)/2)
+	}
+	return wait
+}
+
 // findSilent has the overlord at a path ping its own machines, and returns the set of those that did not answer.
 func (rt *Router) findSilent(ctx context.Context, path delegation.Path, names []string) (map[string]bool, error) {
-	timeout := fleet.DefaultPing
-	if end, ok := ctx.Deadline(); ok { // The answers need time to return.
-		timeout = min(timeout, time.Until(end)/2)
-	}
+	timeout := limitToHalf(ctx, fleet.DefaultPing)
 	silent := make(map[string]bool)
 	if len(path) == 0 {
 		return silent, rt.Fleet.Ping(ctx, rt.CallID.Add(1), names, timeout, func(pongs []*apipb.Pong) error {

@@ -31,3 +31,22 @@ func TestPingingProbeFindsHungMachinesAtEveryLevel(t *testing.T) {
 		}
 	})
 }
+
+func TestPingingProbeWaitsForMachinesAfterARestart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		top, mid := newSite(t, "top"), newSite(t, "mid")
+		top.Started = time.Now()
+		top.Fleet.Load([]string{"a1", "dead", "mid"}, nil)
+		mid.Fleet.Load([]string{"b1"}, nil)
+		built := make(chan delegation.Map)
+		go func() { built <- must(delegation.Build(t.Context(), top.NewPingingProbe(nil), delegation.Options{})) }()
+
+		time.Sleep(reconnectTime - 2*time.Second)
+		top.join("a1", nil, nil)
+		top.join("mid", mid.answer, nil)
+		time.Sleep(4 * time.Second)
+		mid.join("b1", nil, nil)
+		wantLines(t, "alive", delegation.OnlyAlive(<-built).Index().Names(), "a1", "b1", "mid")
+	})
+}

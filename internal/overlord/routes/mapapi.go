@@ -152,8 +152,12 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	conflicts := delegation.Conflicts(m) // before OnlyAlive: silent machines count too
 	if b.req.OnlyAlive {
 		for path, n := range m.All() {
-			if n.Life == delegation.Silent && !n.Overlord { // Build has reported the overlords.
+			switch {
+			case n.Life != delegation.Silent:
+			case !n.Overlord:
 				b.say(false, "%s did not answer: %s", path, n.Problem)
+			case !b.req.Append:
+				b.say(true, "%s is left out with all its machines: %s", path, n.Problem)
 			}
 		}
 		m = delegation.OnlyAlive(m)
