@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -121,6 +122,10 @@ func (a *App) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*
 func (v *watchView) run(ctx context.Context) error {
 	left, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
+	pipe := make(chan os.Signal, 1) // A closed pipe must fail a write, so that the job is still cancelled.
+	signal.Notify(pipe, syscall.SIGPIPE)
+	defer signal.Stop(pipe)
+
 	r := order.Request{Target: v.target, Method: "metric.watch", Options: v.opt}
 	v.ordering = v.a.newOrdering(v.name, &orderFlags{way: v.way}, r)
 	if err := v.ordering.connect(left); err != nil {
@@ -201,15 +206,18 @@ func (v *watchView) watchJob(ctx, left context.Context, looks int) error {
 			if n.Err != nil {
 				return n.Err
 			}
-			if err := v.take(n); err != nil {
-				return err
-			}
+			err = v.take(n)
 		case <-tick.C:
-			if err := v.draw(false); err != nil {
-				return err
-			}
+			err = v.draw(false)
 		case <-left.Done():
 			return v.withdraw(ctx, job.Cancel)
+		}
+		if err != nil {
+			_ = v.withdraw(ctx, job.Cancel) // It reports its own failure.
+			if errors.Is(err, syscall.EPIPE) {
+				return QuietExit(128 + int(syscall.SIGPIPE))
+			}
+			return err
 		}
 	}
 }
