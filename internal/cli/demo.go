@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -101,11 +102,7 @@ func (a *App) demo(ctx context.Context, minions int, once, pages bool) (err erro
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
 	}
-	temp, err := filepath.Abs(os.TempDir()) // The children work in another directory.
-	if err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp(temp, "dominion-demo-")
+	dir, err := os.MkdirTemp(chooseDemoParent(), "dominion-demo-")
 	if err != nil {
 		return fmt.Errorf("make the demo's directory: %w", err)
 	}
@@ -147,6 +144,9 @@ func (d *demo) runStages(ctx context.Context, stages []func(context.Context) err
 		if err != nil && ctx.Err() != nil {
 			return errInterrupted
 		}
+		if errors.Is(err, syscall.EPIPE) {
+			return err
+		}
 		if err != nil {
 			return d.explain(err)
 		}
@@ -169,6 +169,16 @@ func (d *demo) serve(ctx context.Context, pages bool) error {
 		}
 	})
 	return g.Wait()
+}
+
+// chooseDemoParent returns the temporary folder, or /tmp if its path is too long for a socket or cannot be in PATH.
+func chooseDemoParent() string {
+	const longest = 107 - len("/dominion-demo-4294967295/overlord/"+client.Socket)
+	dir, err := filepath.Abs(os.TempDir()) // The children work in another directory.
+	if err != nil || len(dir) > longest || strings.Contains(dir, ":") {
+		return "/tmp"
+	}
+	return dir
 }
 
 // demoEnv returns the environment without the variables that point commands at another overlord.

@@ -65,7 +65,7 @@ func (d *demo) writeFile(name, text string, mode os.FileMode) error {
 }
 
 // writeConfig completes a daemon's settings, and returns their file. They keep the daemon from running the hooks and
-// other programs of a real installation on this computer.
+// modules of a real installation on this computer.
 func (d *demo) writeConfig(role, name, settings string) (string, error) {
 	inDemo := func(dir string) string { return strconv.Quote(filepath.Join(d.dir, dir)) }
 	d.confdIPs[name] = demoIP(len(d.confdIPs)) // Candidates share one port, so each needs its own address.

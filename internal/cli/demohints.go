@@ -33,11 +33,12 @@ func (d *demo) suggestCommands(ctx context.Context) error {
 		"cd " + install.Quote(d.dir),
 		"export DOMINION_STATE=" + install.Quote(d.state()),
 		"export PATH=" + install.Quote(filepath.Join(d.dir, "bin")) + `:"$PATH"`,
+		"export PYTHONDONTWRITEBYTECODE=1 XDG_CONFIG_HOME=" + install.Quote(filepath.Join(d.dir, "config")),
 		"export SERVER=" + d.server + " CANDIDATES=" + d.joinCandidateIPs() + " PORT=" + d.confdPort,
 	}
 	python := "  # example.py needs python3 and the package that docs/python.md describes"
 	if dir := d.findPythonPackage(ctx); dir != "" {
-		python = "  cat example.py && python3 -B example.py"
+		python = "  cat example.py && python3 example.py"
 		lines = append(lines, "export PYTHONPATH="+install.Quote(dir))
 	}
 	if err := d.writeFile("env", strings.Join(lines, "\n")+"\n", 0o600); err != nil {

@@ -328,7 +328,7 @@ func TestFleetDemo(t *testing.T) {
 	other := s.user("other")
 	other.binary = "/bin/sh"
 	other.env = append(other.env, "HOME="+temp, "XDG_CONFIG_HOME="+temp)
-	other.run("-ec", hints).exits(0).tellsNothing().
+	other.run("-ec", hints+"dominion audit verify").exits(0).tellsNothing().
 		prints("sum: 3", "wrote a copy to "+temp, `'potsdam-app1': [0, 'Linux\n', '']`, "peers agreed", "I run Linux")
 
 	// The README's four commands follow the first two lines.

@@ -31,7 +31,7 @@ var isExemptFromRace = matchAny(
 // isHeavy matches the system tests that have dozens of processes, or a machine or a browser. At most one of them runs
 // for each core. They begin first, so that no core waits for them at the end.
 var isHeavy = matchAny(
-	`^packaging/`, ` TestBoot`, `^internal/console/`, `^internal/fleettest/survive`,
+	`^packaging/`, ` TestBoot`, ` TestFleetDemo`, `^internal/console/`, `^internal/fleettest/survive`,
 	`^internal/systemtest/(years|waiting|tree|evil|random|wrongclock)`,
 )
 
