@@ -16,7 +16,10 @@ make_link() {
 remove_links() {
 	[ -e "$links" ] || return 0
 	while read -r link && read -r target; do
-		[ "$(readlink "$top/$link")" != "$target" ] || rm "$top/$link"
+		[ "$(readlink "$top/$link")" = "$target" ] || continue
+		rm "$top/$link"
+		# pip writes through a link, and the package is then its own.
+		if grep -qs "^${link##*/}/" "$top/${link%/*}"/*.dist-info/RECORD; then mv "$dest$target" "$top/$link"; fi
 	done <"$links"
 	rm "$links"
 }
@@ -89,7 +92,7 @@ link_commands() {
 
 link_python() {
 	python=${PYTHON:-$(PATH=/usr/bin:$PATH command -v python3 || true)}
-	advice="For Dominion's Python packages, set PYTHONPATH=$prefix/share/dominion/python"
+	advice="For Dominion's Python packages, set PYTHONPATH='$prefix/share/dominion/python'"
 	if [ -z "$python" ]; then
 		echo "There is no python3. Repeat make install when there is one."
 	elif site=$("$python" -BE packaging/python_site.py "$dest" "$prefix"); then

@@ -22,8 +22,11 @@ func TestInstallYieldsToOtherSoftware(t *testing.T) {
 		zgrep onlyalive usr/local/share/man/man1/func-build-map.1.gz
 
 		rm usr/local/bin/certmaster-ca; echo theirs >usr/local/bin/certmaster-ca
+		site=$(echo usr/local/lib/python3*/*-packages)
+		echo dominion/client.py,, | install -D /dev/stdin $site/by_pip.dist-info/RECORD
 		make -C "$source" uninstall DESTDIR="$PWD"
+		test ! -L $site/dominion; test -s $site/dominion/client.py; rm -r $site
 		for file in $theirs usr/local/bin/certmaster-ca; do grep -x theirs $file; rm $file; done
 		test -z "$(find . ! -type d)"`,
-		"type: dominion func\n", "Left the Python package func to", "set PYTHONPATH=/usr/local/share/dominion/python")
+		"type: dominion func\n", "Left the Python package func to", "set PYTHONPATH='/usr/local/share/dominion/python'")
 }

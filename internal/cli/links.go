@@ -18,7 +18,7 @@ type linkDoc struct {
 	Name string `json:"name"`
 	Did  string `json:"did"`            // made, unchanged or refused; "would be made" with --dry-run
 	To   string `json:"to,omitempty"`   // the link's target
-	Note string `json:"note,omitempty"` // why there is no link
+	Note string `json:"note,omitempty"` // why there is no link, or what it may hide
 }
 
 // The values of linkDoc.Did.
@@ -91,9 +91,14 @@ func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 		if n.Inner {
 			continue
 		}
+		other, _ := exec.LookPath(n.Name) // Usually there is none.
 		d, err := makeLink(dir, n.Name, program, dry)
 		if err != nil {
 			return nil, err
+		}
+		if (d.Did == linkMade || d.Did == linkWould) && other != "" && !SameFile(other, program) &&
+			filepath.Dir(other) != filepath.Dir(program) {
+			d.Note = "it may hide " + other
 		}
 		docs = append(docs, d)
 	}
