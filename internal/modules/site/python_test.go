@@ -292,6 +292,7 @@ func TestFuncModuleWithSubprocessIsWarnedUntilItChooses(t *testing.T) {
 	s.writeSource(t, "undecided.py", source)
 	s.writeSource(t, "text.py", source+"    dominion_text = True\n")
 	s.writeSource(t, "binary.py", source+"    dominion_text = False\n")
+	s.writeSource(t, "renamed.py", "import sub_process as subprocess\n"+class("get", "subprocess.check_output([])"))
 	s.writeSource(t, "unrelated.py", "import sub_process as subprocess\n"+class("get", "pass"))
 	s.Load(t.Context(), false)
 
@@ -302,8 +303,11 @@ func TestFuncModuleWithSubprocessIsWarnedUntilItChooses(t *testing.T) {
 
 	list, err := s.list(t.Context(), nil, ListIn{})
 	must(t, err)
+	want := map[string]string{
+		"undecided": "line 2 of shell.py imports subprocess", "renamed": "line 5 of renamed.py calls check_output",
+	}
 	for _, m := range list.Modules {
-		if strings.HasPrefix(m.Warning, "line 2 of shell.py imports subprocess") != (m.Name == "undecided") {
+		if got, _, _ := strings.Cut(m.Warning, ","); got != want[m.Name] {
 			t.Errorf("%s has the warning %q", m.Name, m.Warning)
 		}
 	}
