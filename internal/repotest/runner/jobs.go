@@ -68,6 +68,9 @@ func runJobs(ctx context.Context, r *report, jobs []job) error {
 func runJob(ctx context.Context, j job, program, test2json string, observe func(event)) *outcome {
 	cmd, began := newJobCommand(ctx, j, program), time.Now()
 	output, err := cmd.CombinedOutput()
+	if cmd.Process != nil {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Usually the test has left no child.
+	}
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = errors.New("it left a process that holds its output open")
 	}

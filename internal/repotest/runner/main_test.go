@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -73,6 +74,9 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 		{"ThenSkipped", `t.Fatal(late) } else { t.Skip("it needs root")`, true, true},
 		{"Killed", `self, _ := os.FindProcess(os.Getpid()); self.Kill(); select {}`, false, true},
 		{"Panic", `t.Error(late); panic("a bug")`, false, true},
+		{"Talkative", `for i := 0; i < 80; i++ { t.Log("note") }; t.Fatal("the cause")`, false, true},
+		{"LeavesChild", `child, _ := os.StartProcess("/bin/sleep", []string{"sleep", "600"}, &os.ProcAttr{})
+			t.Fatal("child", child.Pid)`, false, true},
 		{"Exit", `t.Error(late); os.Exit(3)`, false, true},
 	}
 	source := "//go:build system\n\n" + sampleHead
@@ -83,11 +87,17 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 	summary, err := runSample(t, source, "test-system")
 	for _, want := range []string{
 		`REPEATED p TestLate\n.*no answer\n`, `FAILED p TestParentWrong\n.*want 1\n`, `TestKilled: .*signal: killed`,
+		`the cause`,
 	} {
 		if !errors.Is(err, errFailed) || !matchAny(want)(summary) {
 			t.Errorf("%v; want a failure, and %s in:\n%s", err, want, summary)
 		}
 	}
+	child := regexp.MustCompile(`child (\d+)`).FindStringSubmatch(summary)[1]
+	wait.Until(t, "the child of a test is killed", func() bool {
+		words, _ := os.ReadFile("/proc/" + child + "/cmdline")
+		return !strings.HasPrefix(string(words), "sleep")
+	})
 	for _, c := range cases {
 		runs, _ := os.ReadFile("p/Test" + c.name)
 		named := strings.Contains(summary, "REPEATED p Test"+c.name)

@@ -178,7 +178,7 @@ func (r *report) addSkip(res *result) {
 // givesReason matches the line at which a script failed, and the reason that a machine gave.
 var givesReason = matchAny(`FAIL: testdata/`, `"reason": `)
 
-// describeFailure returns the name of a test with the beginning of its complaints.
+// describeFailure returns the name of a test with the first and last of its complaints.
 func describeFailure(o *outcome, res *result) string {
 	const maxLines, linesPerMessage = 12, 6
 
@@ -201,7 +201,10 @@ func describeFailure(o *outcome, res *result) string {
 			left--
 		}
 	}
-	return strings.Join(lines[:min(len(lines), maxLines)], "\n")
+	if len(lines) > maxLines {
+		lines = slices.Replace(lines, maxLines/2, len(lines)-maxLines/2, "    …")
+	}
+	return strings.Join(lines, "\n")
 }
 
 func (r *report) formatSummary(took time.Duration) string {
