@@ -189,7 +189,9 @@ func (d *demo) address(ctx context.Context, state string) (string, error) {
 	return addr, err
 }
 
-func (d *demo) status(ctx context.Context, conn *client.Conn, enough func(*apipb.StatusResponse) bool) (*apipb.StatusResponse, error) {
+func (d *demo) status(
+	ctx context.Context, conn *client.Conn, enough func(*apipb.StatusResponse) bool,
+) (*apipb.StatusResponse, error) {
 	var s *apipb.StatusResponse
 	err := d.poll(ctx, "the fleet", func() (bool, error) {
 		resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))

@@ -59,7 +59,7 @@ print(func.__path__[0])`
 	if info, err := os.Stat(top); err == nil && info.Mode()&0o002 == 0 { // Anybody could put a package into /tmp.
 		args = append(args, filepath.Join(top, "clients/python"), filepath.Join(top, "share/dominion/python"))
 	}
-	cmd := exec.CommandContext(ctx, "python3", args...) //nolint:gosec // The paths are only arguments.
+	cmd := exec.CommandContext(ctx, "python3", args...)
 	cmd.Dir = d.dir
 	out, err := cmd.Output()
 	if err != nil {
