@@ -56,8 +56,8 @@ func (s *Sent) Finish(ctx context.Context) error {
 		return nil
 	}
 	if err := s.deferred.upload(ctx); errors.Is(err, blob.ErrChanged) {
-		return fmt.Errorf("send %s: %w; machines may keep .dominion-copy-%x.part beside the destination, which you can delete",
-			s.deferred.path, err, s.deferred.digest[:8])
+		return fmt.Errorf("send %s: %w; agents up to 0.3.0 may keep .dominion-copy-%x.part beside the destination, "+
+			"which you can delete", s.deferred.path, err, s.deferred.digest[:8])
 	} else if err != nil {
 		return fmt.Errorf("send %s: %w", s.deferred.path, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/await"
 	"dominion/internal/minion/journal"
 	"dominion/internal/minion/observer"
+	"dominion/internal/modules/download"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/session"
@@ -122,6 +123,7 @@ type Agent struct {
 	schedule  *schedule                                 // nil: the overlord holds timed orders
 	shared    *sharedRules                              // nil: it takes no rules
 	timetable *timetable                                // It is nil if the agent takes no schedules.
+	stage     *download.Stage                           // stage is nil if no download can be resumed.
 	ownChain  func(overlord string) []*x509.Certificate // may be nil
 	feedNamed sync.Map                                  // It is the set of overlords that this process has told the id of its feed.
 	features  []string

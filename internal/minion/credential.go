@@ -23,6 +23,7 @@ const (
 	fileRoot      = "root.crt"
 	fileOverlords = "overlords" // JSON: dialled address to overlord
 	dirCerts      = "certs"     // OVERLORD.crt: leaf, issuing CA, root
+	dirIncoming   = "incoming"  // the unverified parts of large copies
 )
 
 // meetTime is the timeout of the handshake in meet.

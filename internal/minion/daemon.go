@@ -26,6 +26,7 @@ import (
 	"dominion/internal/minion/candidate"
 	"dominion/internal/minion/journal"
 	"dominion/internal/minion/rules"
+	"dominion/internal/modules/download"
 	"dominion/internal/modules/facts"
 	"dominion/internal/modules/site"
 	"dominion/internal/modules/terminal"
@@ -239,6 +240,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
 	d.agent.verifier.roster.changed, d.agent.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)
 	d.checkRosterPin()
+	d.agent.stage = download.NewStage(filepath.Join(d.cfg.state, dirIncoming))
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
 	if d.spool != nil {
@@ -382,6 +384,7 @@ func (d *daemon) startStates(ctx context.Context, g *errgroup.Group) {
 	d.agent.resumeSteps(ctx)
 	g.Go(func() error { d.agent.schedule.run(ctx); return nil })
 	g.Go(func() error { d.recordings.Run(ctx); return nil })
+	g.Go(func() error { d.agent.stage.Run(ctx); return nil })
 	d.reserveRoom()
 	g.Go(func() error {
 		for await.Sleep(ctx, roomEvery) == nil {

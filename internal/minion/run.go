@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/modules/download"
 	"dominion/internal/private"
 	"dominion/internal/tail"
 	"dominion/internal/truncate"
@@ -280,7 +281,7 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 	}
 	w.keepRecent(env)
 	begun := time.Now()
-	output, err := w.verdict.method.Run(ctx, env, w.args)
+	output, err := w.verdict.method.Run(download.WithStage(ctx, a.stage), env, w.args)
 	took := time.Since(begun)
 	if w.stream {
 		out.close()

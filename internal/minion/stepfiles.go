@@ -3,7 +3,6 @@ package minion
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +10,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/modules/copy"
+	"dominion/internal/modules/download"
 	"dominion/module"
 )
 
@@ -27,16 +26,19 @@ func (a *Agent) fetchRemotes(ctx context.Context, w *work) error {
 		defer stop()
 	}
 	t := w.verdict.steps.trail
-	env := &module.Env{Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+	source, err := download.NewSource(&module.Env{Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
 		return a.blob(ctx, w, digest, offset)
-	}}
+	}})
+	if err != nil {
+		return err
+	}
 	for _, remote := range w.verdict.steps.Remotes() {
 		digest, err := blob.ParseDigest(remote.Digest)
 		if err == nil {
-			err = t.fetch(ctx, env, digest, remote.Size)
+			err = t.fetch(ctx, source, digest, remote.Size)
 		}
 		if err == nil && remote.IsManifest {
-			err = t.fetchListed(ctx, env, digest)
+			err = t.fetchListed(ctx, source, digest)
 		}
 		if err != nil {
 			return fmt.Errorf("fetch the files of the steps: %s", call.DetailOf(err))
@@ -45,7 +47,7 @@ func (a *Agent) fetchRemotes(ctx context.Context, w *work) error {
 	return nil
 }
 
-func (t *trail) fetchListed(ctx context.Context, env *module.Env, manifest blob.Digest) error {
+func (t *trail) fetchListed(ctx context.Context, source *download.Source, manifest blob.Digest) error {
 	f, err := t.root.Open(t.pathOf(manifest))
 	if err != nil {
 		return err
@@ -54,14 +56,14 @@ func (t *trail) fetchListed(ctx context.Context, env *module.Env, manifest blob.
 	m, err := blob.ReadManifest(f)
 	for i := 0; err == nil && i < len(m.Entries); i++ {
 		if e := m.Entries[i]; e.Digest != nil {
-			err = t.fetch(ctx, env, *e.Digest, e.Size)
+			err = t.fetch(ctx, source, *e.Digest, e.Size)
 		}
 	}
 	return err
 }
 
 // fetch does not sync the file, because its step checks the digest again.
-func (t *trail) fetch(ctx context.Context, env *module.Env, digest blob.Digest, size int64) error {
+func (t *trail) fetch(ctx context.Context, source *download.Source, digest blob.Digest, size int64) error {
 	if err := t.root.MkdirAll(t.name+suffixFiles, 0o700); err != nil {
 		return err
 	}
@@ -71,12 +73,7 @@ func (t *trail) fetch(ctx context.Context, env *module.Env, digest blob.Digest, 
 	} else if err != nil {
 		return err
 	}
-	sum := sha256.New()
-	err = errors.Join(copy.Pull(ctx, env, digest, size, io.MultiWriter(f, sum)), f.Close())
-	if err == nil && !bytes.Equal(sum.Sum(nil), digest[:]) {
-		return fmt.Errorf("the received file does not match %s", digest)
-	}
-	return err
+	return errors.Join(source.StorePrivately(ctx, digest, size, f), f.Close())
 }
 
 // openFile implements module.Env.Blob for a step.

@@ -16,7 +16,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/await"
-	"dominion/internal/modules/copy"
+	"dominion/internal/modules/download"
 	"dominion/internal/upgrade"
 	"dominion/module"
 )
@@ -92,7 +92,9 @@ func (u *upgrader) upgrade(ctx context.Context, env *module.Env, in upgrade.Inpu
 	if err := upgrade.LastOutcome(u.d.cfg.state).CheckOrder(env.Job); err != nil {
 		return none, err
 	}
-	trial, err := upgrade.Prepare(ctx, self, want, func(w io.Writer) error { return copy.Fetch(ctx, env, in.Manifest, in.ManifestSize, want, w) })
+	trial, err := upgrade.Prepare(ctx, self, want, func(w io.Writer) error {
+		return fetchProgram(ctx, env, in.Manifest, in.ManifestSize, want, w)
+	})
 	if err != nil {
 		return none, call.Errorf(call.Failed, "%v; nothing was changed", err)
 	}
@@ -186,4 +188,29 @@ func (c *workerPool) reopen() {
 	if errors.Is(c.stopped, errUpgrading) {
 		c.stopped = nil
 	}
+}
+
+// fetchProgram writes one file of an order's manifest to a file in the state directory.
+func fetchProgram(
+	ctx context.Context, env *module.Env, manifest string, manifestSize int64, program blob.Digest, w io.Writer,
+) error {
+	source, err := download.NewSource(env)
+	if err != nil {
+		return err
+	}
+	m, err := source.ReadManifest(ctx, manifest, manifestSize)
+	if err != nil {
+		return err
+	}
+	for _, e := range m.Entries {
+		if e.Digest == nil || *e.Digest != program {
+			continue
+		}
+		err := source.StorePrivately(ctx, program, e.Size, w)
+		if errors.Is(err, download.ErrMismatch) {
+			return errors.New("the file that arrived is not the one that the order names")
+		}
+		return err
+	}
+	return call.Errorf(call.Invalid, "the manifest does not list %s", program)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -31,10 +32,15 @@ func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string
 	if err := os.Truncate(c.from, 64<<20); err != nil {
 		s.t.Fatal(err)
 	}
+	earlier, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
 	c.command = u.start("copy", "--delegate", c.from, machine+":"+c.to)
 	s.until("the machine has 10 MB", func() bool {
-		parts, _ := filepath.Glob(filepath.Join(filepath.Dir(c.to), ".dominion-copy-*"))
-		for _, part := range parts {
+		parts, _ := filepath.Glob(filepath.Join(filepath.Dir(c.to), ".dominion-copy-*")) // A released agent has it there.
+		staged, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
+		for _, part := range append(parts, staged...) {
+			if slices.Contains(earlier, part) {
+				continue
+			}
 			if info, err := os.Stat(part); err == nil && info.Size() > 10e6 {
 				return true
 			}

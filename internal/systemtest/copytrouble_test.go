@@ -58,7 +58,7 @@ func TestFleetCopyThroughTrouble(t *testing.T) {
 	src := filepath.Join(s.dir, "big")
 	want := image(t, src, size, true)
 	part := func(name string) int64 {
-		list, err := filepath.Glob(filepath.Join(r.of(name), ".dominion-copy-*.part"))
+		list, err := filepath.Glob(filepath.Join(s.dir, name, "incoming/*.part"))
 		if err != nil || len(list) != 1 {
 			return 0
 		}
@@ -152,8 +152,8 @@ func TestFleetCopyThroughTrouble(t *testing.T) {
 			t.Errorf("after the second run %s does not have it", name)
 		}
 		left, err := filepath.Glob(filepath.Join(r.of(name), ".dominion*"))
-		if err != nil || len(left) > 0 {
-			t.Errorf("%s: left %v, %v", name, left, err)
+		if err != nil || len(left) > 0 || part(name) > 0 {
+			t.Errorf("%s: left %v and a part of %d bytes, %v", name, left, part(name), err)
 		}
 		if info, err := os.Stat(filepath.Join(r.of(name), "big")); err == nil && info.Mode() != fs.FileMode(0o644) {
 			t.Errorf("%s: mode %v", name, info.Mode())
@@ -198,7 +198,7 @@ func TestFleetCopyOverlordKilled(t *testing.T) {
 	wait.Until(t, "the overlord has some of it", has(filepath.Join(s.state, "blobs", "*.up")))
 	s.overlord.kill()
 	s.up()
-	wait.Until(t, "a machine has some of it", has(filepath.Join(r.of("m01"), ".dominion-copy-*.part")))
+	wait.Until(t, "a machine has some of it", has(filepath.Join(s.dir, "m01/incoming/*.part")))
 	s.overlord.kill()
 	s.up()
 	c.exits(0).prints("m[01-03] (3)", "changed: true")

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/download"
 	"dominion/module"
 )
 
@@ -72,14 +72,10 @@ func writeExecutable(file string, content []byte) error {
 // read returns the script that the operator signed.
 func (in ScriptIn) read(ctx context.Context, env *module.Env) ([]byte, error) {
 	content := []byte(in.Content)
-	if len(content) == 0 && env.Blob != nil {
-		r, err := env.Blob(ctx, in.Digest, 0)
-		if err == nil {
-			defer r.Close()
-			defer context.AfterFunc(ctx, func() { r.Close() })()
-			content, err = io.ReadAll(io.LimitReader(r, in.Size+1))
-		}
-		if err != nil {
+	if len(content) == 0 {
+		var err error
+		content, err = in.fetch(ctx, env)
+		if err != nil && !errors.Is(err, download.ErrMismatch) {
 			return nil, call.Errorf(call.Failed, "fetch the script: %v; nothing was run", err)
 		}
 	}
@@ -87,6 +83,18 @@ func (in ScriptIn) read(ctx context.Context, env *module.Env) ([]byte, error) {
 		return nil, call.Errorf(call.Failed, "the script is not the one that the order names; nothing was run")
 	}
 	return content, nil
+}
+
+func (in ScriptIn) fetch(ctx context.Context, env *module.Env) ([]byte, error) {
+	digest, err := blob.ParseDigest(in.Digest)
+	if err != nil {
+		return nil, err
+	}
+	source, err := download.NewSource(env)
+	if err != nil {
+		return nil, err
+	}
+	return source.ReadAll(ctx, digest, in.Size)
 }
 
 // PrepareScript returns the arguments for a local file. interpreter may be empty. The error completes a sentence about

@@ -2,11 +2,12 @@ package copy
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os"
 
 	"dominion/blob"
 	"dominion/internal/fileop"
+	"dominion/internal/modules/download"
 	"dominion/internal/modules/place"
 )
 
@@ -95,8 +96,7 @@ func (p *putter) writeBatch() error {
 	return err
 }
 
-// pullPack fetches the current pack, if that is cheaper than fetching the waiting files. It asks once and ignores
-// errors, because a released overlord has no packs, and single files have their own retries.
+// pullPack fetches the current pack, if that is cheaper than fetching the waiting files.
 func (p *putter) pullPack() {
 	b := p.batch
 	if len(b.packs) == 0 || b.pulled == b.packs[b.current] {
@@ -112,24 +112,17 @@ func (p *putter) pullPack() {
 	if cost < pack.Size/2 && !moreToCome {
 		return
 	}
-	b.pulled, b.content = pack, make(map[blob.Digest][]byte, len(pack.Files))
-	got := &limited{max: pack.Size}
-	got.buf.Grow(int(pack.Size))
-	n, _ := p.requestBlob(pack.Digest, 0, pack.Size, got)
-	for _, f := range pack.Files {
-		if end := f.Offset + f.Size; end <= n && sumOf(got.buf.Bytes()[f.Offset:end]) == f.Digest {
-			b.content[f.Digest] = got.buf.Bytes()[f.Offset:end]
-		}
-	}
+	b.pulled, b.content = pack, p.source.ReadPack(p.ctx, pack)
 }
 
-// packedBytes returns the content of a file that came in the last pack.
-func (p *putter) packedBytes(d blob.Digest, size int64) ([]byte, bool) {
-	if p.batch == nil {
-		return nil, false
+// readSmall returns the verified content of a file, from the last pack if that has it.
+func (p *putter) readSmall(e *blob.Entry) ([]byte, error) {
+	if p.batch != nil {
+		if content, ok := p.batch.content[*e.Digest]; ok && int64(len(content)) == e.Size {
+			return content, nil
+		}
 	}
-	content, ok := p.batch.content[d]
-	return content, ok && int64(len(content)) == size
+	return p.source.ReadAll(p.ctx, *e.Digest, e.Size)
 }
 
 // commitTogether reports which of the waiting files it has put in place.
@@ -143,17 +136,12 @@ func (p *putter) commitTogether() (written []bool, err error) {
 		if p.ctx.Err() != nil {
 			return nil, context.Cause(p.ctx)
 		}
-		e := f.entry
-		content, ok := p.packedBytes(*e.Digest, e.Size)
-		if !ok {
-			if content, err = p.pullSmall(e, singles); err != nil {
-				return nil, err
-			}
+		if contents[i], err = p.pullSmall(f.entry, singles); err != nil {
+			return nil, err
 		}
-		contents[i] = content
 	}
 	for i, f := range p.batch.files {
-		write := func(draft *os.File) error { return writeAt(draft, contents[i], 0, f.entry.Sparse) }
+		write := func(draft *os.File) error { return download.WriteAt(draft, contents[i], 0, f.entry.Sparse) }
 		if contents[i] != nil && drafts.Add(f.at, p.wantedNow(f.at, f.change).draftAs(f.entry), write) == nil {
 			added = append(added, i)
 		}
@@ -170,13 +158,13 @@ func (p *putter) pullSmall(e *blob.Entry, known map[blob.Digest][]byte) ([]byte,
 	if content, ok := known[*e.Digest]; ok && int64(len(content)) == e.Size {
 		return content, nil
 	}
-	got := &limited{max: e.Size}
-	if err := p.pull(*e.Digest, e.Size, 0, got); err != nil {
-		return nil, &transferError{fmt.Errorf("write %s: %w", p.pathOf(e), err)}
-	}
-	if sumOf(got.buf.Bytes()) != *e.Digest {
+	content, err := p.readSmall(e)
+	if errors.Is(err, download.ErrMismatch) {
 		return nil, nil
 	}
-	known[*e.Digest] = append([]byte{}, got.buf.Bytes()...)
-	return known[*e.Digest], nil
+	if err != nil {
+		return nil, describeFailure("write", p.pathOf(e), err)
+	}
+	known[*e.Digest] = content
+	return content, nil
 }

@@ -1,9 +1,8 @@
 // Package copy copies files to and from a machine.
 //
 // put writes the files that a manifest lists (package blob). It fetches the manifest and each changed file
-// by digest from the overlord that delivered the call. A file is written beside its destination until it
-// is complete. An interrupted transfer is kept as .dominion-copy-….part and resumed later. The small files of a
-// tree are fetched and synced in batches.
+// by digest from the overlord that delivered the call. Package download verifies them, and resumes an
+// interrupted transfer. The small files of a tree are fetched and synced in batches.
 //
 // get sends files as live output: see Frame.
 package copy

@@ -18,6 +18,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/download"
 	"dominion/module"
 )
 
@@ -88,6 +89,8 @@ func (o *overlordOf) put(t testing.TB, in PutIn) (PutOut, error) {
 	return put(t.Context(), &module.Env{Blob: o.blob}, in)
 }
 
+func sumOf(b []byte) blob.Digest { return sha256.Sum256(b) }
+
 func sameCounts(a, b PutOut) bool {
 	return a.Changed == b.Changed && a.Written == b.Written && a.Bytes == b.Bytes
 }
@@ -152,14 +155,15 @@ func TestPutFile(t *testing.T) {
 	}
 }
 
-// What breaks off is kept, and not asked for again; a full disk and other bytes leave
-// nothing.
+// What breaks off is kept in the stage, and not asked for again; other bytes leave nothing.
 func TestPutResumes(t *testing.T) {
 	dir := t.TempDir()
 	o := &overlordOf{}
 	text := strings.Repeat("0123456789", 100_000)
 	in := o.order(t, filepath.Join(dir, "f"), o.file(".", text, 0o644))
-	ctx, cancel := context.WithCancelCause(t.Context())
+	stage := t.TempDir()
+	staged := download.WithStage(t.Context(), download.NewStage(stage))
+	ctx, cancel := context.WithCancelCause(staged)
 	why := errors.New("enough")
 	env := &module.Env{Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
 		r, err := o.blob(ctx, digest, offset)
@@ -174,7 +178,10 @@ func TestPutResumes(t *testing.T) {
 	if _, err := put(ctx, env, in); !errors.Is(err, why) {
 		t.Fatalf("put = %v", err)
 	}
-	parts, err := filepath.Glob(filepath.Join(dir, ".dominion-copy-*.part"))
+	if names := inDir(t, dir); len(names) > 0 {
+		t.Errorf("the destination has unverified bytes: %q", names)
+	}
+	parts, err := filepath.Glob(filepath.Join(stage, "*.part"))
 	if err != nil || len(parts) != 1 {
 		t.Fatalf("%v, %v", parts, err)
 	}
@@ -182,13 +189,13 @@ func TestPutResumes(t *testing.T) {
 		t.Errorf("%v, %v", st, err)
 	}
 	o.gave = 0
-	if _, err := o.put(t, in); err != nil {
+	if _, err := put(staged, &module.Env{Blob: o.blob}, in); err != nil {
 		t.Fatal(err)
 	}
 	if o.gave > 600_000+in.ManifestSize {
 		t.Errorf("%d bytes were asked for; 600,000 were missing", o.gave)
 	}
-	names := inDir(t, dir)
+	names := append(inDir(t, dir), inDir(t, stage)...)
 	if len(names) != 1 {
 		t.Errorf("left: %q", names)
 	}
@@ -331,15 +338,16 @@ func TestPutProgress(t *testing.T) {
 	}
 }
 
-// Two copies of the same file to the same place: one waits for the other.
+// Several copies of the same file to the same place all succeed.
 func TestPutTwice(t *testing.T) {
 	dir := t.TempDir()
 	o := &overlordOf{cut: 5000}
-	in := o.order(t, filepath.Join(dir, "f"), o.file(".", strings.Repeat("0123456789", 10_000), 0o644))
+	in := o.order(t, filepath.Join(dir, "f"), o.file(".", strings.Repeat("0123456789", 30_000), 0o644))
+	staged := download.WithStage(t.Context(), download.NewStage(t.TempDir()))
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			if _, err := o.put(t, in); err != nil {
+			if _, err := put(staged, &module.Env{Blob: o.blob}, in); err != nil {
 				t.Error(err)
 			}
 		})
@@ -377,5 +385,26 @@ func TestPutSetuidIsWrittenAnew(t *testing.T) {
 	b, readErr := os.ReadFile(path)
 	if err != nil || readErr != nil || string(b) != "good" || st.Mode()&fs.ModeSetuid == 0 {
 		t.Errorf("%q, %v, %v", b, st.Mode(), err)
+	}
+}
+
+func TestCopyRemovesThePartsOfAReleasedAgent(t *testing.T) {
+	const part = "/.dominion-copy-0123456789abcdef.part"
+	dir, o := t.TempDir(), &overlordOf{}
+	file := o.order(t, dir+"/f", o.file(".", "text", 0o644))
+	tree := o.order(t, dir, dirOf("."), dirOf("d"), o.file("d/f", "text", 0o644))
+	for _, c := range []struct {
+		in     PutIn
+		folder string
+	}{{file, dir}, {tree, dir}, {tree, dir + "/d"}} {
+		if err := os.WriteFile(c.folder+part, []byte("unverified"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, c.in.DryRun = range []bool{true, false} {
+			_, err := o.put(t, c.in)
+			if _, statErr := os.Lstat(c.folder + part); err != nil || (statErr == nil) != c.in.DryRun {
+				t.Errorf("copy to %s, dry run %v: %v; the part in %s: %v", c.in.Path, c.in.DryRun, err, c.folder, statErr)
+			}
+		}
 	}
 }

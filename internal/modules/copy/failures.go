@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/modules/download"
 )
 
 // maxFailed is the number of failed files that an answer names.
@@ -42,15 +45,26 @@ func printable(text string) string {
 	return text
 }
 
-// transferError is a failure of the connection to the overlord. It ends the call, because the next file
-// would fail too.
-type transferError struct{ error }
+// describeFailure adds the operation and the path to an error of a file's download.
+func describeFailure(verb, path string, err error) error {
+	if errors.Is(err, download.ErrMismatch) {
+		return call.Errorf(call.Failed, "%s %s: %v", verb, path, err)
+	}
+	if named, ok := err.(*fs.PathError); ok && named.Path == path { //nolint:errorlint // A wrapper has other words.
+		return err
+	}
+	return fmt.Errorf("%s %s: %w", verb, path, err)
+}
+
+// sendError is a failure of the connection that takes the files of get. The next file would fail too.
+type sendError struct{ error }
 
 // Unwrap returns the cause.
-func (t *transferError) Unwrap() error { return t.error }
+func (s *sendError) Unwrap() error { return s.error }
 
 // endsCall reports whether an error concerns more than one file.
 func endsCall(ctx context.Context, err error) bool {
-	_, transfer := errors.AsType[*transferError](err)
-	return transfer || ctx.Err() != nil
+	_, transfer := errors.AsType[*download.TransferError](err)
+	_, send := errors.AsType[*sendError](err)
+	return transfer || send || ctx.Err() != nil
 }

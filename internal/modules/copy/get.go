@@ -327,7 +327,7 @@ func (g *getter) frame(f Frame) error {
 
 func (g *getter) send(b []byte) error {
 	if _, err := g.to.Write(b); err != nil {
-		return &transferError{err}
+		return &sendError{err}
 	}
 	return nil
 }

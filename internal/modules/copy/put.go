@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -14,6 +13,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/download"
 	"dominion/internal/modules/place"
 	"dominion/module"
 )
@@ -30,6 +30,8 @@ type putter struct {
 	stack []*level
 	buf   []byte
 	batch *batch // It is nil if each file is written when the walk meets it.
+
+	source *download.Source
 
 	top      string // in.Path, with links resolved
 	ordered  access // in.Mode, in.Owner and in.Group as numbers, where they are given
@@ -59,14 +61,14 @@ func put(ctx context.Context, env *module.Env, in PutIn) (PutOut, error) {
 	return p.out, err
 }
 
-func (p *putter) put() error {
-	if p.env.Blob == nil {
-		return call.Errorf(call.Unavailable, "this call did not come from an overlord, so the files cannot be fetched")
+func (p *putter) put() (err error) {
+	if p.source, err = download.NewSource(p.env); err != nil {
+		return err
 	}
 	if err := p.lookUp(); err != nil {
 		return err
 	}
-	m, err := p.manifest()
+	m, err := p.source.ReadManifest(p.ctx, p.in.Manifest, p.in.ManifestSize)
 	if err != nil {
 		return err
 	}
@@ -76,6 +78,9 @@ func (p *putter) put() error {
 	}
 	defer at.Close()
 	p.top = at.Path()
+	if m.Entries[0].Type != blob.Dir && !p.in.DryRun {
+		download.RemoveLeftovers(at.Dir)
+	}
 	if len(m.Entries) > blob.MinPack && !p.reports() { // A report lists the changes in the manifest's order.
 		p.batch = newBatch(m)
 	}
@@ -224,6 +229,9 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		}
 		return err
 	}
+	if old != nil && !p.in.DryRun {
+		download.RemoveLeftovers(l.root)
+	}
 	if old != nil && e.Path == "." {
 		p.stack = append(p.stack, l)
 		return nil
@@ -270,108 +278,6 @@ func (p *putter) setDirMetadata(l *level) error {
 		p.record(*l.pending)
 	}
 	return nil
-}
-
-// manifest fetches and verifies the manifest.
-func (p *putter) manifest() (*blob.Manifest, error) {
-	d, err := blob.ParseDigest(p.in.Manifest)
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	b := &limited{max: p.in.ManifestSize}
-	if err := p.pull(d, p.in.ManifestSize, 0, b); err != nil {
-		return nil, err
-	}
-	if sumOf(b.buf.Bytes()) != d {
-		return nil, call.Errorf(call.Failed, "the received manifest does not match %s", d)
-	}
-	m, err := blob.ReadManifest(&b.buf)
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	return m, nil
-}
-
-// Backoff and timeouts for a source that sends nothing.
-const (
-	firstWait    = 100 * time.Millisecond
-	mostWait     = 5 * time.Second
-	pullPatience = 2 * time.Minute
-	// An overlord that has just restarted may not know the order yet.
-	deniedPatience = 10 * time.Second
-)
-
-// pull fetches a blob from an offset on. It retries if the connection breaks.
-func (p *putter) pull(d blob.Digest, size, have int64, to io.Writer) error {
-	if content, ok := p.packedBytes(d, size); ok {
-		if _, err := to.Write(content[have:]); err != nil {
-			return &writeError{err}
-		}
-		return nil
-	}
-	wait, last := firstWait, time.Now()
-	for have < size {
-		n, err := p.requestBlob(d, have, size-have, to)
-		if have += n; n > 0 {
-			wait, last = firstWait, time.Now()
-		}
-		silent := time.Since(last)
-		_, ours := errors.AsType[*writeError](err)
-		switch {
-		case err == nil:
-			continue
-		case p.ctx.Err() != nil:
-			return context.Cause(p.ctx)
-		case ours:
-			return err
-		case call.CodeOf(err) == call.Denied && silent < deniedPatience:
-		case blob.Lasting(err) || silent > pullPatience:
-			return err
-		case n > 0:
-			continue
-		}
-		t := time.NewTimer(wait)
-		select {
-		case <-t.C:
-		case <-p.ctx.Done():
-			t.Stop()
-			return context.Cause(p.ctx)
-		}
-		wait = min(2*wait, mostWait)
-	}
-	return nil
-}
-
-// writeError is a failure of the local disk.
-type writeError struct{ error }
-
-// Unwrap returns the cause.
-func (w *writeError) Unwrap() error { return w.error }
-
-// requestBlob makes one request for a blob and copies the response.
-func (p *putter) requestBlob(d blob.Digest, offset, rest int64, to io.Writer) (n int64, err error) {
-	src, err := p.env.Blob(p.ctx, d.String(), offset)
-	if err != nil {
-		return 0, err
-	}
-	defer src.Close()
-	defer context.AfterFunc(p.ctx, func() { src.Close() })()
-	for n < rest {
-		k, err := src.Read(p.buf[:min(int64(len(p.buf)), rest-n)])
-		if k > 0 {
-			if _, err := to.Write(p.buf[:k]); err != nil {
-				return n, &writeError{err}
-			}
-			n += int64(k)
-		}
-		if err != nil && n < rest {
-			if errors.Is(err, io.EOF) {
-				err = call.Errorf(call.Unavailable, "it ended after %d of %d bytes", offset+n, offset+rest)
-			}
-			return n, err
-		}
-	}
-	return n, nil
 }
 
 // reportProgress reports progress, at most once per progressEvery unless now is set.

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"dominion/blob"
-	"dominion/call"
 	"dominion/internal/modules/place"
 	"dominion/internal/modules/textdiff"
 )
@@ -114,15 +113,12 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 		c.noDiff = "more than 4 MiB"
 		return nil
 	}
-	fresh := &limited{max: e.Size}
-	if err := p.pull(*e.Digest, e.Size, 0, fresh); err != nil {
-		return &transferError{fmt.Errorf("compare %s: %w", p.pathOf(e), err)}
-	}
-	if sumOf(fresh.buf.Bytes()) != *e.Digest {
-		return call.Errorf(call.Failed, "compare %s: the received bytes do not match %s", p.pathOf(e), e.Digest)
+	fresh, err := p.source.ReadAll(p.ctx, *e.Digest, e.Size)
+	if err != nil {
+		return describeFailure("compare", p.pathOf(e), err)
 	}
 	p.compared += e.Size
-	c.diff, c.diffCut = textdiff.Unified(p.pathOf(e), old, fresh.buf.Bytes())
+	c.diff, c.diffCut = textdiff.Unified(p.pathOf(e), old, fresh)
 	if c.diff == "" && (len(old) > 0 || e.Size > 0) {
 		c.noDiff = "not UTF-8 text"
 	}

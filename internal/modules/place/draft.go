@@ -3,7 +3,6 @@ package place
 import (
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"strings"
@@ -22,7 +21,7 @@ const DraftPrefix = ".dominion-"
 // Draft is a temporary file in the directory of its destination.
 type Draft struct {
 	File *os.File // for reading and writing; Commit and Discard close it
-	Name string   // in the destination's directory
+	Name string   // in the destination's directory; empty until Link if CreateUnnamed made the draft
 
 	place *Place
 }
@@ -41,35 +40,28 @@ type As struct {
 // Create begins a draft. The destination must be missing or a regular file; otherwise the error wraps
 // ErrKind. The draft must not outlive the place.
 func (p *Place) Create() (*Draft, error) {
-	return p.begin(DraftPrefix+strings.ToLower(rand.Text()), os.O_CREATE|os.O_EXCL)
+	name := newDraftName()
+	return p.begin(name, func(dir int) (int, error) {
+		return unix.Openat(dir, name, unix.O_CREAT|unix.O_EXCL|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+	})
 }
 
-// Resume is like Create, but the caller names the draft, in at most MaxName bytes. It reopens a draft of
-// that name that Keep left, or begins a new one. If the existing file is not private to the agent, the
-// error wraps ErrKind.
-func (p *Place) Resume(name string) (*Draft, error) {
-	if _, err := In(p.Dir, name); err != nil {
-		return nil, err
+// CreateUnnamed is like Create, but no other program can find the draft until Link. Not every file system can do that.
+func (p *Place) CreateUnnamed() (*Draft, error) { return p.begin("", linux.CreateUnnamed) }
+
+// Link gives a draft of CreateUnnamed the name that Commit needs.
+func (d *Draft) Link() error {
+	name := newDraftName()
+	if err := d.place.dirfd(func(dir int) error { return linux.LinkUnnamed(d.File, dir, name) }); err != nil {
+		return d.place.fault("write beside", err)
 	}
-	d, err := p.begin(name, os.O_CREATE|os.O_EXCL)
-	if !errors.Is(err, fs.ErrExist) {
-		return d, err
-	}
-	if d, err = p.begin(name, 0); err != nil {
-		return nil, err
-	}
-	info, err := d.File.Stat()
-	if err == nil && (Regular(info) != nil || info.Mode().Perm()&0o077 != 0 || Links(info) != 1 || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid())) {
-		err = fmt.Errorf("%w that only the agent can use", ErrKind)
-	}
-	if err != nil {
-		d.File.Close()
-		return nil, &fs.PathError{Op: "resume", Path: p.path, Err: err}
-	}
-	return d, nil
+	d.Name = name
+	return nil
 }
 
-func (p *Place) begin(name string, flag int) (*Draft, error) {
+func newDraftName() string { return DraftPrefix + strings.ToLower(rand.Text()) }
+
+func (p *Place) begin(name string, create func(dir int) (int, error)) (*Draft, error) {
 	if p.Base == "." {
 		return nil, p.fault("write", syscall.EISDIR)
 	}
@@ -78,7 +70,7 @@ func (p *Place) begin(name string, flag int) (*Draft, error) {
 	}
 	var fd int
 	err := p.dirfd(func(dir int) (err error) {
-		fd, err = unix.Openat(dir, name, flag|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0o600)
+		fd, err = create(dir)
 		return err
 	})
 	if err != nil {
@@ -99,7 +91,7 @@ func (p *Place) checkDestination() error {
 	return err
 }
 
-// Discard closes a draft and removes it. After Commit or Keep it does nothing.
+// Discard closes a draft and removes it. After Commit it does nothing.
 func (d *Draft) Discard() {
 	if d.File == nil {
 		return
@@ -108,16 +100,6 @@ func (d *Draft) Discard() {
 		_ = d.place.Dir.Remove(d.Name) // a leftover is harmless: it has its own name and mode 0600
 	}
 	d.close()
-}
-
-// Keep closes a draft and leaves it on disk for Resume.
-func (d *Draft) Keep() error {
-	err := d.File.Sync()
-	d.close()
-	if err != nil {
-		return d.place.fault("sync", err)
-	}
-	return nil
 }
 
 func (d *Draft) close() {

@@ -241,35 +241,28 @@ func TestDraft(t *testing.T) {
 	}
 }
 
-func TestResume(t *testing.T) {
+func TestUnnamedDraftIsHiddenUntilItIsLinked(t *testing.T) {
 	dir := tree(t)
 	p, err := Open(dir + "/f")
 	must(t, err)
 	defer p.Close()
-	d, err := p.Resume(".part")
+	d, err := p.CreateUnnamed()
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skipf("SKIPPED %s: the temporary folder has no O_TMPFILE", t.Name())
+	}
 	must(t, err)
 	_, err = d.File.WriteString("half")
 	must(t, err)
-	must(t, d.Keep())
-	d.Discard()
-	if d, err = p.Resume(".part"); err != nil {
-		t.Fatal(err)
+	if names := list(t, dir); len(names) != 0 {
+		t.Errorf("visible before Link: %q", names)
 	}
-	if info, _ := d.File.Stat(); info.Size() != 4 {
-		t.Errorf("size %d of what was kept; want 4", info.Size())
-	}
+	must(t, d.Link())
 	must(t, d.Commit(As{}))
 	if names := list(t, dir); len(names) != 1 || names[0] != "f" {
 		t.Errorf("left over: %q", names)
 	}
-	put(t, dir+"/foreign", "x")
-	must(t, syscall.Mkfifo(dir+"/pipe", 0o600))
-	must(t, os.Symlink("f", dir+"/link"))
-	for _, name := range []string{"foreign", "pipe", "link", "..", "a/b"} {
-		if d, err := p.Resume(name); err == nil {
-			d.Discard()
-			t.Errorf("Resume(%q) took it", name)
-		}
+	if text, err := os.ReadFile(dir + "/f"); string(text) != "half" {
+		t.Errorf("the file has %q, %v", text, err)
 	}
 }
 

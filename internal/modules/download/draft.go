@@ -1,0 +1,213 @@
+package download
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"hash"
+	"io"
+	"os"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/diskfree"
+	"dominion/internal/fileop"
+	"dominion/internal/modules/place"
+)
+
+// errNoSafePlace says that there is neither a part nor a file without a name.
+var errNoSafePlace = errors.New("no place for unverified bytes")
+
+// transfer brings one file to its destination's directory.
+type transfer struct {
+	*Source
+	at       *place.Place
+	entry    *blob.Entry
+	progress func(have int64)
+	resumed  bool // resumed reports whether bytes of an earlier call were used.
+}
+
+// WriteDraft returns a draft with the verified content of a manifest's file. The caller commits or discards it.
+// progress gets the number of bytes that are done.
+func (s *Source) WriteDraft(
+	ctx context.Context, at *place.Place, e *blob.Entry, progress func(have int64),
+) (*place.Draft, error) {
+	t := &transfer{Source: s, at: at, entry: e, progress: progress}
+	draft, err := t.receiveOnce(ctx)
+	if errors.Is(err, ErrMismatch) && t.resumed { // The wrong bytes may be the old ones, which are now gone.
+		draft, err = t.receiveOnce(ctx)
+	}
+	if errors.Is(err, errNoSafePlace) {
+		return t.receiveInTwoPasses(ctx)
+	}
+	return draft, err
+}
+
+// receiveOnce fetches the file into a part, a file without a name, or both.
+func (t *transfer) receiveOnce(ctx context.Context) (draft *place.Draft, err error) {
+	part := stageOf(ctx).openPart(ctx, t.at, t.entry)
+	defer func() {
+		_, isTransfer := errors.AsType[*TransferError](err)
+		part.close(isTransfer || err != nil && ctx.Err() != nil)
+	}()
+	if err := checkRoom(t.at, t.entry); err != nil {
+		return nil, err
+	}
+	unnamed, err := t.openUnnamed()
+	if err != nil {
+		return nil, err
+	}
+
+	r := &receiver{transfer: t, sum: sha256.New()}
+	if unnamed != nil {
+		r.unnamed = &draftWriter{file: unnamed.File, sparse: t.entry.Sparse}
+		defer func() {
+			if draft != unnamed {
+				unnamed.Discard()
+			}
+		}()
+	}
+	if err := r.receive(ctx, part); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case unnamed == nil:
+		return t.copyToDraft(ctx, part.file)
+	case unnamed.Link() != nil: // Without /proc, only root can do that.
+		return t.copyToDraft(ctx, unnamed.File)
+	}
+	return unnamed, nil
+}
+
+// checkRoom refuses a file that cannot fit, before it is fetched.
+func checkRoom(at *place.Place, e *blob.Entry) error {
+	free, _, ok := diskfree.Of(at.Dir.Name())
+	if ok && !e.Sparse && e.Size > free {
+		return call.Errorf(call.Failed, "no space left on the disk: %d more bytes are needed and %d are free", e.Size, free)
+	}
+	return nil
+}
+
+// openUnnamed returns nil and no error if the destination can be written, but has no files without a name.
+func (t *transfer) openUnnamed() (*place.Draft, error) {
+	if unnamed, err := t.createUnnamed(t.at); err == nil {
+		return unnamed, nil
+	}
+	empty, err := t.at.Create()
+	if err == nil {
+		empty.Discard()
+	}
+	return nil, err
+}
+
+// copyToDraft copies a verified file.
+func (t *transfer) copyToDraft(ctx context.Context, from *os.File) (*place.Draft, error) {
+	return t.fillDraft(func(w io.Writer) error { return t.copyStart(ctx, w, from, t.entry.Size) })
+}
+
+// fillDraft returns a draft with a name, to which fill may write only verified bytes.
+func (t *transfer) fillDraft(fill func(io.Writer) error) (*place.Draft, error) {
+	draft, err := t.at.Create()
+	if err != nil {
+		return nil, err
+	}
+	if err := fill(&draftWriter{file: draft.File, sparse: t.entry.Sparse}); err != nil {
+		draft.Discard()
+		return nil, err
+	}
+	return draft, nil
+}
+
+// copyStart copies the first n bytes of a file.
+func (t *transfer) copyStart(ctx context.Context, w io.Writer, from *os.File, n int64) error {
+	for done := int64(0); done < n; {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		piece := t.buf[:min(int64(len(t.buf)), n-done)]
+		if _, err := from.ReadAt(piece, done); err != nil {
+			return err
+		}
+		if _, err := w.Write(piece); err != nil {
+			return err
+		}
+		done += int64(len(piece))
+	}
+	return nil
+}
+
+// receiver hashes the unverified bytes, and writes them to the places that may have them.
+type receiver struct {
+	*transfer
+	sum     hash.Hash
+	have    int64
+	part    *part        // part is nil if there is none.
+	unnamed *draftWriter // unnamed is nil if there is none.
+}
+
+// receive takes the bytes that a part has, fetches the rest, and verifies the whole. from may be nil.
+func (r *receiver) receive(ctx context.Context, from *part) error {
+	if from == nil && r.unnamed == nil {
+		return errNoSafePlace
+	}
+	if from != nil && from.size > 0 {
+		r.resumed = true
+		if err := r.copyStart(ctx, r, from.file, from.size); err != nil {
+			return err
+		}
+	}
+
+	r.part = from
+	if err := r.pull(ctx, *r.entry.Digest, r.have, r.entry.Size, r); err != nil {
+		return err
+	}
+	return checkSum(r.sum.Sum(nil), *r.entry.Digest)
+}
+
+// Write implements io.Writer. It gives up the part if the state directory fills.
+func (r *receiver) Write(b []byte) (int, error) {
+	if r.part != nil && r.part.append(b) != nil {
+		r.part.close(false)
+		r.part = nil
+		if r.unnamed == nil {
+			return 0, errNoSafePlace
+		}
+	}
+	if r.unnamed != nil {
+		if _, err := r.unnamed.Write(b); err != nil {
+			return 0, err
+		}
+	}
+
+	r.sum.Write(b)
+	r.have += int64(len(b))
+	r.progress(r.have)
+	return len(b), nil
+}
+
+// draftWriter appends to a file, and lets the disk begin early with what a sync will wait for.
+type draftWriter struct {
+	file   *os.File
+	sparse bool
+	size   int64
+}
+
+// Write implements io.Writer. Its errors lack the file's name, which the caller adds.
+func (w *draftWriter) Write(b []byte) (int, error) {
+	if err := WriteAt(w.file, b, w.size, w.sparse); err != nil {
+		return 0, fileop.Cause(err)
+	}
+	fileop.WriteBehind(w.file, w.size, w.size+int64(len(b)))
+	w.size += int64(len(b))
+	return len(b), nil
+}
+
+// WriteAt writes at the end of a file, which is at offset. With sparse, blocks of zeros become holes.
+func WriteAt(f *os.File, b []byte, offset int64, sparse bool) error {
+	if sparse {
+		return blob.WriteSparse(f, b, offset)
+	}
+	_, err := f.WriteAt(b, offset)
+	return err
+}

@@ -1,0 +1,65 @@
+package download
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dominion/internal/lazyregexp"
+	"dominion/internal/modules/place"
+)
+
+// draftLife is the time without a change after which a draft counts as abandoned. In a shared file system, a younger
+// one may belong to another machine.
+const draftLife = time.Hour
+
+var (
+	// releasedPart matches the name under which agents up to 0.3.0 kept unverified bytes beside the destination.
+	releasedPart = lazyregexp.New(`^\.dominion-copy-[0-9a-f]{16}\.part$`)
+	// randomDraft matches the name of a draft with verified bytes, which a killed agent may leave.
+	randomDraft = lazyregexp.New(`^\.dominion-[a-z2-7]{26}$`)
+)
+
+// RemoveLeftovers removes what interrupted copies have left in a directory. It ignores errors, so that they stop
+// no copy.
+func RemoveLeftovers(dir *os.Root) { removeLeftovers(dir, time.Now()) }
+
+func removeLeftovers(dir *os.Root, now time.Time) {
+	list, err := dir.Open(".")
+	if err != nil {
+		return
+	}
+	defer list.Close()
+
+	for err == nil {
+		var names []string
+		names, err = list.Readdirnames(1024)
+		for _, name := range names {
+			if strings.HasPrefix(name, place.DraftPrefix) && isAbandoned(dir, name, now) {
+				_ = dir.Remove(name)
+			}
+		}
+	}
+}
+
+func isAbandoned(dir *os.Root, name string, now time.Time) bool {
+	isPart := releasedPart().MatchString(name)
+	at, err := place.In(dir, name)
+	if err != nil || !isPart && !randomDraft().MatchString(name) {
+		return false
+	}
+	f, _, err := at.File(os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+
+	if isPart { // A released agent locks a part while it writes.
+		return !errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
+	}
+	var st unix.Stat_t // A draft gets the source's mtime before its rename, so only ctime tells its age.
+	return unix.Fstat(int(f.Fd()), &st) == nil && now.Sub(time.Unix(st.Ctim.Unix())) > draftLife
+}

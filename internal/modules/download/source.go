@@ -1,0 +1,177 @@
+package download
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/await"
+	"dominion/internal/modules/place"
+	"dominion/module"
+)
+
+// Backoff and timeouts for a source that sends nothing.
+const (
+	firstWait    = 100 * time.Millisecond
+	mostWait     = 5 * time.Second
+	pullPatience = 2 * time.Minute
+	// An overlord that has just restarted may not know the order yet.
+	deniedPatience = 10 * time.Second
+)
+
+const bufferSize = 128 << 10
+
+// ErrMismatch is wrapped by the error for bytes that do not have their digest.
+var ErrMismatch = errors.New("the received bytes do not match")
+
+// TransferError is a failure of the overlord or of the connection to it. The next file would fail too.
+type TransferError struct{ error }
+
+// Unwrap returns the cause.
+func (t *TransferError) Unwrap() error { return t.error }
+
+// Source is the overlord that sent a call. It serves one goroutine.
+type Source struct {
+	open          func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
+	buf           []byte
+	createUnnamed func(*place.Place) (*place.Draft, error)
+}
+
+// NewSource returns the source of a call. It fails if the call did not come from an overlord.
+func NewSource(env *module.Env) (*Source, error) {
+	if env.Blob == nil {
+		return nil, call.Errorf(call.Unavailable, "this call did not come from an overlord, so the files cannot be fetched")
+	}
+	return &Source{open: env.Blob, buf: make([]byte, bufferSize), createUnnamed: (*place.Place).CreateUnnamed}, nil
+}
+
+// ReadAll returns the verified content of a file, which is never nil. The caller limits size.
+func (s *Source) ReadAll(ctx context.Context, d blob.Digest, size int64) ([]byte, error) {
+	content := bytes.NewBuffer(make([]byte, 0, min(size, blob.MaxPacked)))
+	if err := s.StorePrivately(ctx, d, size, content); err != nil {
+		return nil, err
+	}
+	return content.Bytes(), nil
+}
+
+// ReadManifest returns a verified manifest.
+func (s *Source) ReadManifest(ctx context.Context, digest string, size int64) (*blob.Manifest, error) {
+	d, err := blob.ParseDigest(digest)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	text, err := s.ReadAll(ctx, d, size)
+	if errors.Is(err, ErrMismatch) {
+		return nil, call.Errorf(call.Failed, "the received manifest does not match %s", d)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	m, err := blob.ReadManifest(bytes.NewBuffer(text))
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	return m, nil
+}
+
+// ReadPack returns those files of a pack that arrive and match their digests. It asks once and ignores errors, because
+// a released overlord has no packs, and single files have their own retries.
+func (s *Source) ReadPack(ctx context.Context, pack *blob.Pack) map[blob.Digest][]byte {
+	got := bytes.NewBuffer(make([]byte, 0, pack.Size))
+	n, _ := s.request(ctx, pack.Digest, 0, pack.Size, got)
+
+	files := make(map[blob.Digest][]byte, len(pack.Files))
+	for _, f := range pack.Files {
+		if end := f.Offset + f.Size; end <= n && sha256.Sum256(got.Bytes()[f.Offset:end]) == f.Digest {
+			files[f.Digest] = got.Bytes()[f.Offset:end]
+		}
+	}
+	return files
+}
+
+// StorePrivately writes a file to w as it arrives, and fails unless it matches its digest. So w must be memory, or a
+// file in the agent's state directory that nothing uses after an error. Modules may not call it.
+func (s *Source) StorePrivately(ctx context.Context, d blob.Digest, size int64, w io.Writer) error {
+	sum := sha256.New()
+	if err := s.pull(ctx, d, 0, size, io.MultiWriter(w, sum)); err != nil {
+		return err
+	}
+	return checkSum(sum.Sum(nil), d)
+}
+
+func checkSum(sum []byte, want blob.Digest) error {
+	if blob.Digest(sum) != want {
+		return newMismatch(want)
+	}
+	return nil
+}
+
+func newMismatch(want blob.Digest) error { return fmt.Errorf("%w %s", ErrMismatch, want) }
+
+// pull copies the bytes of a file from have up to size, and retries if the connection breaks. It returns a
+// *TransferError, or the error of w.
+func (s *Source) pull(ctx context.Context, d blob.Digest, have, size int64, w io.Writer) error {
+	wait, last := firstWait, time.Now()
+	for have < size {
+		n, err := s.request(ctx, d, have, size-have, w)
+		have += n
+		if n > 0 {
+			wait, last = firstWait, time.Now()
+		}
+
+		silent := time.Since(last)
+		_, isTransfer := errors.AsType[*TransferError](err)
+		switch {
+		case err == nil:
+			continue
+		case ctx.Err() != nil:
+			return &TransferError{context.Cause(ctx)}
+		case !isTransfer:
+			return err
+		case call.CodeOf(err) == call.Denied && silent < deniedPatience:
+		case blob.Lasting(err) || silent > pullPatience:
+			return err
+		case n > 0:
+			continue
+		}
+		if await.Sleep(ctx, wait) != nil {
+			return &TransferError{context.Cause(ctx)}
+		}
+		wait = min(2*wait, mostWait)
+	}
+	return nil
+}
+
+// request asks once for a file, and copies at most rest bytes of the response.
+func (s *Source) request(ctx context.Context, d blob.Digest, offset, rest int64, w io.Writer) (n int64, err error) {
+	src, err := s.open(ctx, d.String(), offset)
+	if err != nil {
+		return 0, &TransferError{err}
+	}
+	defer src.Close()
+	defer context.AfterFunc(ctx, func() { src.Close() })()
+
+	for n < rest {
+		k, err := src.Read(s.buf[:min(int64(len(s.buf)), rest-n)])
+		if k > 0 {
+			if _, err := w.Write(s.buf[:k]); err != nil {
+				return n, err
+			}
+			n += int64(k)
+		}
+		if err != nil && n < rest {
+			if errors.Is(err, io.EOF) {
+				err = call.Errorf(call.Unavailable, "it ended after %d of %d bytes", offset+n, offset+rest)
+			}
+			return n, &TransferError{err}
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,152 @@
+package download
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"dominion/blob"
+	"dominion/internal/await"
+	"dominion/internal/diskfree"
+	"dominion/internal/modules/place"
+)
+
+const (
+	// reserve is the space that parts leave free, for the journal and for everything else on that disk.
+	reserve = 256 << 20
+	// checkEvery is the number of bytes after which a growing part checks the reserve again.
+	checkEvery = 16 << 20
+	// keepFor is how long a part waits for a copy that resumes it.
+	keepFor = 24 * time.Hour
+
+	// A copy waits for another one that has its part, because one that the overlord has abandoned ends soon.
+	claimPatience = time.Minute
+	claimEvery    = 50 * time.Millisecond
+)
+
+// Stage is a folder in the agent's state directory, with the received parts of large files. Only one process uses it.
+type Stage struct {
+	dir     string
+	getFree func(dir string) (free, total int64, ok bool)
+	claimed sync.Map // claimed is the set of the paths that are in use.
+}
+
+// NewStage returns the stage in dir. The first part creates that folder.
+func NewStage(dir string) *Stage { return &Stage{dir: dir, getFree: diskfree.Of} }
+
+type stageKey struct{}
+
+// WithStage returns the context for a call whose downloads can be resumed. s may be nil.
+func WithStage(ctx context.Context, s *Stage) context.Context {
+	return context.WithValue(ctx, stageKey{}, s)
+}
+
+func stageOf(ctx context.Context) *Stage {
+	s, _ := ctx.Value(stageKey{}).(*Stage)
+	return s
+}
+
+// Run removes abandoned parts until ctx ends.
+func (s *Stage) Run(ctx context.Context) {
+	for {
+		s.removeOlderThan(time.Now().Add(-keepFor))
+		if await.Sleep(ctx, keepFor/4) != nil {
+			return
+		}
+	}
+}
+
+// removeOlderThan ignores errors, because it is tried again.
+func (s *Stage) removeOlderThan(limit time.Time) {
+	entries, _ := os.ReadDir(s.dir)
+	for _, entry := range entries {
+		path := filepath.Join(s.dir, entry.Name())
+		if info, err := entry.Info(); err == nil && info.ModTime().Before(limit) && s.claim(path) {
+			_ = os.Remove(path)
+			s.claimed.Delete(path)
+		}
+	}
+}
+
+func (s *Stage) claim(path string) bool {
+	_, isTaken := s.claimed.LoadOrStore(path, nil)
+	return !isTaken
+}
+
+// hasRoom reports whether n more bytes leave the reserve free.
+func (s *Stage) hasRoom(n int64) bool {
+	free, _, ok := s.getFree(s.dir)
+	return ok && free-reserve >= n
+}
+
+// part is the beginning of a file, and is not verified. It is not synced either: wrong bytes are fetched again.
+type part struct {
+	stage   *Stage
+	file    *os.File // file is nil after close.
+	sparse  bool
+	size    int64
+	checked int64 // checked is the size at the last check of the reserve.
+}
+
+// openPart creates or resumes the part of a file. It returns nil if the copy must do without one.
+func (s *Stage) openPart(ctx context.Context, at *place.Place, e *blob.Entry) *part {
+	if s == nil || os.MkdirAll(s.dir, 0o700) != nil {
+		return nil
+	}
+	folder := sha256.Sum256([]byte(at.Dir.Name())) // Copies to different folders do not wait for each other.
+	path := filepath.Join(s.dir, fmt.Sprintf("%x-%x.part", e.Digest[:], folder[:8]))
+	for began := time.Now(); !s.claim(path); {
+		if time.Since(began) > claimPatience || await.Sleep(ctx, claimEvery) != nil {
+			return nil
+		}
+	}
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		s.claimed.Delete(path)
+		return nil
+	}
+
+	p := &part{stage: s, file: file, sparse: e.Sparse}
+	if info, err := file.Stat(); err == nil && info.Size() <= e.Size {
+		p.size, p.checked = info.Size(), info.Size()
+		need := 2*e.Size - p.size // The destination may be on the same disk.
+		if e.Sparse {
+			need = 0 // Its need shows while it grows.
+		}
+		if s.hasRoom(need) {
+			return p
+		}
+	}
+	p.close(false)
+	return nil
+}
+
+func (p *part) append(b []byte) error {
+	if p.size-p.checked >= checkEvery {
+		p.checked = p.size
+		if !p.stage.hasRoom(0) {
+			return errors.New("the state directory is nearly full")
+		}
+	}
+	err := WriteAt(p.file, b, p.size, p.sparse)
+	p.size += int64(len(b))
+	return err
+}
+
+// close removes the part, unless keep is true and it has bytes. It does nothing to a nil or closed part.
+func (p *part) close(keep bool) {
+	if p == nil || p.file == nil {
+		return
+	}
+	if !keep || p.size == 0 {
+		_ = os.Remove(p.file.Name()) // Run removes what stays.
+	}
+	p.file.Close()
+	p.stage.claimed.Delete(p.file.Name())
+	p.file = nil
+}

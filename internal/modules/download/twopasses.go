@@ -1,0 +1,66 @@
+package download
+
+import (
+	"context"
+	"crypto/sha256"
+	"io"
+
+	"dominion/blob"
+	"dominion/internal/modules/place"
+)
+
+// blockSize is the unit that the second pass verifies in memory. The digests take 32 KiB for each GiB.
+const blockSize = 1 << 20
+
+// receiveInTwoPasses needs no place for unverified bytes. Each pass counts as half of the progress.
+func (t *transfer) receiveInTwoPasses(ctx context.Context) (*place.Draft, error) {
+	digest, size := *t.entry.Digest, t.entry.Size
+	var sums []blob.Digest
+	first := &blockWriter{rest: size, take: func(block []byte) error {
+		sums = append(sums, sha256.Sum256(block))
+		t.progress(min(int64(len(sums))*blockSize, size) / 2)
+		return nil
+	}}
+	if err := t.StorePrivately(ctx, digest, size, first); err != nil {
+		return nil, err
+	}
+
+	return t.fillDraft(func(draft io.Writer) error {
+		written := int64(0)
+		return t.pull(ctx, digest, 0, size, &blockWriter{rest: size, take: func(block []byte) error {
+			if sha256.Sum256(block) != sums[written/blockSize] {
+				return newMismatch(digest)
+			}
+			written += int64(len(block))
+			t.progress((size + written) / 2)
+			_, err := draft.Write(block)
+			return err
+		}})
+	})
+}
+
+// blockWriter cuts a file into blocks. Only the last one may be short.
+type blockWriter struct {
+	take  func(block []byte) error
+	rest  int64 // rest counts the bytes that take has not had.
+	block []byte
+}
+
+// Write implements io.Writer.
+func (w *blockWriter) Write(b []byte) (int, error) {
+	for done := 0; done < len(b); {
+		n := min(len(b)-done, blockSize-len(w.block))
+		w.block = append(w.block, b[done:done+n]...)
+		done += n
+		if int64(len(w.block)) < min(blockSize, w.rest) {
+			break
+		}
+
+		if err := w.take(w.block); err != nil {
+			return 0, err
+		}
+		w.rest -= int64(len(w.block))
+		w.block = w.block[:0]
+	}
+	return len(b), nil
+}
