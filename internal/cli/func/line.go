@@ -218,12 +218,12 @@ func (l *funcLine) check() error {
 
 // options returns the options of a command's order. mapped forces routing by the map.
 func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
-	mapped = mapped || l.byMap
+	mapped = mapped || l.byMap || l.delegates == order.WayByMap
 	o := client.Options{
 		Exclude: l.exclude.String(), Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
-		Delegate: mapped || l.delegates == order.WayByMap, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
+		Delegate: mapped, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
-			if len(r.Unknown) > 0 { // Otherwise the call may be right, and cron would mail the hint.
+			if len(r.Unknown) > 0 || mapped { // Otherwise the call may be right, and cron would mail the hint.
 				for _, hint := range r.Hints {
 					// At the end of the line, the flag would be an argument of the method.
 					l.tell("%s", strings.Replace(hint, "add --delegate", "add --delegate before the target", 1))

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"dominion/delegation"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/phrase"
 	"dominion/internal/policy"
 	"dominion/target"
 )
@@ -42,6 +44,53 @@ func (rt *Router) HintBelow(ctx context.Context, e *target.Expr) []string {
 		}
 	}
 	return nil
+}
+
+// hintAtStaleMap names what a target would match if the map were built again, as far as this overlord knows without
+// asking. unknown has the folded names that the order reports as missing anyway.
+func (rt *Router) hintAtStaleMap(ctx context.Context, expr string, e *target.Expr, unknown string) (out []string) {
+	const fix = "; run: dominion map build --append"
+	m, ix, err := rt.knownMap()
+	if err != nil || ix == nil || e.UsesGroups() { // A group's members are reported by their names.
+		return nil
+	}
+	view := caller.ViewOf(ctx)
+
+	lacking := rt.listUnmapped(ix)
+	if len(lacking) > 0 {
+		found, _ := e.Resolve(target.Env{Known: view.Select(policy.Names, lacking)}) // The map has resolved it.
+		reported, _ := target.Unfold(unknown)                                        // They were just folded.
+		slices.Sort(reported)
+		if missed := withoutSorted(found.Names, reported); len(missed) > 0 {
+			out = append(out, "left out, because the map lacks them: "+phrase.ReadableNames(missed)+fix)
+		}
+	}
+
+	if expr != "*" {
+		return out
+	}
+	var lost []string
+	for _, n := range m.Self.Below {
+		if n.Overlord && n.Life == delegation.Silent && len(n.Below) == 0 && rt.Fleet.Session(n.Name) != nil {
+			lost = append(lost, n.Name)
+		}
+	}
+	if lost = view.Select(policy.Names, lost); len(lost) > 0 {
+		out = append(out, "left out, because the map lacks them: the machines below "+phrase.ReadableNames(lost)+fix)
+	}
+	return out
+}
+
+// listUnmapped returns the connected machines that a map lacks, sorted. An offline one may have been left out on
+// purpose, with --onlyalive.
+func (rt *Router) listUnmapped(ix *delegation.Index) (names []string) {
+	at, isMapped := 0, false
+	for _, name := range rt.Fleet.Names() {
+		if at, isMapped = target.Seek(ix.Names(), name, at); !isMapped && rt.Fleet.Session(name) != nil {
+			names = append(names, name)
+		}
+	}
+	return withoutSorted(names, rt.barredNames())
 }
 
 // Hint suggests what an unknown name may mean, or returns "".

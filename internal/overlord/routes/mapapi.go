@@ -160,8 +160,11 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 				b.say(true, "%s is left out with all its machines: %s", path, n.Problem)
 			}
 		}
+		found := m.Count().Machines
 		m = delegation.OnlyAlive(m)
-		b.say(false, "left out what did not answer")
+		if m.Count().Machines < found {
+			b.say(false, "left out what did not answer")
+		}
 	}
 	if b.req.Append {
 		m = b.merge(m)

@@ -51,7 +51,11 @@ func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*a
 			rt.matches.add(key, m)
 		}
 	}
-	return rt.respond(m, g, r.Limit)
+	out, err := rt.respond(m, g, r.Limit)
+	if err == nil && len(r.Map) == 0 {
+		out.Hints = rt.hintAtStaleMap(ctx, q.Target, e, m.unknown)
+	}
+	return out, err
 }
 
 // respond returns the answer for a match that g has found, unless it has more machines than limit.

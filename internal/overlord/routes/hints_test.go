@@ -1,0 +1,43 @@
+package routes
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apimap"
+	"dominion/api/apipb"
+	"dominion/delegation"
+	"dominion/internal/overlord/coretest"
+)
+
+func TestOrderByTheMapNamesWhatItMisses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		top, mid := newSite(t, "top"), newSite(t, "mid")
+		top.join("web1", nil, nil)
+		top.join("web2", nil, nil)
+		top.Fleet.Enrolled("web3")
+		top.join("mid", mid.answer, nil)
+		top.Fleet.EnrolledSub("offline")
+		built := must(delegation.New(delegation.Node{Name: "top", Below: []delegation.Node{
+			{Name: "web1"},
+			{Name: "mid", Overlord: true, Life: delegation.Silent, Problem: "no answer"},
+			{Name: "offline", Overlord: true, Life: delegation.Silent, Problem: "no answer"},
+		}}))
+		coretest.WriteFile(t, top.Core, fileMap, "{mid, offline, web1}")
+		found := &apipb.MapResponse{Map: apimap.Encode(built), BuiltMs: 1}
+		coretest.WriteFile(t, top.Core, fileMapFound, string(must(proto.Marshal(found))))
+
+		const lacks, fix = "left out, because the map lacks them: ", "; run: dominion map build --append"
+		for target, want := range map[string][]string{
+			"*":         {lacks + "web2" + fix, lacks + "the machines below mid" + fix},
+			"web*":      {lacks + "web2" + fix},
+			"web1":      nil,
+			"web1,web2": nil, // The order reports web2 as unknown.
+		} {
+			wantLines(t, target, must(top.byMap(target, "")).GetHints(), want...)
+		}
+	})
+}
