@@ -144,6 +144,7 @@ print(sorted(Overlord("*", delegate=True).test.ping()))'`
 	run(second, ping).exits(0).prints("['other1', 'other2']").tellsNothing()
 
 	run(first, "func-build-map --append").exits(0).tells("belongs to another fleet")
+	run(second.sub(second, "site"), "func-build-map").exits(0).tells("belongs to another fleet or overlord")
 	run(first, ping).exits(0).prints("['m01']").tellsNothing()
 	if got := fileText(t, lib+"/func/map"); got != "---\nother1: {}\n" {
 		t.Errorf("the copy is %q; want only the machine of the fleet that wrote it first", got)

@@ -20,7 +20,7 @@ import (
 const (
 	// funcMapFile is where Func keeps its map.
 	funcMapFile = "/var/lib/func/map"
-	// funcMapOwner has the pin of the fleet whose map is in funcMapFile.
+	// funcMapOwner has the pin of the fleet whose map is in funcMapFile, and the name of a sub-overlord.
 	funcMapOwner = funcMapFile + ".fleet"
 )
 
@@ -36,11 +36,14 @@ func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, erro
 	if err != nil {
 		return "", err
 	}
-	pin := status.Msg.GetPin()
+	source := status.Msg.GetPin()
+	if status.Msg.GetParent() != nil { // Its map has only a part of the fleet.
+		source += " " + status.Msg.GetName()
+	}
 
 	owner, err := os.ReadFile(funcMapOwner)
 	switch {
-	case err == nil && strings.TrimSpace(string(owner)) == pin:
+	case err == nil && strings.TrimSpace(string(owner)) == source:
 		return funcMapFile, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return "", err
@@ -48,7 +51,7 @@ func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, erro
 	if _, err := os.Stat(funcMapFile); err == nil {
 		const advice = "give --copy FILE, or remove that map if nobody needs it"
 		if len(owner) > 0 {
-			return "", fmt.Errorf("%s belongs to another fleet; %s", funcMapFile, advice)
+			return "", fmt.Errorf("%s belongs to another fleet or overlord; %s", funcMapFile, advice)
 		}
 		if program := findRealBuildMap(); program != "" {
 			return "", fmt.Errorf("%s belongs to %s; %s", funcMapFile, program, advice)
@@ -58,7 +61,18 @@ func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, erro
 	if err := os.MkdirAll(filepath.Dir(funcMapFile), 0o755); err != nil { //nolint:gosec // Scripts of all users read it.
 		return "", err
 	}
-	return funcMapFile, os.WriteFile(funcMapOwner, []byte(pin+"\n"), 0o644) //nolint:gosec // A pin is no secret.
+	return funcMapFile, os.WriteFile(funcMapOwner, []byte(source+"\n"), 0o644) //nolint:gosec // A pin is no secret.
+}
+
+// checkCopyFile refuses the map by which an overlord routes its orders, because it may be that of another fleet.
+func checkCopyFile(file string) error {
+	if resolved, err := filepath.EvalSymlinks(file); err == nil {
+		file = resolved
+	}
+	if _, err := os.Lstat(filepath.Join(filepath.Dir(file), "operator.key")); err == nil {
+		return cli.Usagef("--copy %s: that is in an overlord's state directory; name a file outside it", file)
+	}
+	return nil
 }
 
 // findRealBuildMap returns the path of Func's own func-build-map, or "". Dominion's is a link.
