@@ -305,6 +305,9 @@ func (a *app) showScript(s *nodescript.Script, node, state string, rules nodescr
 			a.Note("dominion nodescript show: %s: %s", r.Path, r.Problem)
 		}
 	}
+	if len(s.Ran) == 0 && s.Failure == "" && a.Output == cli.OutText {
+		a.Note("dominion nodescript show: %s has no script for the state %q", node, state)
+	}
 	var err error
 	switch {
 	case a.Output != cli.OutText:
