@@ -37,6 +37,6 @@ else
 		find "$shared" -path '*/__pycache__/*.pyc' -delete
 		find "$shared" -type d -empty -delete
 	fi
-	echo "Removed from $top. /etc/dominion and /var/lib/dominion stay."
+	echo "Removed from $top. Logins, /etc/dominion, /var/lib/dominion and /var/lib/func stay."
 fi
 if has_systemd; then systemctl daemon-reload; fi
