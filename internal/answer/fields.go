@@ -1,0 +1,576 @@
+package answer
+
+import "google.golang.org/protobuf/reflect/protoreflect"
+
+// fields has the rules of one message, by the names in its .proto file.
+type fields map[protoreflect.Name]rule
+
+// declareFields returns the rules of all messages that an answer can contain. Each string field needs one.
+//
+// A kind must admit all that an honest overlord of any release sends, so read the code that fills the field. Mark a
+// list as rows only if the result is still right without one of them.
+func declareFields() map[string]fields {
+	return map[string]fields{
+		// Enrolment and sign-on.
+		"EnrolResponse": {
+			"detail":      text,
+			"fingerprint": digest,
+			"root_host":   text,
+		},
+		"ProviderResponse": {
+			"issuer":    text,
+			"client_id": text,
+			"scopes":    text,
+		},
+
+		// Status. A notice decides the exit status, so none is left out. On a host that has joined another,
+		// root_host is a sentence.
+		"StatusResponse": {
+			"name":            name,
+			"version":         text,
+			"log_id":          word,
+			"audit_problem":   text,
+			"store_problem":   text,
+			"pin":             digest,
+			"root_host":       text,
+			"store_warning":   text,
+			"refusing_names":  omittable(folded),
+			"policy_warnings": text,
+			"away_names":      omittable(folded),
+			"cloned_names":    omittable(folded),
+		},
+		"Notice": {
+			"subject": keyword,
+			"level":   keyword,
+			"text":    text,
+		},
+		"CertificateEnd": {
+			"kind":    keyword,
+			"subject": text,
+			"names":   omittable(folded),
+			"text":    text,
+		},
+		"Parent": {
+			"name":    name,
+			"address": omittable(address),
+		},
+
+		// Targets. An order is signed for these names, and spares those in maintenance, so nothing is left out.
+		"ResolveResponse": {
+			"names":       folded,
+			"unknown":     folded,
+			"conflicts":   folded,
+			"silent":      folded,
+			"unjudged":    folded,
+			"hints":       text,
+			"label_hints": text,
+		},
+
+		// Machines. An agent chooses its own version, and must not be able to hide by it.
+		"MinionsResponse": {
+			"minions":  rows,
+			"unknown":  folded,
+			"unjudged": omittable(folded),
+		},
+		"Minion": {
+			"name":          name,
+			"agent_version": text,
+			"address":       omittable(address),
+			"fingerprint":   digest,
+			"dial_address":  omittable(address),
+			"problem":       text,
+			"labels":        mapOf(labelKey, text),
+		},
+		"TreeMinionsResponse": {
+			"minions": rows,
+			"unknown": folded,
+			"silent":  folded,
+		},
+		"TreeMinion": {
+			"via":    route,
+			"groups": omittable(group),
+		},
+		"TreeSummary": {
+			"overlords": rows,
+			"missing":   omittable(folded),
+			"conflicts": omittable(folded),
+		},
+		"TreeOverlord": {
+			"path":    route,
+			"problem": text,
+		},
+
+		// Modules.
+		"ModulesResponse": {
+			"disabled": rows,
+		},
+		"OfferedMethod": {
+			"names": omittable(folded),
+		},
+		"DisabledModule": {
+			"name":   hostPath,
+			"reason": text,
+			"names":  omittable(folded),
+		},
+
+		// Pings and jobs. The client accounts for each machine, and a short page is the last page of a list of jobs.
+		// So nothing is left out.
+		"PingEvent": {
+			"hints": text,
+		},
+		"Pong": {
+			"machine": name,
+			"detail":  text,
+			"via":     route,
+		},
+		"Job": {
+			"job":      jobID,
+			"operator": actor,
+			"method":   method,
+			"target":   text,
+			"names":    folded,
+			"unknown":  folded,
+			"reason":   text,
+			"waiting":  folded,
+			"line":     text,
+			"comment":  text,
+			"held":     folded,
+		},
+		"Accepted": {
+			"job": jobID,
+		},
+		"Recent": {
+			"machines": folded,
+			"stream":   keyword,
+			"problem":  text,
+		},
+		"Output": {
+			"machine": name,
+			"stream":  keyword,
+		},
+		"ResultGroup": {
+			"names":  folded,
+			"detail": text,
+		},
+		"Progress": {
+			"waiting": folded,
+			"problem": text,
+		},
+		"Closed": {
+			"reason": text,
+		},
+		"CancelResponse": {
+			"running": folded,
+			"skipped": folded,
+		},
+		"Unreached": {
+			"job":      jobID,
+			"kind":     text,
+			"operator": actor,
+			"method":   method,
+			"machines": folded,
+		},
+		"Rolling": {
+			"paused_by": text,
+		},
+		"Rollout": {
+			"rules": text,
+		},
+		"Stage": {
+			"names":       folded,
+			"key":         text,
+			"failed":      folded,
+			"unreachable": folded,
+			"skipped":     folded,
+		},
+
+		// Groups, labels and maintenance. On a machine, any local account can be the operator of a maintenance.
+		"GroupsResponse": {
+			"groups":  rows,
+			"sources": rows,
+		},
+		"Group": {
+			"name":    group,
+			"members": omittable(folded),
+			"live":    text,
+			"where":   text,
+		},
+		"GroupSource": {
+			"name":    group,
+			"file":    hostPath,
+			"groups":  omittable(group),
+			"problem": text,
+		},
+		"SetGroupResponse": {
+			"unknown": folded,
+			"hints":   text,
+		},
+		"LabelsResponse": {
+			"labels": rows,
+		},
+		"Label": {
+			"key":      labelKey,
+			"value":    text,
+			"machines": omittable(folded),
+		},
+		"SetLabelsResponse": {
+			"changed": folded,
+			"unknown": folded,
+		},
+		"MaintenanceList": {
+			"maintenance": rows,
+		},
+		"Maintenance": {
+			"machines": folded,
+			"operator": text,
+			"reason":   text,
+		},
+		"BeginMaintenanceResponse": {
+			"jobs": jobID,
+		},
+
+		// The map. It is saved and decides routes, so no machine and no conflict is left out.
+		"BuildMapEvent": {
+			"line": text,
+		},
+		"FleetMap": {
+			"cuts": text,
+		},
+		"MapNode": {
+			"name":        name,
+			"fingerprint": digest,
+			"problem":     text,
+		},
+		"MapConflict": {
+			"name":   name,
+			"places": text,
+		},
+
+		// The cluster. Names that were imported from Ganeti need not be names of machines.
+		"ClusterChanged": {
+			"note": text,
+		},
+		"ClusterShowResponse": {
+			"name":           omittable(word),
+			"uuid":           omittable(word),
+			"master":         omittable(word),
+			"master_address": omittable(address),
+			"nodes":          rows,
+			"candidates":     rows,
+			"problem":        text,
+		},
+		"ClusterNode": {
+			"name":      word,
+			"primary":   omittable(address),
+			"secondary": omittable(address),
+			"role":      keyword,
+		},
+		"ClusterCandidate": {
+			"name":   word,
+			"state":  keyword,
+			"reason": text,
+			"listen": omittable(address),
+		},
+		"ClusterInstancesResponse": {
+			"instances": rows,
+		},
+		"ClusterInstance": {
+			"name":      word,
+			"uuid":      omittable(word),
+			"primary":   word,
+			"secondary": word,
+			"state":     keyword,
+		},
+		"ClusterNIC": {
+			"ip":   omittable(address),
+			"link": text,
+		},
+
+		// Certificates and tokens.
+		"CertsResponse": {
+			"pending": rows,
+			"certs":   rows,
+		},
+		"OperatorsResponse": {
+			"operators": rows,
+		},
+		"PendingRequest": {
+			"name":        name,
+			"role":        keyword,
+			"fingerprint": digest,
+			"source":      address,
+			"conflict":    text,
+		},
+		"Cert": {
+			"name":        name,
+			"role":        keyword,
+			"fingerprint": digest,
+			"serial":      digest,
+			"granted_by":  text,
+			"reason":      text,
+		},
+		"SignCertResponse": {
+			"signed": omittable(name),
+			"held":   omittable(name),
+		},
+		"RejectCertResponse": {
+			"rejected": omittable(name),
+		},
+		"RevokeCertResponse": {
+			"serials":           digest,
+			"requests":          digest,
+			"nodes":             folded,
+			"jobs":              jobID,
+			"machines":          folded,
+			"other_serials":     digest,
+			"groups":            group,
+			"rules":             group,
+			"same_key":          actor,
+			"labels":            mapOf(labelKey, text),
+			"schedules":         word,
+			"schedules_may_run": mapOf(word, folded),
+		},
+		"CreateTokenResponse": {
+			"token": word,
+		},
+		"AddOperatorResponse": {
+			"token": word,
+		},
+		"TokensResponse": {
+			"tokens": rows,
+		},
+		"Token": {
+			"id":         word,
+			"name":       pattern,
+			"role":       keyword,
+			"networks":   address,
+			"created_by": actor,
+			"labels":     mapOf(labelKey, text),
+		},
+		"Install": {
+			"hosts":   address,
+			"key_pin": digest,
+		},
+
+		// The policy.
+		"ShowPolicyResponse": {
+			"operator": actor,
+			"teams":    omittable(word),
+		},
+		"PolicyLine": {
+			"keys": mapOf(keyword, text),
+		},
+		"CheckPolicyResponse": {
+			"notes": text,
+		},
+		"PolicyVerdict": {
+			"machines": folded,
+			"reason":   text,
+		},
+
+		// The audit log and recovery. A record is bytes, which verification needs unchanged.
+		"AuditVerifyEvent.Problem": {
+			"what": text,
+		},
+		"RedactResponse": {
+			"not_reached": text,
+		},
+		"RecoverResponse": {
+			"why":     text,
+			"kept":    word,
+			"revoked": omittable(actor),
+			"heard":   folded,
+			"unheard": folded,
+			"ahead":   folded,
+			"late":    text,
+		},
+		"WithdrawnOrder": {
+			"job":      jobID,
+			"machines": folded,
+		},
+
+		// Events and alerts. An event hook has the name of its file.
+		"EventsResponse": {
+			"events":  rows,
+			"unknown": folded,
+		},
+		"Event": {
+			"machine":  name,
+			"way":      route,
+			"name":     word,
+			"text":     text,
+			"value":    text,
+			"machines": omittable(folded),
+		},
+		"SetRulesResponse": {
+			"too_old": folded,
+		},
+		"DestinationsResponse": {
+			"destinations": rows,
+			"directory":    hostPath,
+		},
+		"Destination": {
+			"name":    hostPath,
+			"file":    hostPath,
+			"does":    text,
+			"groups":  omittable(group),
+			"set_by":  actor,
+			"problem": text,
+		},
+		"SetDestinationResponse": {
+			"replaced": text,
+			"dropped":  text,
+		},
+
+		// The inventory. A note says which machines are unknown, so none is left out.
+		"InventoryResponse": {
+			"items":   rows,
+			"changes": rows,
+			"silent":  folded,
+		},
+		"InventoryItem": {
+			"name":     text,
+			"value":    text,
+			"machines": omittable(folded),
+		},
+		"InventoryChange": {
+			"machine": name,
+			"section": keyword,
+			"name":    text,
+			"from":    text,
+			"to":      text,
+			"jobs":    rows,
+		},
+		"InventoryJob": {
+			"job":      jobID,
+			"operator": actor,
+			"method":   method,
+		},
+		"InventoryNote": {
+			"kind":     keyword,
+			"machines": omittable(folded),
+			"reason":   text,
+		},
+
+		// Requests for approval, and schedules.
+		"ListRequestsResponse": {
+			"requests": rows,
+		},
+		"ApprovalRequest": {
+			"comment":   text,
+			"state":     keyword,
+			"detail":    text,
+			"job":       jobID,
+			"summary":   text,
+			"approvers": actor,
+		},
+		"CallRequest": {
+			"names":   folded,
+			"unknown": folded,
+			"target":  text,
+			"comment": text,
+		},
+		"ListSchedulesResponse": {
+			"schedules": rows,
+		},
+		"Schedule": {
+			"state":    keyword,
+			"comment":  text,
+			"lines":    text,
+			"machines": folded,
+			"unable":   mapOf(text, folded),
+			"may_run":  folded,
+		},
+		"ScheduleRun": {
+			"job": jobID,
+		},
+
+		// Nodes. The rows of an import match those of its request, and each node's power decides the exit status.
+		"NodesResponse": {
+			"nodes":   rows,
+			"unknown": folded,
+		},
+		"Node": {
+			"name":          name,
+			"hwaddr":        address,
+			"group":         group,
+			"vnfs":          word,
+			"boot":          keyword,
+			"description":   text,
+			"source":        address,
+			"approved_by":   actor,
+			"address":       address,
+			"state":         omittable(word),
+			"failure":       text,
+			"claim":         address,
+			"ended_state":   omittable(word),
+			"ended_detail":  text,
+			"boot_source":   address,
+			"other_macs":    address,
+			"failed_reason": text,
+			"bmc":           text,
+			"bmc_user":      text,
+			"bmc_pin":       digest,
+			"ip":            address,
+			"card_ips":      address,
+		},
+		"ProvisionInfo": {
+			"statedir":     hostPath,
+			"rules":        keyword,
+			"on_failure":   keyword,
+			"shell":        hostPath,
+			"method":       keyword,
+			"master":       omittable(address),
+			"prefix":       hostPath,
+			"states":       omittable(word),
+			"boot_address": address,
+			"capsules":     omittable(word),
+		},
+		"AddNodeResponse": {
+			"missing_vnfs": word,
+		},
+		"SetNodesResponse": {
+			"nodes":        rows,
+			"unknown":      folded,
+			"missing_vnfs": word,
+		},
+		"ApproveNodesResponse": {
+			"nodes":   rows,
+			"unknown": folded,
+		},
+		"DeleteNodesResponse": {
+			"deleted": folded,
+			"unknown": folded,
+		},
+		"ImportNodesResponse": {
+			"missing_vnfs": word,
+		},
+		"ImportedNode": {
+			"outcome": keyword,
+			"changes": text,
+		},
+		"PowerResponse": {
+			"unknown": folded,
+		},
+		"PowerResult": {
+			"name":  name,
+			"power": keyword,
+			"error": text,
+		},
+		"PowerOutcome": {
+			"name":  name,
+			"power": keyword,
+			"error": text,
+		},
+		"BootsResponse": {
+			"boots": rows,
+		},
+		"BootProgress": {
+			"name":    name,
+			"address": address,
+			"stage":   text,
+			"detail":  text,
+			"file":    text,
+		},
+	}
+}
