@@ -23,6 +23,7 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/answer"
 	"dominion/internal/dial"
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
@@ -57,6 +58,9 @@ type Endpoint struct {
 
 // Conn is a connection to an overlord's API. The services return *call.Error. It is safe for concurrent
 // use.
+//
+// The names, ids and addresses in each answer are validated. An invalid row of a list is left out and reported to the
+// function of OnNotice. If the result would be wrong without that row, or there is none, the request fails.
 type Conn struct {
 	Fleet apipbconnect.FleetServiceClient
 	Admin apipbconnect.AdminServiceClient
@@ -278,8 +282,10 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 		Transport: c.transports, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	c.client, c.base = hc, base
+	checker := &answer.Checker{Report: func(line string) { c.notify("%s", line) }}
 	opts := []connect.ClientOption{
-		connect.WithReadMaxBytes(maxMessage), connect.WithInterceptors(mapper), connect.WithHTTPGet(), connect.WithHTTPGetMaxURLSize(maxURL, true),
+		connect.WithReadMaxBytes(maxMessage), connect.WithInterceptors(checker, mapper),
+		connect.WithHTTPGet(), connect.WithHTTPGetMaxURLSize(maxURL, true),
 		connect.WithAcceptCompression("gzip", nil, nil), // results are streamed, and mostly local
 	}
 	c.Fleet = apipbconnect.NewFleetServiceClient(hc, base, opts...)

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/answer"
 	"dominion/internal/approval"
 	"dominion/internal/phrase"
 	"dominion/internal/roster"
@@ -123,10 +124,20 @@ type RosterState = roster.Holders
 // RosterStates asks the whole tree.
 func (c *Conn) RosterStates(ctx context.Context) (states []RosterState, _ error) {
 	resp, err := c.Rosters.RosterStates(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
-	if err == nil {
-		err = json.Unmarshal(resp.Msg.States, &states)
+	if err != nil {
+		return nil, err
 	}
-	return states, err
+	if err := json.Unmarshal(resp.Msg.States, &states); err != nil {
+		return nil, err
+	}
+
+	// The connection does not look into JSON. No state is left out, because it may be that of an unprotected machine.
+	for _, s := range states {
+		if err := answer.CheckFolded(s.Machines); err != nil {
+			return nil, err
+		}
+	}
+	return states, nil
 }
 
 // findRight returns the longest of this operator's rights that allows some work, or nil.

@@ -19,6 +19,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/answer"
 	"dominion/internal/await"
 	"dominion/internal/dial"
 	"dominion/internal/hosturl"
@@ -91,7 +92,7 @@ func Ask(ctx context.Context, o Options) (*Granted, error) {
 	defer hc.CloseIdleConnections()
 	for host := range strings.SplitSeq(o.Address, ",") {
 		a.hosts = append(a.hosts, apipbconnect.NewEnrolServiceClient(hc, hosturl.HTTPS(host),
-			connect.WithReadMaxBytes(maxResponse)))
+			connect.WithReadMaxBytes(maxResponse), connect.WithInterceptors(new(answer.Checker))))
 	}
 	if r := o.Overlord; r != nil {
 		a.request.Csr = r.CSR

@@ -13,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/answer"
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
 )
@@ -54,7 +55,8 @@ func findProvider(
 	ctx context.Context, hc *http.Client, addresses string,
 ) (_ apipbconnect.SignOnServiceClient, _ *apipb.ProviderResponse, all error) {
 	for address := range strings.SplitSeq(addresses, ",") {
-		host := apipbconnect.NewSignOnServiceClient(hc, hosturl.HTTPS(address), connect.WithReadMaxBytes(maxResponse))
+		host := apipbconnect.NewSignOnServiceClient(hc, hosturl.HTTPS(address),
+			connect.WithReadMaxBytes(maxResponse), connect.WithInterceptors(new(answer.Checker)))
 		resp, err := host.Provider(ctx, connect.NewRequest(&apipb.ProviderRequest{}))
 		if err == nil {
 			return host, resp.Msg, nil
