@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from typing import Any
 
@@ -48,6 +49,12 @@ keyed_groups:
   - {key: dominion_labels.rack, prefix: rack}
 """
 
+# Ansible runs a template in a host's name, and dominion 0.3.0 and older print any name that the overlord sends.
+_LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+_MACHINE_NAME = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*")
+_GROUP_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}(?:/[A-Za-z0-9._-]{1,64})?")
+_LEFT_OUT = "dominion: left out "
+
 
 class HostsAsChildren:
     """An inventory whose add_child adds a host. Ansible's own takes a group of that name first."""
@@ -74,11 +81,21 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
     def parse(self, inventory: Any, loader: Any, path: str, cache: bool = True) -> None:
         super().parse(inventory, loader, path, cache)
         self._read_config_data(path)
-        groups = {row["name"]: row["groups"] for row in self._minions("--fields=name,groups")}
+        groups = {
+            row["name"]: [group for group in row["groups"] if self._accepts("group", _GROUP_NAME, group)]
+            for row in self._minions("--fields=name,groups")
+        }
         self._warn_of_merged_groups({group for names in groups.values() for group in names})
         for row in self._minions("--facts"):
             if not row.get("via"):  # delegate_views adds the machines of sub-overlords, which ssh would not reach
                 self._add(row, groups.get(row["name"], []))
+
+    def _accepts(self, what: str, shape: re.Pattern[str], name: object) -> bool:
+        """Return whether a name is valid, and warn if it is not."""
+        if isinstance(name, str) and shape.fullmatch(name):
+            return True
+        self.display.warning(f"left out a {what} whose name is invalid: {name!a:.80}")
+        return False
 
     def _warn_of_merged_groups(self, groups: set[str]) -> None:
         first = {"all": "Ansible's group all"}
@@ -98,7 +115,11 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
             raise AnsibleParserError(f"run {argv[0]}: {error.strerror}; install it, or set program") from error
         if done.returncode != 0:
             raise AnsibleParserError(done.stderr.decode(errors="replace").strip())
-        return [json.loads(line) for line in done.stdout.splitlines()]
+        for message in done.stderr.decode(errors="replace").splitlines():
+            if message.startswith(_LEFT_OUT):
+                self.display.warning(message)
+        rows = [json.loads(line) for line in done.stdout.splitlines()]
+        return [row for row in rows if self._accepts("machine", _MACHINE_NAME, row.get("name"))]
 
     def _add(self, row: dict[str, Any], groups: list[str]) -> None:
         host = self.inventory.add_host(row["name"])
@@ -108,7 +129,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
         variables = {
             "dominion_facts": wrap_var(row.get("facts", {})),
             "dominion_labels": wrap_var(row.get("labels", {})),
-            "dominion_connected": row["connected"],
+            "dominion_connected": row["connected"] is True,
         }
         for name, value in variables.items():
             self.inventory.set_variable(host, name, value)

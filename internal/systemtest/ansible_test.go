@@ -4,6 +4,7 @@ package systemtest_test
 
 import (
 	"cmp"
+	"database/sql"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -84,6 +85,49 @@ func TestFleetAnsibleNamesakes(t *testing.T) {
 			t.Errorf("the group %s has %+v; want only the hosts %s", group, g, hosts)
 		}
 	}
+}
+
+// Ansible runs a template in a host's name on the operator's computer, and a stolen overlord can send any name.
+func TestFleetAnsibleRunsNoTemplateInAName(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	sh := s.ansible(s.login("alice"))
+	marker := filepath.Join(s.dir, "ran")
+	hostile := fmt.Sprintf(`m{{lookup("pipe","touch %s")}}`, marker)
+
+	// The module debug opens no connection, and false stands in for ssh in any case.
+	showHosts := func() *command {
+		t.Helper()
+		c := sh.run("-c", "ANSIBLE_SSH_EXECUTABLE=false ansible all -m debug -a 'msg={{inventory_hostname}}'")
+		if _, err := os.Stat(marker); err == nil {
+			t.Fatalf("Ansible has run the command in a machine's name:\n%s", c.out)
+		}
+		return c.exits(0).prints("m01 | SUCCESS").lacks("lookup")
+	}
+
+	stolen := s.minion("m02")
+	s.await(2)
+	stolen.stop()
+	s.overlord.stop()
+	db, err := sql.Open("sqlite", filepath.Join(s.state, "store.db"))
+	noError(t, err)
+	for _, table := range []string{"minions", "certs"} {
+		_, err := db.Exec("UPDATE "+table+" SET name = ? WHERE name = 'm02'", hostile)
+		noError(t, err)
+	}
+	noError(t, db.Close())
+	s.up()
+
+	showHosts().tells("left out an invalid entry")
+	s.root.run("minions").exits(0).prints("m01").tells("left out an invalid entry", "Minion.name")
+
+	// The plugin may run a released program, which passes every name on.
+	rows := fmt.Sprintf(`{"name":"m01","connected":true,"groups":["web",%[1]q]}
+{"name":%[1]q,"connected":true,"groups":[]}`, hostile)
+	released := s.write("released", "#!/bin/sh\necho '"+rows+"'\n")
+	noError(t, os.Chmod(released, 0o700))
+	s.write("fleet.dominion.yml", "plugin: dominion\nprogram: "+released+"\n")
+	showHosts().tells("left out a machine", "left out a group")
 }
 
 func TestFleetAnsiblePlaybook(t *testing.T) {
