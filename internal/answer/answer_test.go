@@ -254,14 +254,15 @@ func TestAnswerFailsIfItWouldBeWrongWithoutARow(t *testing.T) {
 		"a maintenance":        &apipb.ResolveResponse{Maintenance: []*apipb.Maintenance{{Machines: bad}}},
 		"a ping's count":       &apipb.PingEvent{Pongs: []*apipb.Pong{{Machine: bad}}},
 		"a page of jobs":       &apipb.JobsResponse{Jobs: []*apipb.Job{{Names: bad}}},
-		"an import's order":    &apipb.ImportNodesResponse{Nodes: []*apipb.ImportedNode{{Node: &apipb.Node{Name: bad}}}},
+		"an import's order":    &apipb.ImportNodesResponse{Nodes: []*apipb.ImportedNode{{Outcome: bad}}},
 		"a conflict":           &apipb.FleetMap{Conflicts: []*apipb.MapConflict{{Name: bad}}},
 		"a deep machine":       &apipb.MapNode{Below: []*apipb.MapNode{{Below: []*apipb.MapNode{{Name: bad}}}}},
 		"a notice":             &apipb.StatusResponse{Notices: []*apipb.Notice{{Subject: bad}}},
 		"an unreached machine": &apipb.CancelResponse{Unreached: []*apipb.Unreached{{Machines: bad}}},
 		"an undeclared field":  &apipb.ResolveRequest{Target: "a"},
 	} {
-		if err := new(Checker).Check(m); call.CodeOf(err) != call.Internal || !strings.Contains(err.Error(), unreadable) {
+		err := new(Checker).Check(m)
+		if call.CodeOf(err) != call.Internal || !strings.Contains(err.Error(), unreadable) {
 			t.Errorf("%s: Check = %v; want an error", what, err)
 		}
 	}
