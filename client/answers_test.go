@@ -69,7 +69,7 @@ func TestInvalidMessageFailsItsStream(t *testing.T) {
 	}
 	defer stream.Close()
 	if !stream.Receive() || len(stream.Msg().Events) != 1 || len(*notices) != 1 {
-		t.Fatalf("the first message is %v, %v with the notices %q; want one event", stream.Msg(), stream.Err(), *notices)
+		t.Fatalf("the first message is %v, %v with notices %q; want one event", stream.Msg(), stream.Err(), *notices)
 	}
 
 	if stream.Receive() || stream.Msg().Unknown != "" {
@@ -86,5 +86,22 @@ func TestRosterStatesRefuseAnInvalidName(t *testing.T) {
 
 	if states, err := conn.RosterStates(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot be read") {
 		t.Errorf("RosterStates = %v, %v; want an error about the name", states, err)
+	}
+}
+
+func TestMethodWithAnInvalidNameIsLeftOut(t *testing.T) {
+	const invalid = `{"name":"a.b$(id)"}`
+	sent := &apipb.ModulesResponse{
+		Modules: []byte(`[` + invalid + `,{"name":"site.check"}]`),
+		Offered: []*apipb.OfferedMethod{{Schema: []byte(invalid)}},
+	}
+	conn, notices := dialLiar(t, answerWith[apipb.ModulesRequest](apipbconnect.FleetServiceModulesProcedure, sent))
+
+	all, err := conn.Catalogue(t.Context(), "")
+	if err != nil || len(all.Schemas) != 1 || all.Schemas[0].Name != "site.check" || len(all.Offered) != 0 {
+		t.Errorf("Catalogue = %v, %v; want only site.check", all, err)
+	}
+	if len(*notices) != 1 || !strings.Contains((*notices)[0], "a.b$(id)") {
+		t.Errorf("the notices are %q; want one that has the name", *notices)
 	}
 }

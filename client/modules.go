@@ -68,6 +68,25 @@ func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {
 	return out, nil
 }
 
+// dropInvalidMethods leaves out and reports the methods with an invalid name. The connection cannot do that, because
+// schemas are JSON.
+func (c *Conn) dropInvalidMethods(all *Catalogue) {
+	var invalid []string
+	isInvalid := func(s module.Schema) bool {
+		if call.CheckMethod(s.Name) == nil {
+			return false
+		}
+		invalid = append(invalid, s.Name)
+		return true
+	}
+	all.Schemas = slices.DeleteFunc(all.Schemas, isInvalid)
+	all.Offered = slices.DeleteFunc(all.Offered, func(o OfferedMethod) bool { return isInvalid(o.Schema) })
+
+	if len(invalid) > 0 {
+		c.notify("left out the overlord's methods with an invalid name, such as %.60q", invalid[0])
+	}
+}
+
 // Modules returns the schemas of Catalogue.
 func (c *Conn) Modules(ctx context.Context, name string) ([]module.Schema, error) {
 	cat, err := c.Catalogue(ctx, name)

@@ -215,6 +215,7 @@ func (c *Conn) mayHaveRoster() bool {
 // which field a bare word fills.
 func (c *Conn) readCatalogue(m *apipb.ModulesResponse) (Catalogue, error) {
 	all, err := catalogueOf(m)
+	c.dropInvalidMethods(&all)
 	if err != nil || !c.mayHaveRoster() {
 		c.believedSchemas.Store(true)
 		return all, err
