@@ -37,8 +37,10 @@ read the file themselves, and belongs to the first fleet that writes it.`,
 	a.EndpointFlags(cmd)
 	cmd.Flags().StringVar(&copy, "copy", funcMapFile, "write the copy to `FILE`")
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
-		if err := checkCopyFile(copy); err != nil {
-			return err
+		if copy != funcMapFile {
+			if err := checkCopyFile(copy); err != nil {
+				return err
+			}
 		}
 		m, err := a.BuildMap(ctx, conn, funcBuildMap, &f, false)
 		if err != nil {

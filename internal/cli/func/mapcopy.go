@@ -64,13 +64,22 @@ func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, erro
 	return funcMapFile, os.WriteFile(funcMapOwner, []byte(source+"\n"), 0o644) //nolint:gosec // A pin is no secret.
 }
 
-// checkCopyFile refuses the map by which an overlord routes its orders, because it may be that of another fleet.
+// checkCopyFile refuses a file in a state directory, such as the map by which another overlord routes its orders.
 func checkCopyFile(file string) error {
-	if resolved, err := filepath.EvalSymlinks(file); err == nil {
-		file = resolved
+	path, err := filepath.Abs(file)
+	if err != nil {
+		return err
 	}
-	if _, err := os.Lstat(filepath.Join(filepath.Dir(file), "operator.key")); err == nil {
-		return cli.Usagef("--copy %s: that is in an overlord's state directory; name a file outside it", file)
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		path = resolved
+	}
+
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		for _, key := range []string{"log.key", "minion.key"} { // Each overlord has the first, each agent the second.
+			if _, err := os.Lstat(filepath.Join(path, key)); err == nil {
+				return cli.Usagef("--copy %s: %s is a state directory; name a file outside it", file, path)
+			}
+		}
 	}
 	return nil
 }
