@@ -3,6 +3,7 @@ package routes
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"dominion/delegation"
 	"dominion/internal/overlord/caller"
@@ -66,7 +67,7 @@ func (rt *Router) hintAtStaleMap(ctx context.Context, expr string, e *target.Exp
 		}
 	}
 
-	if expr != "*" {
+	if !strings.ContainsAny(expr, "*?") { // A pattern may match machines whose names are unknown here.
 		return out
 	}
 	var lost []string

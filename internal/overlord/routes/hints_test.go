@@ -33,7 +33,7 @@ func TestOrderByTheMapNamesWhatItMisses(t *testing.T) {
 		const lacks, fix = "left out, because the map lacks them: ", "; run: dominion map build --append"
 		for target, want := range map[string][]string{
 			"*":         {lacks + "web2" + fix, lacks + "the machines below mid" + fix},
-			"web*":      {lacks + "web2" + fix},
+			"db*":       {lacks + "the machines below mid" + fix},
 			"web1":      nil,
 			"web1,web2": nil, // The order reports web2 as unknown.
 		} {
