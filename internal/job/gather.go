@@ -121,8 +121,12 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) (*End, error) {
 	var cut int64
 	whole, began := groups, time.Now()
 	if err := r.retryWrite(ctx, "results", func() error {
-		if groups, cut = r.output.budget.fitDisk(whole, kept); cut > 0 && r.awaitsRoom(began) {
-			return errNoRoom
+		groups, cut = r.output.budget.fitDisk(whole, kept)
+		if cut > 0 {
+			if r.awaitsRoom(began) {
+				return errNoRoom
+			}
+			groups, cut = r.output.budget.fitDisk(whole, kept) // A full disk may have been cleared just now.
 		}
 		if counts.Done() == counts.Targeted && !r.Plan.Stream {
 			end = &End{counts, r.reason(dropped + cut)}

@@ -54,3 +54,26 @@ func TestOutputWaitsForRoom(t *testing.T) {
 		})
 	}
 }
+
+func TestOutputIsKeptIfRoomComesDuringTheCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var spare atomic.Int64
+		clearDisk := func() bool {
+			spare.Store(1 << 30)
+			return false
+		}
+		p, err := job.NewPlan(request(t, time.Hour, nil, "large"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := job.NewRun(p, &job.Budget{Spare: spare.Load, Full: clearDisk}, slog.New(slog.DiscardHandler))
+		go func() { _ = r.Do(t.Context(), patient{}, new(shelf)) }()
+		synctest.Wait()
+
+		r.Deliver(call.Result{Machine: "large", Output: make([]byte, 128<<10)})
+		time.Sleep(time.Second)
+		if snap := r.Watch(0); len(snap.Groups) != 1 || snap.Groups[0].Cut != 0 {
+			t.Errorf("the job has %d results and the reason %q; want the whole output", len(snap.Groups), snap.Reason)
+		}
+	})
+}
