@@ -253,7 +253,7 @@ func TestAnswerFailsIfItWouldBeWrongWithoutARow(t *testing.T) {
 		"an order's machines":  &apipb.ResolveResponse{Names: "a," + bad},
 		"a maintenance":        &apipb.ResolveResponse{Maintenance: []*apipb.Maintenance{{Machines: bad}}},
 		"a ping's count":       &apipb.PingEvent{Pongs: []*apipb.Pong{{Machine: bad}}},
-		"a page of jobs":       &apipb.JobsResponse{Jobs: []*apipb.Job{{Names: bad}}},
+		"a page of jobs":       &apipb.JobsResponse{Jobs: []*apipb.Job{{Job: bad}}},
 		"an import's order":    &apipb.ImportNodesResponse{Nodes: []*apipb.ImportedNode{{Outcome: bad}}},
 		"a conflict":           &apipb.FleetMap{Conflicts: []*apipb.MapConflict{{Name: bad}}},
 		"a deep machine":       &apipb.MapNode{Below: []*apipb.MapNode{{Below: []*apipb.MapNode{{Name: bad}}}}},

@@ -114,7 +114,7 @@ func declareFields() map[string]fields {
 		},
 
 		// Pings and jobs. The client accounts for each machine, and a short page is the last page of a list of jobs.
-		// So nothing is left out.
+		// So no row is left out. A job whose stored names are damaged must not hide the other jobs.
 		"PingEvent": {
 			"hints": text,
 		},
@@ -128,13 +128,13 @@ func declareFields() map[string]fields {
 			"operator": actor,
 			"method":   method,
 			"target":   text,
-			"names":    folded,
-			"unknown":  folded,
+			"names":    omittable(folded),
+			"unknown":  omittable(folded),
 			"reason":   text,
-			"waiting":  folded,
+			"waiting":  omittable(folded),
 			"line":     text,
 			"comment":  text,
-			"held":     folded,
+			"held":     omittable(folded),
 		},
 		"Accepted": {
 			"job": jobID,
