@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,7 +154,9 @@ func TestShutdown(t *testing.T) {
 			if ends && (a.err != nil || a.v != 1) || !ends && a.err == nil && fmt.Sprint(a.v) == "1" {
 				t.Errorf("the call gave %v, %v", a.v, a.err)
 			}
-			if b, e, _ := w.log.all(); len(b) != 2 || len(e) != 2 {
+			b, e, _ := w.log.all()
+			isProbe := func(r Record) bool { return r.Method == "test.ping" } // One may come before the stop.
+			if len(slices.DeleteFunc(slices.Clone(b), isProbe)) != 2 || len(e) != len(b) {
 				t.Errorf("%d calls begun, %d ended", len(b), len(e))
 			}
 		})
