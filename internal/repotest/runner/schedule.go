@@ -10,7 +10,7 @@ import (
 
 const (
 	// maxJobsPerCore bounds the load if all waiting jobs wake at once.
-	maxJobsPerCore = 7
+	maxJobsPerCore = 5
 	// idleInterval is how often the scheduler may add a job to those that the cores are entitled to.
 	idleInterval = 250 * time.Millisecond
 	// minIdleCores must have been unused in the last interval before it does.
