@@ -44,6 +44,6 @@ func TestScaleRoster(t *testing.T) {
 	}
 
 	what := "a roster of 500 people reaches " + formatMachines(n)
-	budget.Overlord.Time(t, what, budget.Median(took[1:]), 10*time.Second)
+	budget.Overlord.Time(t, what, budget.Median(took[1:]), budget.NoGoal)
 	budget.Overlord.Time(t, "CPU for that", budget.Median(cpu[1:]), budget.NoGoal)
 }

@@ -109,7 +109,7 @@ func (r *Roster) read() error {
 	if at := findInvisible(r.Text); at >= 0 {
 		return fmt.Errorf("line %d: it has an invisible character", 1+bytes.Count(r.Text[:at], []byte("\n")))
 	}
-	root, people, err := readDocument(r.Text)
+	root, err := config.Document(r.Text)
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		return fmt.Errorf("line %d: %w", max(e.Line, 1), e.Err)
 	}
@@ -122,7 +122,7 @@ func (r *Roster) read() error {
 	})
 	for i := 0; err == nil && i < len(keys); i++ {
 		if value := values[keys[i]]; !isEmpty(value) {
-			err = locate(value, keys[i], r.set(keys[i], value, people))
+			err = locate(value, keys[i], r.set(keys[i], value))
 		}
 	}
 	return cmp.Or(err, r.checkWhole())
@@ -157,7 +157,7 @@ func (r *Roster) checkWhole() error {
 	return nil
 }
 
-func (r *Roster) set(key string, n *yaml.Node, people []person) (err error) {
+func (r *Roster) set(key string, n *yaml.Node) (err error) {
 	switch key {
 	case "fleet":
 		r.Fleet, err = readDigest(n.Value)
@@ -178,7 +178,7 @@ func (r *Roster) set(key string, n *yaml.Node, people []person) (err error) {
 	case "exempt":
 		r.Exempt, err = readMachines(n)
 	case "people":
-		err = r.addPeople(people, n)
+		err = r.addPeople(n)
 	case "keepers":
 		r.Keepers, err = r.readPeople(n)
 	case "teams":
