@@ -113,8 +113,42 @@ func (p *Policy) warnOfConditions(schemas []module.Schema) (warnings []string) {
 		if slices.ContainsFunc(programs, l.coversMethod) {
 			warn("a condition on a command is no fence, since its environment, input or options can run anything")
 		}
+		for _, text := range l.describeDryRunLeaks() {
+			warn(text)
+		}
 	}
 	return warnings
+}
+
+// dryRunLeaks has the methods whose dry run gives a power, unless a condition fixes the argument.
+var dryRunLeaks = []struct {
+	methods          []string
+	argument, effect string
+}{
+	{[]string{"copy.put", "file.append", "file.block", "file.write"}, "path", "shows any text file in its diff"},
+	{[]string{"module.install"}, "digest", "runs the given program as root"},
+}
+
+// describeDryRunLeaks says what a line allows although it seems to allow only dry runs.
+func (l *line) describeDryRunLeaks() (texts []string) {
+	if !slices.Contains(l.when.Args, "dry_run") {
+		return nil
+	}
+	for _, leak := range dryRunLeaks {
+		at := slices.IndexFunc(leak.methods, l.coversMethod)
+		if at >= 0 && !l.fixes(leak.argument) {
+			texts = append(texts, fmt.Sprintf("args.dry_run is no fence, since a dry run of %s %s; "+
+				"also compare args.%s with whole values, or leave that method out",
+				leak.methods[at], leak.effect, leak.argument))
+		}
+	}
+	return texts
+}
+
+// fixes reports whether the line's condition allows only given values for each of some arguments.
+func (l *line) fixes(arguments ...string) bool {
+	return l.when != nil &&
+		!slices.ContainsFunc(arguments, func(name string) bool { return !slices.Contains(l.when.Fixed, name) })
 }
 
 // LinesWithLabels describes the first line that cannot work in a machine's own policy.

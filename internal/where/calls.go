@@ -49,6 +49,8 @@ type CallCondition struct {
 	ReadsTime    bool
 	// Partial has the arguments of which it tests only a part, as startsWith does.
 	Partial []string
+	// Fixed has arguments that can have only the values which the condition spells out.
+	Fixed []string
 
 	prog cel.Program
 }
@@ -62,7 +64,7 @@ func (l *Calls) Compile(text string) (*CallCondition, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &CallCondition{Text: text, prog: prog}
+	c := &CallCondition{Text: text, prog: prog, Fixed: findFixedArgs(tree.NativeRep().Expr())}
 	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind)) {
 		switch key, _ := findKey(n); strings.TrimPrefix(n.AsIdent(), ".") {
 		case "now":
