@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/roster"
 )
 
@@ -94,6 +95,9 @@ func (p *proposal) proposeFile(ctx context.Context, file string) error {
 			return p.a.Text("nothing has changed\n")
 		}
 		return p.a.reportVersion(nil, old)
+	}
+	if err := policy.CheckApprovers(given.Policy); err != nil {
+		return Usagef("%v", err)
 	}
 	return p.proposeText(ctx, text)
 }

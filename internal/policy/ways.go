@@ -19,7 +19,7 @@ type scope struct {
 }
 
 // FindWaysAround describes the lines of a roster that let one person remove it, or cancel an approval. It assumes that
-// every condition can hold. The machines are sorted.
+// every condition can hold, and believes only one that lists the command lines of check.run. The machines are sorted.
 func (p *Policy) FindWaysAround(schemas []module.Schema, machines []string) (ways []string) {
 	scopes := p.listScopes(schemas, machines)
 	for _, s := range scopes {
@@ -102,7 +102,9 @@ func (p *Policy) listScopes(schemas []module.Schema, machines []string) []scope 
 			}
 			switch s.calls = append(s.calls, m.Name); power {
 			case Root:
-				s.rooting = append(s.rooting, m.Name)
+				if m.Name != "check.run" || !s.fixes("plugin", "args") { // The keepers have read those command lines.
+					s.rooting = append(s.rooting, m.Name)
+				}
 			case Secrets:
 				s.reading = append(s.reading, m.Name)
 			case "":

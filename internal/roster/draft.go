@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"dominion/internal/policy"
 	"dominion/module"
 )
 
@@ -76,5 +77,6 @@ func (r *Roster) FindWaysAround(schemas []module.Schema, machines []string) (way
 	if r.Exempt != nil {
 		ways = append(ways, fmt.Sprintf("only the overlord counts the approvals for old agents among %.200s", r.Exempt))
 	}
-	return append(ways, r.Policy.FindWaysAround(schemas, machines)...)
+	return slices.Concat(ways, r.Policy.FindWaysAround(schemas, machines),
+		policy.DescribeWeakApprovers(r.Policy, r.Keepers))
 }

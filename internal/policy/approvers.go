@@ -1,0 +1,56 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+)
+
+// listLimitedApprovers returns the logins that are limited to one method, and whose approval counts for a line.
+func (p *Policy) listLimitedApprovers(l *line) []string {
+	if l.approvals == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(p.selectApprovers(l, "", p.members.People), func(name string) bool {
+		_, isLimited := Limit(name)
+		return !isLimited
+	})
+}
+
+// CheckApprovers refuses a roster's line that counts a limited login only because it names no approvers. It is for
+// new texts: a signed version keeps its meaning.
+func CheckApprovers(p *Policy) error {
+	for i := range p.lines {
+		l := &p.lines[i]
+		if limited := p.listLimitedApprovers(l); len(limited) > 0 && l.approvers == nil {
+			return fmt.Errorf("line %d names no approvers, so everybody could approve, also the limited login %s; "+
+				"add approvers with a team or people", l.number, listSome(limited))
+		}
+	}
+	return nil
+}
+
+// DescribeWeakApprovers names the approvers that the reader of a roster's line would not expect: limited logins, and
+// people who count only because it names no approvers, although they are no keepers and the line is not for them.
+func DescribeWeakApprovers(p *Policy, keepers []string) (warnings []string) {
+	for i := range p.lines {
+		l := &p.lines[i]
+		limited := p.listLimitedApprovers(l)
+		if len(limited) > 0 {
+			warnings = append(warnings, fmt.Sprintf("line %d counts the approval of the limited login %s, whose key may "+
+				"lie unattended on a server; name approvers without it", l.number, listSome(limited)))
+		}
+		if l.approvals == 0 || l.approvers != nil {
+			continue
+		}
+
+		others := slices.DeleteFunc(slices.Clone(p.members.People), func(name string) bool {
+			return slices.Contains(keepers, name) || slices.Contains(limited, name) ||
+				slices.Contains(p.findLines(p.members.SubjectOf(name)), l)
+		})
+		if len(others) > 0 {
+			warnings = append(warnings, fmt.Sprintf("line %d names no approvers, so it also counts the approval of %s, "+
+				"whom it gives no right", l.number, listSome(others)))
+		}
+	}
+	return warnings
+}
