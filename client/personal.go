@@ -131,6 +131,17 @@ func (c *Conn) SignsPersonally(ctx context.Context) (bool, error) {
 	return v != nil, err
 }
 
+// CheckPersonalKey returns an error if this operator is one of a roster's people, and this computer has none of her ssh
+// keys. It signs nothing.
+func (c *Conn) CheckPersonalKey(ctx context.Context) error {
+	v, err := c.findOwnRoster(ctx)
+	if v == nil || err != nil {
+		return err
+	}
+	_, err = c.findSigner(v.KeysOf(c.context.Operator), "")
+	return err
+}
+
 // signStatement completes a statement about some signed bytes, which a right lacks. right may be nil.
 func (c *Conn) signStatement(
 	ctx context.Context, v *Roster, s roster.Statement, body []byte, right *roster.Evidence,

@@ -56,14 +56,15 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 	order := &call.Order{Count: len(names), IssuedAt: time.Now(), NotBefore: c.opt.At}
 	request := approval.Request{Order: order, Names: names, Method: method, Args: args}
 	work := request.DescribeWork(c.conn.lookUpVersions(ctx), nil)
-	verdict := cl.roster.Decide(roster.Unsigned(roster.Order, c.conn.context.Operator), work)
+	alone := roster.Unsigned(roster.Order, c.conn.context.Operator)
+	verdict := cl.roster.Decide(alone, work)
 	if verdict.Denied == nil && verdict.IsEmergency {
 		c.conn.notify("this uses the roster's line for emergencies, and raises a critical event")
 	}
 	if verdict.Denied == nil {
 		return cl, nil
 	}
-	if err := c.conn.checkApprovable(ctx, cl.roster, verdict); err != nil {
+	if err := c.conn.checkApprovable(ctx, cl.roster, alone, work, verdict); err != nil {
 		return cl, err
 	}
 	if cl.right, err = c.conn.findRight(ctx, cl.roster, work); cl.right != nil && !stream.Opens(method) {
@@ -99,9 +100,11 @@ func (c *Client) checkNames(v *Roster, names []string) error {
 }
 
 // checkApprovable returns nil if approvals would help, and each denied machine can count them.
-func (c *Conn) checkApprovable(ctx context.Context, v *Roster, verdict *roster.Verdict) error {
-	if verdict.IsHopeless {
-		return call.Errorf(call.Denied, "%s: %s", phrase.FoldedNames(verdict.Denied), verdict.Why)
+func (c *Conn) checkApprovable(
+	ctx context.Context, v *Roster, alone *roster.Evidence, work roster.Work, verdict *roster.Verdict,
+) error {
+	if err := roster.FindHopeless(v.Roster, alone, work); err != nil {
+		return err
 	}
 	states, err := c.RosterStates(ctx)
 	for _, s := range states {
@@ -140,18 +143,15 @@ func (c *Conn) RosterStates(ctx context.Context) (states []RosterState, _ error)
 }
 
 // findRight returns the longest of this operator's rights that allows some work, or nil.
-func (c *Conn) findRight(ctx context.Context, v *Roster, work roster.Work) (best *roster.Evidence, _ error) {
+func (c *Conn) findRight(ctx context.Context, v *Roster, work roster.Work) (*roster.Evidence, error) {
+	var rights []*roster.Evidence
 	all, err := c.Requests(ctx)
 	for _, r := range all {
-		if r.Kind != roster.Right || r.State != roster.Approved || best != nil && best.UntilMs > r.evidence.UntilMs {
-			continue
-		}
-		with := roster.Unsigned(roster.Order, c.context.Operator)
-		if with.Right = r.evidence; v.Decide(with, work).Denied == nil {
-			best = r.evidence
+		if r.Kind == roster.Right && r.State == roster.Approved {
+			rights = append(rights, r.evidence)
 		}
 	}
-	return best, err
+	return roster.ChooseRight(v.Roster, c.context.Operator, rights, work), err
 }
 
 // vouchForOrder gives a finished request its evidence. If that took an approval, it returns the id of that request.
@@ -202,9 +202,10 @@ func (c *Client) vouchForSchedule(ctx context.Context, signed *schedules.Signed,
 	}
 	request := approval.Request{Schedule: opened, Method: MethodSteps, Args: signed.Args}
 	work := request.DescribeWork(c.conn.lookUpVersions(ctx), names)
-	verdict := v.Decide(roster.Unsigned(roster.Schedule, opened.Operator()), work)
+	alone := roster.Unsigned(roster.Schedule, opened.Operator())
+	verdict := v.Decide(alone, work)
 	if err = c.checkNames(v, names); err == nil && verdict.Denied != nil {
-		err = c.conn.checkApprovable(ctx, v, verdict)
+		err = c.conn.checkApprovable(ctx, v, alone, work, verdict)
 	}
 	if err != nil {
 		return err

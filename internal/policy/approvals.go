@@ -18,8 +18,11 @@ import (
 // MaxApprovals is the most that a line may ask for.
 const MaxApprovals = 8
 
+// approvalKeys has the keys that only the lines of a roster have.
+var approvalKeys = []string{"approvals", "approvers", "emergency"}
+
 // rosterKeys has the keys of a line in a roster.
-var rosterKeys = []string{"operators", "teams", "methods", "targets", "when", "approvals", "approvers", "emergency"}
+var rosterKeys = slices.Concat([]string{"operators", "teams", "methods", "targets", "when"}, approvalKeys)
 
 // Members is all that the lines of a roster may name.
 type Members struct {

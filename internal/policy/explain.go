@@ -141,7 +141,7 @@ type Written struct {
 // String returns the line in YAML.
 func (w Written) String() string {
 	var parts []string
-	for _, key := range keys {
+	for _, key := range slices.Concat(keys, approvalKeys) {
 		if text, ok := w.Keys[key]; ok {
 			if strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789._") != "" {
 				text = "'" + strings.NewReplacer("'", "''", "\n", " ").Replace(strings.TrimSpace(text)) + "'"

@@ -18,7 +18,7 @@ import (
 
 // Work is what a roster decides on.
 type Work struct {
-	policy.Request          // Who, Approvers and IsEmergency are ignored.
+	policy.Request          // Approvers and IsEmergency are ignored, and Who only explains a refusal.
 	Machines       []string // They are sorted.
 	Schemas        func(method string) []module.Schema
 }
@@ -42,6 +42,9 @@ func (v *Verdict) Err() error {
 
 // Judge is CheckAuthor and Decide.
 func (r *Roster) Judge(c Claim, w Work) *Verdict {
+	if c == (Claim{}) && w.Who.Name != "" && !r.Has(w.Who.Name) {
+		return &Verdict{Denied: w.Machines, Why: DescribeOutsider(w.Who.Name), IsHopeless: true}
+	}
 	if err := r.CheckAuthor(c); err != nil {
 		return &Verdict{Denied: w.Machines, Why: call.DetailOf(err), IsHopeless: true}
 	}
@@ -55,12 +58,16 @@ func Unsigned(kind, author string) *Evidence {
 
 // Decide counts the approvals, and takes the author's name for granted.
 func (r *Roster) Decide(e *Evidence, w Work) *Verdict {
+	return r.decideWith(e, w, slices.Collect(maps.Keys(r.ListApprovals(e))))
+}
+
+// decideWith is Decide as if some people had approved.
+func (r *Roster) decideWith(e *Evidence, w Work, approvers []string) *Verdict {
 	p, v, right := r.Policy.WithSchemas(w.Schemas), new(Verdict), e.Right
 	if right != nil && (right.Author != e.Author || r.CheckAuthor(Claim{Evidence: right}) != nil) {
 		right = nil
 	}
-	w.Who, w.IsEmergency = r.SubjectOf(e.Author), false
-	w.Approvers = slices.Collect(maps.Keys(r.ListApprovals(e)))
+	w.Who, w.IsEmergency, w.Approvers = r.SubjectOf(e.Author), false, approvers
 	for _, c := range w.Calls {
 		denied := p.Decide(w.Request, c, addNewName(c, w.Machines)).Denied
 		if denied != nil && right.covers(c.Method, w.At) {

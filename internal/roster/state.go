@@ -17,6 +17,8 @@ const (
 	Hidden = "hidden"
 	// UnsignedSubject marks the notices about work that machines with a roster ignore.
 	UnsignedSubject = "unsigned"
+	// NoteUnchecked is the overlord's note to policy check. A client that asks the roster itself drops it.
+	NoteUnchecked = "the roster may still deny it, or want an approval; see: dominion roster show"
 )
 
 // PathShape matches the paths below Path that need no login.

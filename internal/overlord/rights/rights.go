@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/targets"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/session"
 	"dominion/target"
 )
@@ -174,7 +175,7 @@ func (a API) resolve(ctx context.Context, expr string) ([]string, error) {
 func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string) []string {
 	var notes []string
 	if a.Access.Roster.Load() != nil && machines[0] != policy.Anywhere {
-		notes = append(notes, "the roster may still deny it, or want an approval; see: dominion roster show")
+		notes = append(notes, roster.NoteUnchecked)
 	}
 	if p == nil || machines[0] == policy.Anywhere {
 		return notes
