@@ -14,7 +14,6 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/document"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 )
@@ -174,38 +173,4 @@ func ReadTyped(ctx context.Context, fd, most int) (string, error) {
 			line = append(line, buf[0])
 		}
 	}
-}
-
-// showPreview shows the machines that an order would reach. It fails if there are none.
-func (v *JobView) showPreview(d *document.Preview) error {
-	if err := v.writePreview(d); err != nil || d.Count > 0 {
-		return err
-	}
-	return ExitWith(ExitNoMatch, "no machine would get the order")
-}
-
-func (v *JobView) writePreview(d *document.Preview) error {
-	if v.App.Output != OutText {
-		return v.App.Document(d)
-	}
-	if d.Count > 0 {
-		count, names := phrase.Plural(d.Count, "machine"), v.App.fold(d.Names)
-		if err := v.App.Text("would call %s (%s) on %s: %s\n", d.Method, d.Effect, count, names); err != nil {
-			return err
-		}
-	}
-	for _, w := range d.Ways {
-		if err := v.App.Text("    %s: %s\n", hopsText(append(w.Hops, "")), phrase.FoldedNames(w.Names)); err != nil {
-			return err
-		}
-	}
-	if len(d.Unknown) > 0 {
-		if err := v.App.Text("unknown: %s\n", v.App.fold(d.Unknown)); err != nil {
-			return err
-		}
-	}
-	if d.Guarded {
-		return v.App.Text("it needs confirmation: --yes-count %d\n", d.Count)
-	}
-	return nil
 }

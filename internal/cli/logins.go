@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
@@ -121,6 +122,12 @@ func (a *App) whoamiCmd() *cobra.Command {
 				return err
 			}
 			d := document.RightsOf(resp.Msg)
+			if err := addStanding(ctx, conn, &d); err != nil {
+				return err
+			}
+			if err := conn.CheckPersonalKey(ctx); err != nil && d.Roster != nil {
+				d.Roster.KeyProblem = call.DetailOf(err)
+			}
 			t := ui.Table{{"operator", d.Operator}, {"overlord", conn.Where()}}
 			if login := conn.Login(); !conn.Local() {
 				d.Login, t = &login, append(t, []string{"login", login.Context + ", " + describeLogin(login)})
@@ -129,9 +136,6 @@ func (a *App) whoamiCmd() *cobra.Command {
 				return a.Document(d)
 			}
 			t = append(t, []string{"teams", cmp.Or(strings.Join(d.Teams, ", "), "none")}, []string{"rights", d.Summarize()})
-			if serial, _ := conn.ServedRoster(); serial > 0 {
-				t = append(t, []string{"roster", "it applies too; see: dominion roster show"})
-			}
 			return a.Write([]byte(a.FormatPairs(append(t, listPolicyRows(d)...))))
 		}),
 	}

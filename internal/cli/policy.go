@@ -13,7 +13,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/document"
+	"dominion/internal/order"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	"dominion/internal/ui"
 )
 
@@ -53,7 +55,28 @@ func listPolicyRows(d document.Rights) (t ui.Table) {
 	for _, l := range d.Lines {
 		t = append(t, []string{fmt.Sprint("line ", l.Line), l.String()})
 	}
+	if d.Roster == nil {
+		return t
+	}
+
+	t = append(t, []string{"roster", d.Roster.Summarize(d.Operator)})
+	for _, l := range d.Roster.Lines {
+		t = append(t, []string{fmt.Sprint("roster line ", l.Line), l.String()})
+	}
+	if d.Roster.KeyProblem != "" {
+		t = append(t, []string{"ssh key", d.Roster.KeyProblem})
+	}
 	return t
+}
+
+// addStanding adds what the roster says of an operator, unless there is none or that is hidden from the caller.
+func addStanding(ctx context.Context, conn *client.Conn, d *document.Rights) error {
+	v, err := conn.Roster(ctx)
+	_, digest := conn.ServedRoster()
+	if v != nil || err == nil && digest == roster.Hidden && d.Operator == conn.Login().Operator {
+		d.Roster = document.StandingOf(v, d.Operator)
+	}
+	return err
 }
 
 func (a *App) completeOperator(cmd *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -81,7 +104,12 @@ the right overlord.policy you see only your own.`,
 				return err
 			}
 			d := document.RightsOf(resp.Msg)
+			if !d.All {
+				err = addStanding(ctx, conn, &d)
+			}
 			switch {
+			case err != nil:
+				return err
 			case a.Output != OutText:
 				return a.Document(d)
 			case d.All && d.Unlimited:
@@ -101,9 +129,10 @@ func (a *App) policyCheckCmd() *cobra.Command {
 	req := new(apipb.CheckPolicyRequest)
 	cmd := &cobra.Command{
 		Use: "check OPERATOR TARGET METHOD [ARGUMENT]...", Short: "Say whether a call is allowed, and by which line",
-		Long: `Check asks the overlord's policy about a call, and runs nothing. Write the
-arguments as for dominion call. It exits with 3 if any machine is denied.
-Asking about another operator needs the right overlord.policy.`,
+		Long: `Check asks the overlord's policy and the roster about a call, and runs nothing.
+Write the arguments as for dominion call. It exits with 3 unless the operator may
+make the call alone on each machine. Asking about another operator needs the
+right overlord.policy.`,
 		Example: `  # May alice restart sshd?
   dominion policy check alice web1 service.restart sshd
   # And nginx, on Saturday?
@@ -148,29 +177,29 @@ func (a *App) checkPolicy(ctx context.Context, conn *client.Conn, req *apipb.Che
 	if err := conn.CanExplainPolicy(ctx); err != nil {
 		return err
 	}
-	resp, err := conn.Access.CheckPolicy(ctx, connect.NewRequest(req))
+	check, err := order.CheckCall(ctx, conn, req)
 	if err != nil {
 		return err
 	}
-	var verdicts []document.Verdict
-	var rows ui.Table
 	var exit error
-	for _, v := range resp.Msg.Verdicts {
-		word := "allowed"
-		if !v.Allowed {
-			word, exit = "denied", QuietExit(ExitIncomplete)
-		}
-		rows = append(rows, []string{word, cmp.Or(v.Machines, req.Method) + ": " + v.Reason})
-		verdicts = append(verdicts, document.Verdict{
-			Allowed: v.Allowed, Machines: v.Machines, Line: v.Line, Reason: v.Reason,
-		})
+	if !check.Allowed {
+		exit = QuietExit(ExitIncomplete)
 	}
 	if a.Output != OutText {
-		notes := append([]string{}, resp.Msg.Notes...)
-		return cmp.Or(a.Document(map[string]any{"allowed": exit == nil, "verdicts": verdicts, "notes": notes}), exit)
+		return cmp.Or(a.Document(check), exit)
 	}
-	for _, note := range resp.Msg.Notes {
+
+	rows := listVerdictRows(check.Verdicts, req.Method)
+	for _, note := range check.Notes {
 		rows = append(rows, []string{"note", note})
 	}
 	return cmp.Or(a.Write([]byte(a.FormatPairs(rows))), exit)
+}
+
+// listVerdictRows names the method where a verdict has no machines.
+func listVerdictRows(verdicts []document.Verdict, method string) (rows ui.Table) {
+	for _, v := range verdicts {
+		rows = append(rows, []string{v.Answer, cmp.Or(v.Machines, method) + ": " + v.Reason})
+	}
+	return rows
 }

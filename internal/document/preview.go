@@ -18,6 +18,11 @@ type Preview struct {
 
 	Maintenance []Maintenance `json:"maintenance,omitempty"` // These machines were left out.
 
+	// Verdicts has the machines on which the policy or the roster does not simply allow the order.
+	Verdicts []Verdict `json:"verdicts,omitempty"`
+	// IsRefused reports whether no machine would get the order, because it is denied on one.
+	IsRefused bool `json:"refused,omitempty"`
+
 	// Only for an order routed by the map.
 	Conflicts []string `json:"conflicts,omitempty"` // names shared by machines with different keys; not reached
 	Silent    []string `json:"silent,omitempty"`    // sub-overlords that did not report their groups' members

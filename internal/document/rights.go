@@ -15,6 +15,7 @@ type Rights struct {
 	Lines     []policy.Written `json:"lines"`
 	All       bool             `json:"all_lines"` // The lines are the whole policy.
 	Login     *client.Login    `json:"login,omitempty"`
+	Roster    *Standing        `json:"roster,omitempty"` // Roster is nil in a fleet without one.
 }
 
 // RightsOf converts the overlord's answer.
@@ -34,6 +35,8 @@ func (r Rights) Summarize() string {
 	switch method, limited := policy.Limit(r.Operator); {
 	case limited:
 		return "at most " + method + ", and reads its own jobs"
+	case r.Unlimited && r.Roster != nil:
+		return "no policy limits them, but the roster does"
 	case r.Unlimited:
 		return "all; no policy limits them"
 	case r.ReadsAll && len(r.Lines) == 0:
@@ -44,12 +47,4 @@ func (r Rights) Summarize() string {
 		return "none but to read own jobs"
 	}
 	return "reads own jobs, and has these lines"
-}
-
-// Verdict is one row of policy check.
-type Verdict struct {
-	Allowed  bool   `json:"allowed"`
-	Machines string `json:"machines"` // They are folded.
-	Line     uint32 `json:"line,omitempty"`
-	Reason   string `json:"reason"`
 }

@@ -9,6 +9,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/roster"
 	"dominion/module"
 )
 
@@ -76,9 +77,9 @@ func (r *Request) explainNoMatch(err error) error {
 	return err
 }
 
-// preview checks the arguments, and lists the machines that an order would reach.
+// preview checks the arguments and the rights, and lists the machines that an order would reach.
 func (s *Sender) preview(
-	ctx context.Context, c *client.Client, schema module.Schema, args []byte, byMap bool,
+	ctx context.Context, c *client.Client, schema module.Schema, args []byte, opt client.Options,
 ) (*document.Preview, error) {
 	if err := s.Conn.Validate(ctx, schema.Name, args); err != nil {
 		return nil, err
@@ -93,7 +94,17 @@ func (s *Sender) preview(
 		Guarded: r.Guards(schema.Effect) && len(r.Names) > 0, Conflicts: r.Conflicts, Silent: r.Silent,
 		Maintenance: document.MaintenanceOf(r.Maintenance),
 	}
-	if byMap {
+	if d.Count > 0 {
+		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, args, r.Names, opt.At)
+		if err != nil {
+			return nil, err
+		}
+		d.IsRefused = check.IsRefused
+		d.Verdicts = slices.DeleteFunc(check.Verdicts, func(v document.Verdict) bool {
+			return v.Answer == roster.AnswerAllowed
+		})
+	}
+	if opt.Delegate {
 		ways, err := c.Routes(ctx, r.Names)
 		if err != nil {
 			return nil, err

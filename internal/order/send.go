@@ -87,7 +87,7 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	out := Outcome{Request: r}
 	if r.DryRun {
 		if !HasDryRun(schema) {
-			out.Preview, err = s.preview(ctx, c, schema, args, r.Options.Delegate)
+			out.Preview, err = s.preview(ctx, c, schema, args, r.Options)
 			return out, r.explainNoMatch(err)
 		}
 		if args, err = withDryRun(args); err != nil {

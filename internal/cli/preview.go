@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"slices"
+
+	"dominion/internal/document"
+	"dominion/internal/phrase"
+	"dominion/internal/roster"
+)
+
+// showPreview shows the machines that an order would reach. It fails if there are none, or if one would deny it.
+func (v *JobView) showPreview(d *document.Preview) error {
+	denied := document.Check{Verdicts: d.Verdicts}.ListMachines(roster.AnswerDenied)
+	switch err := v.writePreview(d, denied); {
+	case err != nil:
+		return err
+	case d.Count == 0:
+		return ExitWith(ExitNoMatch, "no machine would get the order")
+	case d.IsRefused && len(denied) < d.Count:
+		return ExitWith(ExitIncomplete, "no machine would get the order; leave out the denied ones with -x")
+	case len(denied) > 0:
+		return QuietExit(ExitIncomplete)
+	}
+	return nil
+}
+
+// writePreview takes the sorted machines that would deny the order.
+func (v *JobView) writePreview(d *document.Preview, denied []string) error {
+	if v.App.Output != OutText {
+		return v.App.Document(d)
+	}
+	called := slices.DeleteFunc(slices.Clone(d.Names), func(name string) bool {
+		_, isDenied := slices.BinarySearch(denied, name)
+		return isDenied || d.IsRefused
+	})
+	if len(called) > 0 {
+		count, names := phrase.Plural(len(called), "machine"), v.App.fold(called)
+		if err := v.App.Text("would call %s (%s) on %s: %s\n", d.Method, d.Effect, count, names); err != nil {
+			return err
+		}
+	}
+	for _, w := range d.Ways {
+		if err := v.App.Text("    %s: %s\n", hopsText(append(w.Hops, "")), phrase.FoldedNames(w.Names)); err != nil {
+			return err
+		}
+	}
+	if len(d.Unknown) > 0 {
+		if err := v.App.Text("unknown: %s\n", v.App.fold(d.Unknown)); err != nil {
+			return err
+		}
+	}
+	if len(d.Verdicts) > 0 {
+		if err := v.App.Write([]byte(v.App.FormatPairs(listVerdictRows(d.Verdicts, d.Method)))); err != nil {
+			return err
+		}
+	}
+	if d.Guarded && len(called) > 0 {
+		return v.App.Text("it needs confirmation: --yes-count %d\n", d.Count)
+	}
+	return nil
+}
