@@ -89,6 +89,8 @@ type Conn struct {
 	scheduler   apipbconnect.ScheduleServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
+	RosterPreview apipbconnect.RosterPreviewServiceClient
+
 	where   string
 	state   string     // set if connected through the socket in this directory
 	context *Context   // set if connected with an operator's context
@@ -305,6 +307,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.scheduler = apipbconnect.NewScheduleServiceClient(hc, base, opts...)
 	c.Access = apipbconnect.NewAccessServiceClient(hc, base, opts...)
 	c.Rosters = apipbconnect.NewRosterServiceClient(hc, base, opts...)
+	c.RosterPreview = apipbconnect.NewRosterPreviewServiceClient(hc, base, opts...)
 	c.Moves = apipbconnect.NewMoveServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)

@@ -464,6 +464,13 @@ func declareFields() map[string]fields {
 			"summary":   text,
 			"approvers": actor,
 		},
+		"StoppedWork": {
+			"kind":     keyword,
+			"name":     text,
+			"operator": actor,
+			"machines": folded,
+			"reason":   text,
+		},
 		"CallRequest": {
 			"names":   folded,
 			"unknown": folded,

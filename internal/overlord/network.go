@@ -162,6 +162,9 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewBackupServiceHandler(backups.API{Core: o.Core}, opts...))
 	mux.Handle(apipbconnect.NewRosterServiceHandler(o.rosters,
 		append(opts, connect.WithReadMaxBytes(rosters.MaxRequest))...))
+	mux.Handle(apipbconnect.NewRosterPreviewServiceHandler(
+		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules},
+		append(opts, connect.WithReadMaxBytes(rosters.MaxRequest))...))
 	mux.HandleFunc("GET "+roster.Path, o.rosters.ServeSuccessor)
 	mux.Handle("GET /metrics", o.metricsHandler())
 	mux.Handle(serving.PathFiles, o.files.Handler())

@@ -49,7 +49,7 @@ func DescribeWeakApprovers(p *Policy, keepers []string) (warnings []string) {
 		})
 		if len(others) > 0 {
 			warnings = append(warnings, fmt.Sprintf("line %d names no approvers, so it also counts the approval of %s, "+
-				"whom it gives no right", l.number, listSome(others)))
+				"although it gives them no right", l.number, listSome(others)))
 		}
 	}
 	return warnings

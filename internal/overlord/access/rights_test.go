@@ -121,7 +121,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule
 	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster
 	RosterService/RosterStates RosterService/AskApproval RosterService/ListRequests RosterService/AnswerRequest
-	RosterService/ReadRequestFile`
+	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

@@ -37,7 +37,7 @@ var decisions = []struct {
 		ScheduleService/StopSchedule`},
 
 	// The roster itself says who is concerned. Its people read all of it.
-	{routes: `RosterService/`},
+	{routes: `RosterService/ RosterPreviewService/PreviewRoster`},
 	{ofAll: policy.Everything, routes: `AuditService/List AuditService/Verify AuditService/Recover
 		RecoveryService/Recover BackupService/RecordBackup`},
 	{ofAll: policy.Facts, routes: `/metrics NodeService/Nodes NodeControlService/Boots ClusterService/Show

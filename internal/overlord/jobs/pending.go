@@ -1,0 +1,26 @@
+package jobs
+
+import (
+	"context"
+	"slices"
+
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/policy"
+)
+
+// ListPending returns the open jobs, each with the machines that have no result yet.
+func (jm *Manager) ListPending(ctx context.Context) (list []judge.Pending) {
+	for _, r := range jm.Table.All() {
+		if r.Run.Cancelled() {
+			continue
+		}
+		machines := slices.DeleteFunc(slices.Clone(r.work.Machines), func(m string) bool { return !r.Run.Pending(m) })
+		_, hidden := caller.ViewOf(ctx).Split(policy.Jobs, r.work.Machines)
+		list = append(list, judge.Pending{
+			Work: r.work, Name: r.Run.Plan.ID.String(), Machines: machines, At: r.work.Starts,
+			IsHidden: len(hidden) > 0 && r.work.Operator != caller.From(ctx).Name,
+		})
+	}
+	return list
+}

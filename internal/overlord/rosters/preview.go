@@ -1,0 +1,115 @@
+package rosters
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
+	"dominion/internal/policy"
+	"dominion/internal/roster"
+	"dominion/target"
+)
+
+// Preview serves dominion.v1.RosterPreviewService. All fields are required.
+type Preview struct {
+	Keeper    *Keeper
+	Rules     *rules.Keeper
+	Schedules *scheduler.Keeper
+}
+
+// PreviewRoster implements RosterPreviewServiceHandler.
+func (p Preview) PreviewRoster(
+	ctx context.Context, req *connect.Request[apipb.PreviewRosterRequest],
+) (*connect.Response[apipb.PreviewRosterResponse], error) {
+	k := p.Keeper
+	old := k.newest()
+	if !mayRead(ctx, old) {
+		return nil, call.Errorf(call.Denied, "no roster is in force, or you may not read it")
+	}
+	draft, err := roster.Parse(req.Msg.Text)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+
+	change := roster.NewChange(old.Roster, draft)
+	out := &apipb.PreviewRosterResponse{HasSubOverlords: len(k.Fleet.Subs()) > 0}
+	k.addStopped(ctx, out, change, roster.Schedule, p.Schedules.ListPending(ctx))
+	k.addStopped(ctx, out, change, roster.Rules, p.Rules.ListPending(ctx, k.listKnown()))
+	k.addStopped(ctx, out, change, roster.Order, k.Jobs.ListPending(ctx))
+	k.addStoppedRequests(ctx, out, change)
+	slices.SortFunc(out.Stopped, func(a, b *apipb.StoppedWork) int {
+		return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Name, b.Name))
+	})
+	return connect.NewResponse(out), nil
+}
+
+// knowsArguments reports whether the caller can read the arguments of an operator's work anyway.
+func knowsArguments(ctx context.Context, operator string) bool {
+	c := caller.From(ctx)
+	return c.Local || c.Name == operator
+}
+
+func (k *Keeper) addStopped(
+	ctx context.Context, out *apipb.PreviewRosterResponse, change *roster.Change, kind string, list []judge.Pending,
+) {
+	for _, p := range list {
+		try := func(r *roster.Roster) *roster.Verdict { return k.judge.TryRoster(r, p) }
+		loss := change.FindLoss(try, knowsArguments(ctx, p.Work.Operator))
+		seen := caller.ViewOf(ctx).Select(policy.Names, loss.Machines)
+		switch {
+		case len(loss.Machines) == 0:
+		case p.IsHidden || len(seen) == 0:
+			out.Hidden++
+		default:
+			out.Stopped = append(out.Stopped, &apipb.StoppedWork{
+				Kind: kind, Name: p.Name, Operator: p.Work.Operator, Machines: target.Fold(seen), Reason: loss.Why,
+				Uncertain: loss.IsUncertain,
+			})
+		}
+	}
+}
+
+// addStoppedRequests adds the open requests that could no longer be granted, or would lose their approval.
+func (k *Keeper) addStoppedRequests(ctx context.Context, out *apipb.PreviewRosterResponse, change *roster.Change) {
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	visible := k.selectLocked(ctx, "")
+	for _, r := range k.requests.all {
+		// The scheduler has an approved schedule.
+		if !r.isOpen() || r.evidence.Kind == roster.Schedule && r.stored.State == roster.Approved {
+			continue
+		}
+		try := func(v *roster.Roster) *roster.Verdict { return k.tryRequest(r.stored, v) }
+		switch loss := change.FindLoss(try, knowsArguments(ctx, r.evidence.Author)); {
+		case len(loss.Machines) == 0:
+		case !slices.Contains(visible, r) && !caller.ViewOf(ctx).HasAll(policy.Jobs):
+			out.Hidden++
+		default:
+			out.Stopped = append(out.Stopped, &apipb.StoppedWork{
+				Kind: "request", Name: r.id, Operator: r.evidence.Author, Reason: loss.Why, Uncertain: loss.IsUncertain,
+			})
+		}
+	}
+}
+
+// tryRequest denies a request as a whole if a roster would end it, or take its approval away.
+func (k *Keeper) tryRequest(stored *apipb.ApprovalRequest, r *roster.Roster) *roster.Verdict {
+	m := proto.CloneOf(stored)
+	_, err := k.assess(m, &roster.Version{Roster: r})
+	switch whole := []string{policy.Anywhere}; {
+	case err != nil:
+		return &roster.Verdict{Denied: whole, Why: call.DetailOf(err)}
+	case stored.State == roster.Approved && m.State != roster.Approved:
+		return &roster.Verdict{Denied: whole, Why: m.Detail}
+	}
+	return new(roster.Verdict)
+}

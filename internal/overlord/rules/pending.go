@@ -1,0 +1,28 @@
+package rules
+
+import (
+	"context"
+	"slices"
+
+	"dominion/internal/minion/rules"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/policy"
+)
+
+// ListPending returns the rules in force, by group. below has the machines of the sub-overlords.
+func (k *Keeper) ListPending(ctx context.Context, below []string) (list []judge.Pending) {
+	docs, _ := k.inForce()
+	for _, d := range docs {
+		members, _ := k.members(ctx, d) // A group that is gone has no members.
+		if d.Group == rules.Everybody {
+			members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(members, below))))
+		}
+		work := &judge.Work{
+			Kind: judge.Rule, Operator: d.Signer.Identity.Name, Claim: d.Claim, Rights: policy.CallsOf("metric.read"),
+		}
+		list = append(list, judge.Pending{
+			Work: work, Name: d.Group, Machines: members, IsHidden: !k.isVisible(ctx, d.Group),
+		})
+	}
+	return list
+}
