@@ -42,7 +42,8 @@ func (a *App) rosterAdoptCmd() *cobra.Command {
 		Use: "adopt TARGET", Short: "Give machines their first roster",
 		Long: `From then on these machines obey only the roster, and later versions reach them
 by themselves. Only root on a machine can undo it. A machine adopts nothing unless
-this very order passes the roster.`,
+this very order passes the roster. Machines on which it does not are left out,
+and the exit status is 3.`,
 		Example: `  # Try one machine first
   dominion roster adopt '*' --canary 1,100%
 
@@ -58,7 +59,18 @@ this very order passes the roster.`,
 		o := a.newOrdering(cmd.CommandPath(), &how, r)
 		o.hasFixedTimeout = true
 		defer o.tellTooOld()
-		return o.follow(ctx, o.sendRoster)
+		var barred string
+		err := o.follow(ctx, func(ctx context.Context) (out order.Outcome, err error) {
+			if barred, err = o.prepareAdoption(ctx); err != nil {
+				return out, err
+			}
+			return o.send(ctx)
+		})
+		if barred != "" {
+			o.view.Tell("%s", barred)
+			return cmp.Or(err, QuietExit(ExitIncomplete))
+		}
+		return err
 	})
 	which.register(cmd)
 	how.register(cmd)
@@ -66,20 +78,21 @@ this very order passes the roster.`,
 	return cmd
 }
 
-func (o *ordering) sendRoster(ctx context.Context) (none order.Outcome, _ error) {
+// prepareAdoption completes the request. It describes the machines that cannot get the roster, or returns "".
+func (o *ordering) prepareAdoption(ctx context.Context) (barred string, _ error) {
 	conn := o.sender.Conn
 	v, err := conn.Roster(ctx)
 	switch {
 	case err != nil:
-		return none, err
+		return "", err
 	case v == nil:
-		return none, errNoRoster
+		return "", errNoRoster
 	case !v.Has(conn.Login().Operator):
-		return none, errors.New("only one of the roster's people can give it to machines; use her login, on her computer")
+		return "", errors.New("only one of the roster's people can give it to machines; use her login, on her computer")
 	}
 	unsigned, err := listUnsignedWork(ctx, conn)
 	if err != nil {
-		return none, err
+		return "", err
 	}
 	o.view.Tell("version %d (%s)", v.Serial, roster.Shorten(v.Digest))
 	for _, text := range unsigned {
@@ -88,7 +101,7 @@ func (o *ordering) sendRoster(ctx context.Context) (none order.Outcome, _ error)
 	o.request.Arguments = func(module.Schema) ([]byte, error) {
 		return document.Marshal(map[string]any{"version": module.Bytes(v.Encode()), "digest": v.Digest})
 	}
-	return o.send(ctx)
+	return o.sender.NarrowAdoption(ctx, &o.request, v)
 }
 
 func (a *App) rosterShowCmd() *cobra.Command {

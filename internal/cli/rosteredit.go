@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/client"
+	"dominion/internal/document"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/roster"
@@ -23,14 +25,18 @@ func (a *App) rosterEditCmd() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "edit", Short: "Draft the next version of the roster, and sign it",
-		Long: `Edit opens the roster in $VISUAL or $EDITOR, shows the difference and every way
-around the roster, and signs. It sets serial, previous and fleet itself. The
-result replaces an earlier draft.`,
+		Long: `Edit opens the roster in $VISUAL or $EDITOR, and signs the result. Before that it
+shows the difference, every way around the roster, and the schedules, rules and
+orders that the new version would stop. It sets serial, previous and fleet
+itself. The result replaces an earlier draft.`,
 		Example: `  # Change the roster
   dominion roster edit
 
   # Take a file that began as the output of roster show
-  dominion roster edit --file roster.yaml`,
+  dominion roster edit --file roster.yaml
+
+  # Only see what that file would stop
+  dominion roster edit --file roster.yaml --dry-run`,
 		Args: Args(0, 0, "flags only"),
 		RunE: p.action(func(ctx context.Context, _ []string) error {
 			if p.previous == nil {
@@ -43,6 +49,7 @@ result replaces an earlier draft.`,
 	}
 	p.register(cmd)
 	cmd.Flags().StringVar(&file, "file", "", "take the new text from `FILE`; - is standard input")
+	cmd.Flags().BoolVar(&p.isDryRun, "dry-run", false, "show the difference and the warnings, and sign nothing")
 	return cmd
 }
 
@@ -64,7 +71,7 @@ func (p *proposal) editCopy(ctx context.Context) error {
 	}
 	if err != nil {
 		err = fmt.Errorf("run the editor: %w", err)
-	} else if err = p.proposeFile(ctx, f.Name()); err == nil {
+	} else if err = p.proposeFile(ctx, f.Name()); err == nil && !p.isDryRun {
 		return os.Remove(f.Name())
 	}
 	if now, _, unread := p.conn.RosterDraft(ctx); unread == nil && now != nil && now.Digest != p.previous.Digest {
@@ -110,12 +117,24 @@ func (p *proposal) proposeText(ctx context.Context, text []byte) error {
 	} else if !slices.Contains(v.Roots, pki.Pin(root)) {
 		return Usagef("roots lacks this overlord's root key, so all machines would leave; see: dominion roster move --help")
 	}
-	if p.show(ctx, v); p.a.InTerm {
+	if warnings := p.show(ctx, v); p.isDryRun {
+		return p.reportDryRun(v, warnings)
+	}
+	if p.a.InTerm {
 		if err := p.a.askYes(ctx, "Sign it?", ""); err != nil {
 			return err
 		}
 	}
 	return p.send(ctx, v)
+}
+
+func (p *proposal) reportDryRun(v *client.Roster, warnings []string) error {
+	if p.a.Output == OutText {
+		return p.a.Text("this would be version %d; nothing was signed\n", v.Serial)
+	}
+	doc := document.RosterOf(p.previous, v)
+	doc.Warnings = warnings
+	return p.a.Document(doc)
 }
 
 func (a *App) rosterMoveCmd() *cobra.Command {

@@ -63,7 +63,7 @@ func (r *rosterInit) run(ctx context.Context, _ []string) error {
 		return err
 	}
 	r.tellLeftOut(ctx, v)
-	r.tellWays(ctx, v)
+	r.warn(ctx, v)
 	return r.send(ctx, v)
 }
 

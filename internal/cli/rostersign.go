@@ -16,6 +16,7 @@ import (
 	"dominion/internal/modules/textdiff"
 	"dominion/internal/roster"
 	"dominion/internal/sshsig"
+	"dominion/internal/ui"
 )
 
 var errNoDraft = errors.New("no version waits for signatures; see: dominion roster status")
@@ -24,6 +25,7 @@ var errNoDraft = errors.New("no version waits for signatures; see: dominion rost
 type proposal struct {
 	a               *App
 	key             string // It is the value of --key.
+	isDryRun        bool   // isDryRun stops roster edit before it signs.
 	conn            *client.Conn
 	previous, draft *client.Roster // Each may be nil.
 }
@@ -54,8 +56,8 @@ func (p *proposal) parse(text []byte) (*client.Roster, error) {
 	return &client.Roster{Roster: r}, nil
 }
 
-// show prints all that a version changes.
-func (p *proposal) show(ctx context.Context, v *client.Roster) {
+// show prints all that a version changes, and returns the warnings.
+func (p *proposal) show(ctx context.Context, v *client.Roster) []string {
 	text := string(v.Text)
 	if p.previous != nil {
 		if diff, cut := textdiff.Unified("roster", p.previous.Text, v.Text); cut == 0 && strings.Contains(diff, "\n@@") {
@@ -63,29 +65,39 @@ func (p *proposal) show(ctx context.Context, v *client.Roster) {
 		}
 	}
 	p.a.Note("%s", text)
-	if p.tellWays(ctx, v); p.previous == nil {
-		return
+	return p.warn(ctx, v)
+}
+
+// warn prints and returns the ways around a version, and what it takes away.
+func (p *proposal) warn(ctx context.Context, v *client.Roster) []string {
+	warnings := findWaysAround(ctx, p.conn, v, listTreeNames(ctx, p.conn))
+	if p.previous != nil {
+		warnings = slices.Concat(warnings, describeKeyChanges(p.previous, v), listStops(ctx, p.conn, v))
 	}
-	for _, name := range p.previous.People {
-		lost := slices.DeleteFunc(p.previous.KeysOf(name), func(k sshsig.Key) bool { return v.OwnerOf(k) == name })
+	for _, text := range warnings {
+		p.a.Note("warning: %s", ui.EscapeLine(text))
+	}
+	return warnings
+}
+
+func describeKeyChanges(previous, v *client.Roster) (warnings []string) {
+	for _, name := range previous.People {
+		lost := slices.DeleteFunc(previous.KeysOf(name), func(k sshsig.Key) bool { return v.OwnerOf(k) == name })
 		if len(lost) > 0 {
-			p.a.Note("warning: %s loses a key; schedules, rules and waiting orders that it has signed or approved end", name)
+			warnings = append(warnings,
+				name+" loses a key; schedules, rules and waiting orders that it has signed or approved end")
 		}
 		for _, key := range lost {
 			if heir := v.OwnerOf(key); heir != "" {
-				p.a.Note("warning: a key of %s STAYS VALID, and signs for %s; to end that, remove its line too", name, heir)
+				warnings = append(warnings,
+					fmt.Sprintf("a key of %s STAYS VALID, and signs for %s; to end that, remove its line too", name, heir))
 			}
 		}
 	}
-	if !slices.Equal(p.previous.Roots, v.Roots) {
-		p.a.Note("warning: this version CHANGES THE ROOT KEYS; compare them with dominion pin on the new overlord")
+	if !slices.Equal(previous.Roots, v.Roots) {
+		warnings = append(warnings, "this version CHANGES THE ROOT KEYS; compare them with dominion pin on the new overlord")
 	}
-}
-
-func (p *proposal) tellWays(ctx context.Context, v *client.Roster) {
-	for _, way := range findWaysAround(ctx, p.conn, v, listTreeNames(ctx, p.conn)) {
-		p.a.Note("warning: %s", way)
-	}
+	return warnings
 }
 
 // send signs a version if the user can, and proposes it.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -18,15 +19,42 @@ import (
 	"dominion/internal/ui"
 )
 
+// rosterLimits has the ways around every roster. They depend on no answer, so no overlord can hide them.
+var rosterLimits = []string{
+	"network boot and power need no personal signature and no approval, also at sub-overlords: " +
+		"the overlord's root key, or one operator with node.set, can reinstall a node",
+	"cluster facts are not signed: the overlord can make a machine answer queries on a UDP port, " +
+		"unless its minion.yaml has confd: {listen: off}",
+	"a stolen overlord can still read, delay, stop and misreport work; see docs/roster-theft.md",
+}
+
 func (a *App) rosterStatusCmd() *cobra.Command {
-	return &cobra.Command{
+	var strict bool
+	cmd := &cobra.Command{
 		Use: "status", Short: "Show which machines the roster protects, and every way around it",
 		Long: `The versions of the machines are the overlord's word. Your own program verifies
-the roster, and finds the ways around it.`,
+the roster, and finds the ways around it. A warning is a way that you can close.
+A limit is one that every roster has.`,
 		Example: `  # Check the whole tree
-  dominion roster status`,
-		Args: Args(0, 0, "nothing"), RunE: a.WithConn(a.showRosterStatus),
+  dominion roster status
+
+  # Fail unless each machine has the newest version
+  dominion roster status --strict`,
+		Args: Args(0, 0, "nothing"),
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+			doc, err := readRosterStatus(ctx, conn)
+			if err == nil {
+				err = a.writeRosterStatus(doc)
+			}
+			isOpen := func(m document.Protection) bool { return m.State != "protected" }
+			if err == nil && strict && (doc.Roster == nil || slices.ContainsFunc(doc.Machines, isOpen)) {
+				return QuietExit(ExitIncomplete)
+			}
+			return err
+		}),
 	}
+	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 3 unless a roster protects each machine")
+	return cmd
 }
 
 // listTreeNames returns no names if the overlord has none, or does not tell them.
@@ -56,39 +84,52 @@ func listUnsignedWork(ctx context.Context, conn *client.Conn) (texts []string, _
 	return texts, nil
 }
 
-func (a *App) showRosterStatus(ctx context.Context, conn *client.Conn, _ []string) error {
+func readRosterStatus(ctx context.Context, conn *client.Conn) (doc document.RosterStatus, _ error) {
 	v, draft, err := conn.RosterDraft(ctx)
 	if err != nil {
-		return err
+		return doc, err
 	}
 	served, digest := conn.ServedRoster()
 	if digest == roster.Hidden {
-		return call.Errorf(call.Denied, "a roster is in force; only its people, and operators who see all machines, "+
+		return doc, call.Errorf(call.Denied, "a roster is in force; only its people, and operators who see all machines, "+
 			"may read it")
 	}
 	states, err := conn.RosterStates(ctx)
 	unsigned, unread := listUnsignedWork(ctx, conn)
 	if err = cmp.Or(err, unread); err != nil {
-		return err
+		return doc, err
 	}
 	names := listTreeNames(ctx, conn)
-	doc := document.RosterStatus{
+	doc = document.RosterStatus{
 		Roster: document.RosterOf(nil, v), Draft: document.RosterOf(v, draft),
 		Machines: document.ProtectionOf(v, states, names), Warnings: append([]string{}, unsigned...),
+		Limits: []string{},
 	}
 	if served < v.Number() {
 		doc.Warnings = append(doc.Warnings, "the overlord lacks this version; see: dominion roster publish --help")
 	}
-	if v != nil {
-		doc.Warnings = append(doc.Warnings, findWaysAround(ctx, conn, v, names)...)
+	if v == nil {
+		return doc, nil
 	}
-	if a.Output != OutText {
-		return a.Document(doc)
+
+	doc.Warnings, doc.Limits = append(doc.Warnings, findWaysAround(ctx, conn, v, names)...), rosterLimits
+	var open []string
+	for _, m := range doc.Machines {
+		if m.State == "unprotected" {
+			open = append(open, m.Names...)
+		}
 	}
-	return a.writeRosterStatus(doc)
+	slices.Sort(open)
+	if text := roster.DescribeUnadoptable(v.Roster, open); text != "" {
+		doc.Warnings = append(doc.Warnings, text)
+	}
+	return doc, nil
 }
 
 func (a *App) writeRosterStatus(doc document.RosterStatus) error {
+	if a.Output != OutText {
+		return a.Document(doc)
+	}
 	head := ui.Table{{"version", "none; see: dominion roster --help"}}
 	if r := doc.Roster; r != nil {
 		head = ui.Table{
@@ -105,6 +146,9 @@ func (a *App) writeRosterStatus(doc document.RosterStatus) error {
 	}
 	for _, text := range doc.Warnings {
 		head = append(head, []string{"warning", text})
+	}
+	for _, text := range doc.Limits {
+		head = append(head, []string{"limit", text})
 	}
 	return a.Write([]byte(a.FormatPairs(head)))
 }

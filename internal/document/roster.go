@@ -22,6 +22,8 @@ type Roster struct {
 	SignedBy []string `json:"signed_by"`
 	Lacks    string   `json:"lacks,omitempty"` // It names the missing signatures of a draft.
 	Text     string   `json:"text,omitempty"`
+	// Warnings has what a keeper is told before she signs. Only roster edit --dry-run sets it.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // RosterOf describes the version after previous. Each may be nil.
@@ -47,6 +49,7 @@ type RosterStatus struct {
 	Draft    *Roster      `json:"draft"`
 	Machines []Protection `json:"machines"`
 	Warnings []string     `json:"warnings"`
+	Limits   []string     `json:"limits"` // Limits has what no roster prevents.
 }
 
 // Protection is the state of the roster on some machines.

@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/install"
+	"dominion/internal/phrase"
+	"dominion/internal/roster"
+)
+
+// listStops describes the work that a version would stop. It is the overlord's word, and must not keep a keeper from
+// signing, so a failure is one more text.
+func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts []string) {
+	resp, err := conn.RosterPreview.PreviewRoster(ctx, connect.NewRequest(&apipb.PreviewRosterRequest{Text: v.Text}))
+	if err != nil {
+		why := call.DetailOf(err)
+		if strings.Contains(why, "404 Not Found") { // A released overlord lacks the service.
+			why = "its program is too old"
+		}
+		return []string{"the overlord cannot tell which schedules, rules and orders this version stops: " + why}
+	}
+
+	for _, w := range resp.Msg.GetStopped() {
+		texts = append(texts, describeStop(w))
+	}
+	if n := int(resp.Msg.GetHidden()); n > 0 {
+		texts = append(texts, fmt.Sprintf("this version stops work that you may not read (%s); "+
+			"root on the overlord's host sees it with: dominion roster edit --dry-run --file FILE",
+			phrase.Plural(n, "item")))
+	}
+	if resp.Msg.GetHasSubOverlords() {
+		texts = append(texts, "orders and rules that were given at a sub-overlord are not checked here; "+
+			"try the text there with: dominion roster edit --dry-run --file FILE")
+	}
+	return texts
+}
+
+func describeStop(w *apipb.StoppedWork) string {
+	what, advice := w.Kind+" "+w.Name, ""
+	switch w.Kind {
+	case roster.Schedule:
+		advice = "; see: dominion schedule show " + install.Quote(w.Name)
+	case roster.Rules:
+		what = "rules for " + w.Name
+		advice = "; whoever the new version allows can take them over with: dominion rule sign " + install.Quote(w.Name)
+	case roster.Order:
+		what = "job " + w.Name
+		advice = "; a command that has started runs on"
+	}
+
+	verb, where := "stops", ""
+	if w.Uncertain {
+		verb = "may stop"
+	}
+	if w.Machines != "" {
+		where = fmt.Sprintf(" on %.200s", w.Machines)
+	}
+	return fmt.Sprintf("this version %s the %s of %s%s: %s%s", verb, what, w.Operator, where, w.Reason, advice)
+}
