@@ -496,5 +496,9 @@ func rosterPages() []page {
 			"--show":  {before: asBob + "ID=$(dominion approve -o jsonl | jq -r .id)", varies: digest},
 			"$ID\"\n": {dialogue: yes, says: "approved by bob"},
 		},
+	}, {
+		path:  "docs/roster-work.md",
+		on:    "laptop",
+		notes: map[string]note{"policy check": {status: 3, varies: `line \d+`}},
 	}}
 }

@@ -90,7 +90,7 @@ func TestPagesAreSmall(t *testing.T) {
 		text, _, _ = strings.Cut(text, pagetest.Generated) // A reference is for looking things up.
 		text, _, _ = strings.Cut(text, "<!-- make generate writes the rest of this page")
 		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-		if len(lines) > maxLines {
+		if len(lines) > maxLines && filepath.Base(page) != "CHANGELOG.md" { // Each release adds to that.
 			t.Errorf("%s has %d lines; split it", page, len(lines))
 		}
 		for i, line := range lines {
