@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/consent"
 	"dominion/internal/mask"
 	"dominion/internal/pki"
 	"dominion/internal/roster"
@@ -146,6 +147,9 @@ func (c *Conn) CheckPersonalKey(ctx context.Context) error {
 func (c *Conn) signStatement(
 	ctx context.Context, v *Roster, s roster.Statement, body []byte, right *roster.Evidence,
 ) (*roster.Evidence, error) {
+	if err := consent.CheckSignature(ctx); err != nil {
+		return nil, err
+	}
 	if s.Fleet, s.Serial, s.Author = v.Fleet, v.Serial, c.context.Operator; body != nil {
 		s.Key, s.Body = pki.FingerprintOf(c.context.certificate().Leaf), roster.DigestOf(body)
 	}
