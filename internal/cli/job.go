@@ -217,6 +217,8 @@ func jobTable(i *client.JobInfo) ui.Table {
 		add("next", transferCommands[i.Method]+i.ID.String())
 	case i.Method == client.MethodSteps:
 		add("next", d.Next+" --steps FILE")
+	case i.Method == "command.shell":
+		add("next", d.Next+" --shell -- COMMAND")
 	case strings.HasPrefix(i.Method, "command."):
 		add("next", d.Next+" -- COMMAND")
 	default:

@@ -224,7 +224,7 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 	}
 	defer job.Close()
 	if !d.request.Options.Private {
-		c.sent.remember(job.ID, d.Fields)
+		c.sent.remember(job.ID, d.Schema.Name, d.Fields)
 	}
 	return outcome{next: "/jobs/" + job.ID.String()}, nil
 }

@@ -25,16 +25,18 @@ type sentOrders struct {
 
 type sentOrder struct {
 	job    call.JobID
+	method string
 	fields []formField
 }
 
-func (s *sentOrders) remember(job call.JobID, fields []formField) {
+func (s *sentOrders) remember(job call.JobID, method string, fields []formField) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.orders = append(s.orders[max(0, len(s.orders)+1-maxSentOrders):], sentOrder{job, fields})
+	s.orders = append(s.orders[max(0, len(s.orders)+1-maxSentOrders):], sentOrder{job, method, fields})
 }
 
-// fillIn sets the arguments of a job in a form, and returns the names of the secret ones, which it lacks.
+// fillIn sets the method and the arguments of a job in a form, and returns the names of the secret arguments, which it
+// lacks. With the method of the overlord's record, the same arguments could mean something else.
 func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,12 +44,28 @@ func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, 
 	if at < 0 {
 		return nil, false
 	}
+	form.Set("method", s.orders[at].method)
 	for _, f := range s.orders[at].fields {
 		if form.Set(f.Key, f.Value); f.Given && f.Secret {
 			lacking = append(lacking, f.Name)
 		}
 	}
 	return lacking, true
+}
+
+// fillInStages sets the fields for the flags of a job's stages. The text is the overlord's, so it must set no other
+// field, such as an argument.
+func fillInStages(flags string, form url.Values) {
+	fields := []string{"canary", "batch", "max-failures", "pause", "order-by", "confirm", "ignore-unreachable"}
+	key := ""
+	for word := range strings.FieldsSeq(flags) {
+		if flag, ok := strings.CutPrefix(word, "--"); ok {
+			key, word = flag, "on"
+		}
+		if slices.Contains(fields, key) {
+			form.Set(key, word)
+		}
+	}
 }
 
 // refillForm returns the form that repeats a closed job where it did not succeed, and notes for the operator.
@@ -68,13 +86,7 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		form.Set("private", "on")
 	}
 	if info.Rollout != nil {
-		key := ""
-		for word := range strings.FieldsSeq(info.Rollout.Rules) {
-			if flag, ok := strings.CutPrefix(word, "--"); ok {
-				key, word = flag, "on"
-			}
-			form.Set(key, word)
-		}
+		fillInStages(info.Rollout.Rules, form)
 	}
 	var told notes
 	lacking, known := []string(nil), false

@@ -12,7 +12,7 @@ import (
 )
 
 // Rerun orders the method of a closed job again, for the machines that did not answer it. word is the job's id, or a
-// unique part of it. The job gives r its target and method, and its way and timeout unless r has them. A job keeps no
+// unique part of it. The job gives r its target, and its method, way and timeout unless r has them. A job keeps no
 // arguments, so check may refuse one for which r lacks them.
 func (s *Sender) Rerun(
 	ctx context.Context, word string, r Request, check func(*client.JobInfo) error,
@@ -40,11 +40,12 @@ func (s *Sender) Rerun(
 		s.Face.Tell("the other machines answered job %s late; nothing is ordered", info.ID)
 		return Outcome{}, nil
 	}
-	r.Target, r.Method = target.Fold(names), info.Method
+	r.Target, r.Method = target.Fold(names), cmp.Or(r.Method, info.Method)
 	_, line := steps.CutContinued(info.Line)
 	r.Options.Private = r.Options.Private || line == info.Method+" (private)"
-	if info.Method != client.MethodSteps { // The file of steps has their timeouts.
-		r.Options.Timeout = cmp.Or(r.Options.Timeout, info.Timeout, -1) // A job without a timeout had no limit.
+	takesTimeout := r.Options.Timeout == 0 && info.Method != client.MethodSteps // The file of steps has their timeouts.
+	if takesTimeout {
+		r.Options.Timeout = cmp.Or(info.Timeout, -1) // A job without a timeout had no limit.
 	}
 	if r.Way == WayUndecided {
 		if r.Options.Delegate, r.Way = info.Delegate, WayDirect; info.Delegate {
@@ -60,5 +61,24 @@ func (s *Sender) Rerun(
 	if !r.DryRun {
 		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
 	}
+	if err := s.tellBelieved(ctx, r, takesTimeout); err != nil {
+		return Outcome{}, err
+	}
 	return s.Send(ctx, r)
+}
+
+// tellBelieved shows an operator of a roster the remaining values that a rerun has taken from the overlord's record.
+func (s *Sender) tellBelieved(ctx context.Context, r Request, takesTimeout bool) error {
+	if isPersonal, err := s.Conn.SignsPersonally(ctx); !isPersonal {
+		return err
+	}
+	switch {
+	case takesTimeout && r.Options.Timeout < 0:
+		s.Face.Tell("signing without a timeout, as in the overlord's record; --timeout sets one")
+	case takesTimeout:
+		s.Face.Tell("signing with the timeout %s of the overlord's record", phrase.Duration(r.Options.Timeout))
+	case r.DryRun && r.Method == client.MethodSteps:
+		s.Face.Tell("signing for %s", r.Target)
+	}
+	return nil
 }
