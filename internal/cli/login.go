@@ -22,6 +22,7 @@ import (
 
 type loginFlags struct {
 	pin, tokenFile, name, keyFile, use string
+	acceptProvider                     string
 	wait, life                         time.Duration
 	sso, device, list                  bool
 	proxy                              proxyFlags
@@ -43,7 +44,9 @@ dominion pin, on the overlord's host, prints the pin: the fingerprint of the
 fleet's root. The server must be an overlord directly under that root.
 
 With --sso you log in at your company's provider instead, for 12 hours. After
-the first time it needs no other flag. A CI job gives its platform's token.`,
+the first time it needs no other flag. A CI job gives its platform's token.
+This computer remembers the fleet's provider, and refuses another one until you
+accept it with --accept-provider.`,
 		Example: `  # Log in with a token
   dominion login --overlord dc1 --pin sha256:… --token-file alice.token alice
   # Log in to a second fleet, and wait for a signature
@@ -74,6 +77,7 @@ the first time it needs no other flag. A CI job gives its platform's token.`,
 	f.BoolVar(&given.sso, "sso", false, "log in by single sign-on, in a browser")
 	f.BoolVar(&given.device, "device", false, "as --sso, with the browser on any other computer")
 	f.DurationVar(&given.life, "for", 0, "with --sso: stay logged in for `DURATION` (default: 12h; 1h for a CI job)")
+	f.StringVar(&given.acceptProvider, "accept-provider", "", "with --sso: use only the provider with this `DIGEST`")
 	f.StringVar(&given.keyFile, "key", "", "use the key in ssh-agent whose public half is in `FILE`")
 	f.BoolVar(&given.list, "list", false, "list your logins")
 	f.StringVar(&given.use, "use", "", "make the login `CONTEXT` the current one")
@@ -92,6 +96,8 @@ func (a *App) runLogin(ctx context.Context, f *loginFlags, words []string) error
 		return a.useLogin(dir, f.use)
 	case f.life != 0 && (!f.sso || f.life < time.Second):
 		return Usagef("--for needs --sso, and at least 1s; other logins renew themselves")
+	case f.acceptProvider != "" && !f.sso:
+		return Usagef("--accept-provider needs --sso")
 	case f.sso:
 		f.wait = cmp.Or(f.wait, signOnTime)
 	case len(words) == 0:

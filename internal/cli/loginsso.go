@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/consent"
 	"dominion/internal/dial"
 	"dominion/internal/enrol"
 	"dominion/internal/openid"
@@ -37,7 +38,7 @@ func (a *App) signOn(ctx context.Context, dir string, f *loginFlags, key crypto.
 	options := enrol.Options{Address: oc.Overlord, Pin: oc.Pin, Key: key, Dialer: dial.Dialer{Proxy: proxy}}
 	granted, err := enrol.AskBySignOn(ctx, options, f.life,
 		func(ctx context.Context, at *apipb.ProviderResponse, csr []byte) (string, error) {
-			return a.fetchIDToken(ctx, f, at, csr)
+			return a.fetchIDToken(ctx, dir, f, at, csr)
 		})
 	if err != nil {
 		return explainUntrusted(err, oc)
@@ -99,13 +100,30 @@ func (a *App) repeatLogin(
 	return key, proxy, err
 }
 
-func (a *App) fetchIDToken(ctx context.Context, f *loginFlags, at *apipb.ProviderResponse, csr []byte) (string, error) {
+// fetchIDToken returns the token for the overlord. The overlord has no say in one that the user hands over.
+func (a *App) fetchIDToken(
+	ctx context.Context, dir string, f *loginFlags, at *apipb.ProviderResponse, csr []byte,
+) (string, error) {
 	if token, err := a.readTokenOf(f.tokenFile, openid.MaxToken); token != "" || err != nil {
 		return token, err
 	}
 	if at.Issuer == "" {
 		return "", errors.New("this overlord admits only CI runners; give the job's token with --token-file")
 	}
+
+	provider := consent.ProviderOf(at)
+	isNew, err := a.checkProvider(dir, f, provider)
+	if err != nil {
+		return "", err
+	}
+	token, err := a.askProvider(ctx, f, at, csr)
+	if err == nil && isNew { // An overlord that refuses the token has still seen it, and must not get a second choice.
+		err = provider.Remember(dir, f.pin)
+	}
+	return token, err
+}
+
+func (a *App) askProvider(ctx context.Context, f *loginFlags, at *apipb.ProviderResponse, csr []byte) (string, error) {
 	login, err := openid.NewLogin(ctx, at)
 	if err != nil {
 		return "", err

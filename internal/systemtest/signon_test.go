@@ -95,8 +95,8 @@ func (c *company) signOn(u *user, flags ...string) *command {
 
 // visit opens the link of a login in a fresh Chromium, and goes through the provider's pages.
 func (c *company) visit(login *command, account string) *command {
-	login.awaitTells(c.issuer)
-	link := regexp.MustCompile(`http://\S+`).FindString(login.err.String())
+	login.awaitTells("\n" + c.issuer)
+	link := regexp.MustCompile(`(?m)^http://\S+`).FindString(login.err.String())
 	ctx, stop := context.WithTimeout(c.t.Context(), hang)
 	defer stop()
 	ctx, stop = chromedp.NewExecAllocator(ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox,
