@@ -2,19 +2,118 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/approval"
+	"dominion/internal/consent"
+	"dominion/internal/phrase"
+	"dominion/internal/roster"
+	"dominion/internal/schedules"
 )
 
-// checkOwnSchedule keeps an operator of a roster from signing steps that she has never seen.
-func (c *Conn) checkOwnSchedule(ctx context.Context, s Schedule) error {
+// checkRenewal keeps an operator of a roster from signing steps that she has never seen, or has replaced since. s has
+// the new end, and loses a comment that she has not signed. The schedule must be signed with the returned context.
+func (c *Conn) checkRenewal(ctx context.Context, s *Schedule, opt Options) (context.Context, error) {
 	v, err := c.findOwnRoster(ctx)
 	if v == nil || err != nil {
-		return err
+		return consent.WithholdSignature(ctx), err
 	}
 	doc, err := s.signed.Open(c.trust)
-	if err == nil && (v.CheckAuthor(doc.Claim) != nil || s.Signer != c.context.Operator) {
-		err = fmt.Errorf("%s is not signed with one of your keys in the roster, so the overlord may have chosen its steps; "+
-			"give them again with dominion schedule set", s.Name)
+	if err != nil {
+		return ctx, err
 	}
-	return err
+	if v.CheckAuthor(doc.Claim) != nil || s.Signer != c.context.Operator {
+		return ctx, fmt.Errorf("%s is not signed with one of your keys in the roster, so the overlord may have chosen its "+
+			"steps; give them again with dominion schedule set", s.Name)
+	}
+	if roster.HideComment(s.signed.Salt, settleComment(s.Comment)) != doc.Claim.Comment {
+		c.notify("the comment is left out, because it is not the one that you signed")
+		s.Comment = ""
+	}
+
+	standing := c.findSignedSchedule(v.Fleet, s.Name).Compare(doc.Serial, s.signed.Body)
+	if opt.ConfirmRenewal == nil {
+		return ctx, refuseUnseen(s.Name, standing)
+	}
+	text, err := describeRenewal(s, doc, standing)
+	if err != nil {
+		return ctx, err
+	}
+	return ctx, opt.ConfirmRenewal(ctx, text, standing == consent.Outdated)
+}
+
+// refuseUnseen decides for a caller who cannot ask.
+func refuseUnseen(name string, standing consent.Standing) error {
+	if standing == consent.Last {
+		return nil
+	}
+	return call.Errorf(call.Unconfirmed, "this is not the version of %s that this computer has signed last, so the "+
+		"overlord may have brought back an older one; read and sign it on a terminal with dominion schedule sign, "+
+		"or give its steps again with dominion schedule set", name)
+}
+
+// describeRenewal takes all that it says from the signed bytes.
+func describeRenewal(s *Schedule, doc *schedules.Opened, standing consent.Standing) (string, error) {
+	request := approval.Request{
+		Evidence: doc.Claim.Evidence, Comment: s.Comment, Schedule: doc, Method: MethodSteps, Args: s.signed.Args,
+	}
+	d, err := request.Describe(func(blob.Digest, int64, io.Writer) error {
+		return errors.New("the schedule lacks one of its files")
+	})
+	if err != nil {
+		return "", fmt.Errorf("describe the schedule %s: %w", s.Name, err)
+	}
+
+	var text strings.Builder
+	add := func(name, value string) { fmt.Fprintf(&text, "%-11s %s\n", name, value) }
+	for _, row := range d.Rows {
+		if row.Name == "until" && !s.Until.Equal(doc.Until) {
+			row.Value = phrase.StampOf(&s.Until) + ", instead of " + row.Value
+		}
+		add(row.Name, row.Value)
+		for _, line := range row.Lines {
+			fmt.Fprintf(&text, "    | %s\n", line) // The mark keeps a line of a file from passing for a row.
+		}
+	}
+	add("version", "of "+phrase.StampOf(&doc.From)+", "+map[consent.Standing]string{
+		consent.Last:     "the last that this computer has signed",
+		consent.Unknown:  "which this computer does not remember; check that it is your newest",
+		consent.Outdated: "OUTDATED: this computer has replaced or stopped it since",
+	}[standing])
+	return text.String(), nil
+}
+
+func (c *Conn) findSignedSchedule(fleet, name string) consent.Document {
+	return consent.FindSchedule(filepath.Dir(c.context.dir), fleet, name)
+}
+
+// rememberSchedule records a version that the overlord has accepted, if it has a personal signature.
+func (c *Conn) rememberSchedule(doc schedules.Document, signed schedules.Signed) {
+	claim := roster.Restore(signed.Evidence)
+	if claim.Evidence == nil {
+		return
+	}
+	if err := c.findSignedSchedule(claim.Fleet, doc.Name).Remember(doc.Serial, signed.Body); err != nil {
+		c.notify("this computer could not remember the new version of %s: %v", doc.Name, err)
+	}
+}
+
+// rememberStop keeps a stopped schedule from being renewed without a question.
+func (c *Conn) rememberStop(name string, serial uint64) {
+	if c.context == nil {
+		return
+	}
+	fleet, err := c.known.shelf.readFleet()
+	if err != nil { // This computer knows no roster, so it has signed nothing under one.
+		return
+	}
+	if err := c.findSignedSchedule(fleet, name).RememberStop(serial); err != nil {
+		c.notify("this computer could not remember that %s is stopped: %v", name, err)
+	}
 }

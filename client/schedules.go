@@ -127,11 +127,13 @@ func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) 
 	if err != nil {
 		return Schedule{}, err
 	}
-	return c.scheduleOf(resp.Msg)
+	stopped, err := c.scheduleOf(resp.Msg)
+	c.rememberStop(name, stopped.serial)
+	return stopped, err
 }
 
 // SignSchedule signs a schedule anew, with the same target and steps. A zero until keeps its end. Of opt, only the
-// confirmation counts.
+// confirmations count.
 func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, opt Options) (Schedule, error) {
 	old, err := c.findSchedule(ctx, name, true)
 	if err != nil {
@@ -139,7 +141,10 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	} else if old.signed.Args == nil {
 		return old, call.Errorf(call.NotFound, "%s was stopped, and its steps are gone; see: dominion schedule set", name)
 	}
-	if err := c.checkOwnSchedule(ctx, old); err != nil {
+	if old.Until = cmp.Or(until, old.Until); until.IsZero() && old.Until.Before(time.Now()) {
+		return old, call.Errorf(call.Invalid, "%s has reached its end; give a new one with --until", name)
+	}
+	if ctx, err = c.checkRenewal(ctx, &old, opt); err != nil {
 		return old, err
 	}
 	cl, err := c.Target(old.Target, Options{
@@ -148,9 +153,6 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	})
 	if err != nil {
 		return old, err
-	}
-	if old.Until = cmp.Or(until, old.Until); until.IsZero() && old.Until.Before(time.Now()) {
-		return old, call.Errorf(call.Invalid, "%s has reached its end; give a new one with --until", name)
 	}
 	return cl.setSchedule(ctx, name, old.ScheduleTimes, old.signed.Args)
 }
@@ -205,6 +207,7 @@ func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTim
 	if err != nil {
 		return old, err
 	}
+	c.conn.rememberSchedule(doc, signed)
 	return c.conn.scheduleOf(resp.Msg)
 }
 

@@ -64,6 +64,10 @@ type Options struct {
 	// Confirm supplies that number if the overlord's guard requires it and Confirmed is zero. If Confirm
 	// is nil, such an order is refused with the code Unconfirmed.
 	Confirm func(context.Context, Guarded) (int, error)
+	// ConfirmRenewal gets all that SignSchedule would sign for an operator of a roster, secrets included, and returns
+	// nil to agree. isOutdated reports whether this computer has replaced or stopped that version. If ConfirmRenewal is
+	// nil, any version but the last that this computer has signed is refused with the code Unconfirmed.
+	ConfirmRenewal func(ctx context.Context, description string, isOutdated bool) error
 
 	// Comment appears with the order in jobs and logs; at most call.MaxComment bytes.
 	Comment string

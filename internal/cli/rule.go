@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/consent"
 	"dominion/internal/document"
 	"dominion/internal/install"
 	"dominion/internal/minion/rules"
@@ -37,6 +38,7 @@ type groupRules struct {
 	rules.Opened
 	revoked bool
 	denied  bool
+	origin  *rulesOrigin // origin is nil without a roster, and after the operator has agreed to the rules.
 }
 
 // readRules verifies the documents, so that an overlord cannot slip in a rule for us to sign.
@@ -63,7 +65,7 @@ func readRules(ctx context.Context, conn *client.Conn) (docs []groupRules, err e
 		if err != nil {
 			return nil, err
 		}
-		docs = append(docs, groupRules{doc, d.GetRevoked(), d.GetDenied()})
+		docs = append(docs, groupRules{Opened: doc, revoked: d.GetRevoked(), denied: d.GetDenied()})
 	}
 	return docs, nil
 }
@@ -87,14 +89,22 @@ func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, 
 	if err != nil {
 		return err
 	}
-	if v != nil && v.Has(conn.Login().Operator) && len(doc.Rules) > 0 && v.CheckAuthor(doc.Claim) != nil {
-		doc.revoked = true // The overlord may have written them.
+	isPersonal := v != nil && v.Has(conn.Login().Operator)
+	if !isPersonal {
+		ctx = consent.WithholdSignature(ctx)
+	} else if err := doc.checkOrigin(v); err != nil {
+		return err
 	}
+	served := doc
+	served.Rules = slices.Clone(doc.Rules)
 	if err := change(&doc); err != nil {
 		return err
 	}
 	if doc.revoked {
 		return fmt.Errorf("these rules ended with their signer; read them with dominion rule list, then: dominion rule sign %s", install.Quote(doc.Group))
+	}
+	if err := a.checkKeptRules(&served, &doc); err != nil {
+		return err
 	}
 	doc.Overlord, doc.Replaces, doc.Serial = status.Msg.GetName(), doc.Serial, max(doc.Serial+1, uint64(time.Now().Unix()))
 	key, cert, err := conn.Signer()
@@ -113,6 +123,9 @@ func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, 
 	}))
 	if err != nil {
 		return err
+	}
+	if isPersonal {
+		a.rememberRules(v, doc.Document, signed.Body)
 	}
 	if old := resp.Msg.GetTooOld(); old != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
 		a.Note("dominion rule: %s cannot notice changes outside Dominion: the agent is too old, or has inventory: off", old)
@@ -188,21 +201,6 @@ func (a *App) ruleRemoveCmd() *cobra.Command {
 				}
 				return nil
 			})
-		}),
-	}
-}
-
-func (a *App) ruleSignCmd() *cobra.Command {
-	return &cobra.Command{
-		Use:   "sign GROUP",
-		Short: "Take over the rules that another operator signed",
-		Example: `  # Sign a group's rules yourself
-  dominion rule sign @db`,
-		Args: Args(1, 1, "a group or '*'"),
-
-		ValidArgsFunction: a.completeGroup,
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error { d.revoked = false; return nil })
 		}),
 	}
 }

@@ -202,29 +202,3 @@ func findOwnZone() string {
 	}
 	return name
 }
-
-func (a *App) scheduleSignCmd() *cobra.Command {
-	var f scheduleFlags
-	cmd := &cobra.Command{
-		Use: "sign NAME", Short: "Take over a schedule, or give it a new end",
-		Long: `Sign puts your signature under the same target, times and steps. Read them
-first with dominion schedule show. Another operator's schedule needs the right
-overlord.schedules.`,
-		Example: `  # Keep a schedule for another year
-  dominion schedule sign trim --until 1y`,
-		Args: Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
-	}
-	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		if _, err := f.prepareSigning(a, cmd); err != nil {
-			return err
-		}
-		s, err := conn.SignSchedule(ctx, words[0], f.times.Until, f.options)
-		if err != nil {
-			return err
-		}
-		s.Runs = nil
-		return a.showSchedule(s)
-	})
-	f.registerSigning(cmd, "as it is")
-	return cmd
-}

@@ -166,7 +166,7 @@ func TestFleetRosterCoversEveryKindOfWork(t *testing.T) {
 	s.until("status names both", func() bool { return strings.Count(s.noticesOf("unsigned"), "\n") == 2 })
 	s.alice.run("rule", "set", "*", "more", "--when", "false").exits(1).tells("rule sign")
 	s.alice.run("schedule", "sign", "often").exits(1).tells("not signed with one of your keys")
-	s.alice.do("rule sign *")
+	s.alice.do("rule sign --yes *")
 	s.alice.do("schedule set often db1 --every 10s -- sh -c", ran.command(0))
 	s.alice.do("schedule sign often")
 	s.until("rule and schedule work", func() bool {

@@ -151,9 +151,12 @@ class Client:
         """Return the schedules, each with its "next" time and its last "runs"."""
         return list(self._ask(["schedule", "list"])["schedules"])
 
-    def sign_schedule(self, name: str, *, until: str | None = None, yes_count: int | None = None) -> dict[str, Any]:
-        """Take over a schedule, or give it a new end."""
-        return dict(self._ask(["schedule", "sign", *program.flags(until=until, yes_count=yes_count)], name))
+    def sign_schedule(
+        self, name: str, *, until: str | None = None, yes_count: int | None = None, yes: bool = False
+    ) -> dict[str, Any]:
+        """Take over a schedule, or give it a new end. With a roster, a version from another computer needs yes."""
+        flags = program.flags(until=until, yes_count=yes_count, yes=yes or None)
+        return dict(self._ask(["schedule", "sign", *flags], name))
 
     def stop_schedule(self, name: str) -> dict[str, Any]:
         """End a schedule. The result's "may_run" names the machines that could not be told."""
