@@ -30,7 +30,7 @@ import (
 	"dominion/internal/stream"
 )
 
-// knownDir, beside the contexts, has a directory for each fleet, with a file for each machine. The file has
+// knownDir, beside the contexts, has a directory for each root key, with a file for each machine. The file has
 // the fingerprint of the machine's key, and the name of the overlord whose audit log vouched for it. A
 // file without that name pins the key. No context can have this name, because of the underscore.
 const knownDir = "known_machines"
@@ -45,7 +45,7 @@ type machineKey struct {
 }
 
 func (k machineKey) file() string {
-	return path.Join(knownDir, strings.TrimPrefix(pki.Pin(k.root), "sha256:")[:16], k.name)
+	return path.Join(findKeysDir(pki.Pin(k.root)), k.name)
 }
 
 // checkMachineKey accepts the key that this user remembers for the machine. An overlord can make a
@@ -65,12 +65,16 @@ func (c *Conn) checkMachineKey(ctx context.Context, k machineKey, opt StreamOpti
 	if err != nil || known == key {
 		return err
 	}
+	dirs, err := c.listKeysDirs(ctx, d, pki.Pin(k.root))
+	if err != nil {
+		return err
+	}
 	unlock, err := lockKnownKeys(ctx, d)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	known, overlord, err := readKnownKey(d, k.file()) // another process may have learnt it
+	known, overlord, err := findKnownKey(d, dirs, k.name) // another process may have learnt it
 	if err != nil || known == key {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/document"
+	"dominion/internal/order"
 	"dominion/internal/phrase"
 )
 
@@ -31,7 +32,10 @@ func (a *App) certPendingCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "pending [NAME]", Short: "List the waiting certificate requests",
 		Long: `Pending lists the requests that wait for a signature. A request is kept for 7
-days. NAME may be a glob.`,
+days. NAME may be a glob.
+
+If you have opened a terminal or tunnel to a machine of that name, NOTE says
+whether the request has the same key.`,
 		Example: `  # List all requests
   dominion cert pending
   # List some as JSON
@@ -46,11 +50,16 @@ days. NAME may be a glob.`,
 			if err != nil {
 				return err
 			}
+			known, err := order.FindKnownKeys(ctx, conn, resp.Msg.GetPending()...)
+			if err != nil {
+				return err
+			}
 			var docs []document.CertRequest
 			for _, p := range resp.Msg.GetPending() {
 				docs = append(docs, document.CertRequest{
 					Name: p.GetName(), Role: p.GetRole(), Fingerprint: p.GetFingerprint(), Source: p.GetSource(), First: document.TimeOfMs(p.GetFirstMs()),
 					Last: document.TimeOfMs(p.GetLastMs()), Conflict: p.GetConflict(), Rejected: p.GetRejected(),
+					KnownKey: known.KeyFor(p),
 				})
 			}
 			return List(a, "pending", docs, []string{"NAME", "ROLE", "FROM", "SINCE", "FINGERPRINT", "NOTE"}, pendingRow)
@@ -62,6 +71,9 @@ func pendingRow(p document.CertRequest) []string {
 	note, since := p.Conflict, ""
 	if p.Rejected {
 		note = "rejected"
+	}
+	if compared := order.CompareKeys(p.Name, p.Fingerprint, p.KnownKey); compared != "" {
+		note = strings.TrimSuffix(compared+"; "+note, "; ")
 	}
 	if p.First != nil {
 		since = phrase.Stamp(p.First.UnixMilli())
@@ -81,7 +93,10 @@ keys request one name, choose with --fingerprint. If the name is in use,
 --replace revokes its current certificate.
 
 Sign operators and overlords one at a time, as operator/NAME or overlord/NAME,
-and give the fingerprint.`,
+and give the fingerprint.
+
+If this computer knows another key for the name, sign warns. On a terminal it
+also asks, unless you give the fingerprint.`,
 		Example: `  # Admit a machine
   dominion cert sign web1
   # Admit all that match
@@ -93,6 +108,9 @@ and give the fingerprint.`,
 		Args: Args(1, 1, "a name or a glob"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		if err := a.compareRequestedKeys(ctx, conn, words[0], fingerprint); err != nil {
+			return err
+		}
 		resp, err := conn.Admin.SignCert(ctx, connect.NewRequest(&apipb.SignCertRequest{Name: words[0], Fingerprint: fingerprint, Replace: replace}))
 		if err != nil {
 			return err

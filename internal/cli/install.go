@@ -249,7 +249,7 @@ func (r *installRun) script(ctx context.Context, name string) (script string, re
 		// After a failure the token expires by itself.
 		_, _ = r.conn.Admin.RevokeToken(ctx, connect.NewRequest(&apipb.RevokeTokenRequest{Id: made.Msg.GetInfo().GetId()}))
 	}
-	invitation, err := order.Invite(ctx, r.conn, made.Msg.GetToken(), r.where)
+	invitation, err := order.Invite(ctx, r.conn, made.Msg.GetToken(), r.where, made.Header())
 	if err != nil {
 		revoke()
 		return "", nil, err

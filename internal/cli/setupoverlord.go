@@ -227,7 +227,7 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 	}
 	for _, t := range all.GetTokens() {
 		if t.GetId() == enrol.TokenID(secret) && t.GetUsed() < t.GetUses() {
-			invitation, err := order.Invite(ctx, conn, secret, all.GetInstall())
+			invitation, err := order.Invite(ctx, conn, secret, all.GetInstall(), nil)
 			s.doc.Install = invitation.Line()
 			return fmt.Sprintf("Paste this line on each machine:\n\n  %s\n\n%s", s.doc.Install, lineTerms(t, all.GetInstall())), err
 		}

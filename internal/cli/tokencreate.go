@@ -130,7 +130,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	}
 	doc := document.TokenOf(resp.Msg.GetToken(), resp.Msg.GetInfo())
 	if c.line {
-		invitation, err := order.Invite(ctx, conn, doc.Token, where)
+		invitation, err := order.Invite(ctx, conn, doc.Token, where, resp.Header())
 		if err != nil {
 			return err
 		}

@@ -23,6 +23,7 @@ const joiningPerPage = 50
 
 type joiningPage struct {
 	Requests  []*apipb.PendingRequest
+	Known     order.KnownKeys
 	Pager     pager
 	Held      []*apipb.Node
 	Boots     []*apipb.BootProgress
@@ -46,6 +47,9 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 	pending := certs.Msg.GetPending()
 	slices.SortStableFunc(pending, func(a, b *apipb.PendingRequest) int { return ui.CompareBool(a.Rejected, b.Rejected) })
 	d.Requests, d.Pager = cutPage(r.query, pending, joiningPerPage)
+	if d.Known, err = order.FindKnownKeys(ctx, c.conn, d.Requests...); err != nil {
+		return v, err
+	}
 	if nodes.GetHeld() > 0 {
 		resp, err := c.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 		if err != nil {
@@ -91,6 +95,14 @@ func (c *Console) signRequest(ctx context.Context, r *request) (outcome, error) 
 	words, summary := []string{"cert", "sign", name, "--fingerprint", fingerprint}, "admit "+name
 	if ask.Replace {
 		words, summary = append(words, "--replace"), summary+", and revoke the certificate that has its name"
+	}
+	request := &apipb.PendingRequest{Name: r.PostForm.Get("name"), Role: r.PostForm.Get("role"), Fingerprint: fingerprint}
+	known, err := order.FindKnownKeys(ctx, c.conn, request)
+	if err != nil {
+		return outcome{}, err
+	}
+	if note := known.Describe(request); note != "" {
+		summary += " (" + note + ")"
 	}
 	q := Question{c.commandLine(words...), summary}
 	if err := c.confirm(ctx, q); err != nil {
@@ -165,7 +177,7 @@ func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, err
 	if err != nil {
 		return outcome{}, err
 	}
-	invitation, err := order.Invite(ctx, c.conn, resp.Msg.GetToken(), tokens.GetInstall())
+	invitation, err := order.Invite(ctx, c.conn, resp.Msg.GetToken(), tokens.GetInstall(), resp.Header())
 	if err != nil {
 		return outcome{}, err
 	}

@@ -16,6 +16,8 @@ type CertRequest struct {
 	Last        *time.Time `json:"last,omitempty"`
 	Conflict    string     `json:"conflict,omitempty"` // the name is in use by another key, or a hook refuses it
 	Rejected    bool       `json:"rejected"`
+	// KnownKey is the fingerprint that this computer remembers for the name, if it has one.
+	KnownKey string `json:"known_key,omitempty"`
 }
 
 // Cert is the JSON form of a certificate.

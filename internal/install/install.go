@@ -20,6 +20,10 @@ import (
 // Path is where an overlord serves the script. The programs are below it.
 const Path = "/install"
 
+// RosterHeader has the digest of the roster in the response with a new join token. It is for an operator who may add
+// machines, but may not read the roster.
+const RosterHeader = "Dominion-Install-Roster"
+
 // ProgramPrefix begins the name of the program for an architecture, such as dominion-linux-arm64.
 const ProgramPrefix = "dominion-linux-"
 

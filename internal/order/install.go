@@ -1,9 +1,9 @@
 package order
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"connectrpc.com/connect"
@@ -11,6 +11,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/install"
+	"dominion/internal/pki"
+	"dominion/internal/roster"
 )
 
 // The defaults of a token in an install line.
@@ -32,12 +34,33 @@ func InstallTokens(ctx context.Context, conn *client.Conn) (*apipb.TokensRespons
 }
 
 // Invite returns the invitation with a token. If the fleet has a roster, new machines obey it from their first order
-// on.
-func Invite(ctx context.Context, conn *client.Conn, token string, where *apipb.Install) (install.Invitation, error) {
-	invitation, err := install.NewInvitation(token, where.GetKeyPin(), where.GetHosts())
-	v, unread := conn.Roster(ctx)
-	if v != nil {
-		invitation = invitation.Under(v.Digest)
+// on. made is the header of the response that brought the token, and may be nil.
+func Invite(
+	ctx context.Context, conn *client.Conn, token string, where *apipb.Install, made http.Header,
+) (install.Invitation, error) {
+	digest, err := findRosterDigest(ctx, conn, made)
+	if err != nil {
+		return install.Invitation{}, err
 	}
-	return invitation, cmp.Or(err, unread)
+	invitation, err := install.NewInvitation(token, where.GetKeyPin(), where.GetHosts())
+	return invitation.Under(digest), err
+}
+
+// findRosterDigest prefers the version that this user has verified. It returns "" only for a fleet without a roster.
+func findRosterDigest(ctx context.Context, conn *client.Conn, made http.Header) (string, error) {
+	v, err := conn.Roster(ctx)
+	if err != nil {
+		return "", err
+	}
+	if v != nil {
+		return v.Digest, nil
+	}
+
+	_, served := conn.ServedRoster()
+	digest := made.Get(install.RosterHeader)
+	if (served == roster.Hidden || digest != "") && pki.CheckPin(digest) != nil {
+		return "", errors.New("the fleet has a roster that you may not read, and the overlord has not named its digest, " +
+			"so new machines would be unprotected; upgrade the overlord, or ask one of the roster's people for the line")
+	}
+	return digest, nil
 }

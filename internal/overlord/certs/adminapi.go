@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/enrol"
+	"dominion/internal/install"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
@@ -137,7 +138,11 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.CreateTokenResponse{Token: text, Info: tokenPB(t)}), nil
+	resp := connect.NewResponse(&apipb.CreateTokenResponse{Token: text, Info: tokenPB(t)})
+	if v := cm.Access.Roster.Load(); v != nil { // The machine that uses the token gets the whole roster anyway.
+		resp.Header().Set(install.RosterHeader, v.Digest)
+	}
+	return resp, nil
 }
 
 func tokenPB(t enrol.Token) *apipb.Token {
