@@ -47,7 +47,11 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	server, _ := s.cfg.At(reached(r))
-	b, err := json.Marshal(wire.Joining{Token: token, Pin: s.cfg.Pin, Overlords: []string{server}, Name: name})
+	joining := wire.Joining{Token: token, Pin: s.cfg.Pin, Overlords: []string{server}, Name: name}
+	if s.cfg.Roster != nil {
+		joining.Roster = s.cfg.Roster()
+	}
+	b, err := json.Marshal(joining)
 	if err != nil {
 		return err
 	}

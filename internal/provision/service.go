@@ -65,6 +65,8 @@ type Config struct {
 	// given address.
 	At  func(reached netip.Addr) (server, boot string)
 	Pin string // of the fleet's root
+	// Roster returns the digest of the fleet's roster, or "". It may be nil.
+	Roster func() string
 	// Sealer encrypts the passwords of BMCs.
 	Sealer Sealer
 	// Legacy configures the old protocol; nil: it is not served.

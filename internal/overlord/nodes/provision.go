@@ -88,7 +88,7 @@ func (ns *Service) Open() error {
 		Above: above,
 		Store: provStore{ns}, Scripts: scripts, Statedir: c.Statedir, States: c.States, Approve: approve, Names: c.Pattern(),
 		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: ipxe(c.KernelArgs), At: p.at, Pin: ns.Keys.Pin(), Legacy: legacy, Log: ns.Log,
-		Sealer: ns.db().SealKey(),
+		Sealer: ns.db().SealKey(), Roster: ns.findRosterDigest,
 	})
 	if err != nil {
 		return err
@@ -131,6 +131,14 @@ func (ns *Service) nodePeer(r *http.Request) (string, error) {
 func (ns *Service) nodeToken(ctx context.Context, node string) (text, id string, err error) {
 	text, t, err := ns.Registrar.CreateToken(ctx, "node/"+node, enrol.TokenSpec{Name: node, Role: pki.Minion, Uses: 1, Life: joinTokenLife, Replace: true})
 	return text, t.ID, err
+}
+
+// findRosterDigest returns "" in a fleet without a roster.
+func (ns *Service) findRosterDigest() string {
+	if v := ns.access.Roster.Load(); v != nil {
+		return v.Digest
+	}
+	return ""
 }
 
 // ListenBoot opens the port for firmware. The listener is nil if provisioning is off.

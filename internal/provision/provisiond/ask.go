@@ -113,6 +113,9 @@ func parseJoin(b []byte) (wire.Joining, error) {
 	if err := pki.CheckPin(j.Pin); err != nil {
 		return j, fmt.Errorf("%w: %v", errJoin, err)
 	}
+	if j.Roster != "" && pki.CheckPin(j.Roster) != nil {
+		return j, fmt.Errorf("%w: %.80q is no digest of a roster", errJoin, j.Roster)
+	}
 	if len(j.Token) > maxNonce || !plainWord(j.Token) {
 		return j, fmt.Errorf("%w: the token is none", errJoin)
 	}
@@ -128,8 +131,12 @@ func parseJoin(b []byte) (wire.Joining, error) {
 }
 
 func joinFile(j wire.Joining) []byte {
-	return fmt.Appendf(nil, "DOMINION_NAME=%s\nDOMINION_PIN=%s\nDOMINION_OVERLORDS=%s\nDOMINION_TOKEN=%s\n",
+	file := fmt.Appendf(nil, "DOMINION_NAME=%s\nDOMINION_PIN=%s\nDOMINION_OVERLORDS=%s\nDOMINION_TOKEN=%s\n",
 		j.Name, j.Pin, strings.Join(j.Overlords, ","), j.Token)
+	if j.Roster != "" {
+		file = fmt.Appendf(file, "DOMINION_ROSTER=%s\n", j.Roster)
+	}
+	return file
 }
 
 // result reports the outcome of a script to the server that sent it.

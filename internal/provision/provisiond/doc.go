@@ -30,13 +30,14 @@
 //	DOMINION_SESSION  what getfile needs to know, a file of mode 0600
 //	DOMINION_JOIN     in init: a file of mode 0600 for the minion that enrols
 //
-// These files are removed when the script ends. DOMINION_JOIN has four lines, which a shell can read with
+// These files are removed when the script ends. DOMINION_JOIN has these lines, which a shell can read with
 // "." and systemd as an EnvironmentFile:
 //
 //	DOMINION_NAME=n0001
 //	DOMINION_PIN=sha256:…
 //	DOMINION_OVERLORDS=192.0.2.1:51235
 //	DOMINION_TOKEN=…
+//	DOMINION_ROSTER=sha256:…   only if the fleet has a roster
 //
 // The exit status follows the old provisiond, not dominion. It is the script's own, or 128 plus the signal
 // that killed its shell. It is 255 if no server sent a complete script, and 1 for wrong usage or if no

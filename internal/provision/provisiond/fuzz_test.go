@@ -53,7 +53,9 @@ func FuzzParseJoin(f *testing.F) {
 			}
 			return
 		}
-		if file := string(joinFile(j)); strings.Count(file, "\n") != 4 || strings.ContainsAny(file, " ;'\"`$\\&|<>()\t\r\x00") {
+		lines := 4 + min(len(j.Roster), 1)
+		file := string(joinFile(j))
+		if strings.Count(file, "\n") != lines || strings.ContainsAny(file, " ;'\"`$\\&|<>()\t\r\x00") {
 			t.Fatalf("the file is %q", file)
 		}
 		b, _ = json.Marshal(j)

@@ -41,6 +41,8 @@ type Joining struct {
 	Pin       string   `json:"pin"`   // of the fleet's root
 	Overlords []string `json:"overlords"`
 	Name      string   `json:"name"` // the name that the minion must enrol with
+	// Roster is the digest of the roster that the minion must obey. It is empty in a fleet without one.
+	Roster string `json:"roster,omitempty"`
 }
 
 // NonceScheme begins the Authorization header of a file request in init.
