@@ -13,10 +13,12 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/consent"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
 	"dominion/internal/upgrade"
 	"dominion/module"
+	"dominion/target"
 )
 
 // upgradeTime is the default timeout of an upgrade, without the wait for other jobs.
@@ -54,7 +56,17 @@ func OwnPrograms(version string) (own upgrade.Programs, outdated []string) {
 func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 	opt := &u.Request.Options
 	opt.Timeout = cmp.Or(opt.Timeout, upgradeTime+u.Patience.Wait)
-	unknown, err := u.resolve(ctx)
+	showsNames := false
+	if opt.Where != "" || opt.Rerun != "" { // The orders get a list of names instead, which the client does not show.
+		var err error
+		if showsNames, err = u.Sender.Conn.SignsPersonally(ctx); err != nil {
+			return Outcome{}, err
+		}
+		if !showsNames {
+			ctx = consent.WithholdSignature(ctx)
+		}
+	}
+	unknown, err := u.resolve(ctx, showsNames)
 	if err != nil {
 		return Outcome{}, u.Request.explainNoMatch(err)
 	}
@@ -95,7 +107,7 @@ func (u *Upgrade) Explain(ctx context.Context, g *client.Group) {
 
 // resolve fixes the machines for all orders of the upgrade, and has their number confirmed once. It returns
 // the names that cannot be reached.
-func (u *Upgrade) resolve(ctx context.Context) (unknown []string, err error) {
+func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []string, err error) {
 	u.Request.Method = upgrade.MethodUpgrade
 	r, err := u.Sender.Resolve(ctx, &u.Request)
 	if err != nil {
@@ -103,6 +115,9 @@ func (u *Upgrade) resolve(ctx context.Context) (unknown []string, err error) {
 	}
 	opt := &u.Request.Options
 	TellFiltered(u.Sender.Face.Tell, opt, r)
+	if showsNames {
+		u.Sender.Face.Tell("signing for %s", target.Fold(slices.Concat(r.Names, r.Unknown, r.Conflicts)))
+	}
 	switch {
 	case opt.Confirmed != 0 && opt.Confirmed != len(r.Names):
 		const text = "%d machines were confirmed and the target names %d now; nothing was sent"
