@@ -30,7 +30,10 @@ TARGET is all machines. Run it again when you have added machines.
 
 sshd on the machine still checks your ssh key, and needs to listen only on localhost.
 For these machines the file overrides your ProxyCommand and ProxyJump. Unless you have
-set StrictHostKeyChecking, ssh accepts their new host keys without asking.`,
+set StrictHostKeyChecking, ssh accepts their new host keys without asking.
+
+With a roster, a name with a dot gets that only if TARGET has the name or its domain.
+Names such as localhost are left out unless TARGET has them.`,
 		Example: `  # Write a file; then begin ~/.ssh/config with: Include dominion.conf
   dominion ssh-config > ~/.ssh/dominion.conf
   # Include the machines below sub-overlords
@@ -82,7 +85,11 @@ func (a *App) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 	if err != nil {
 		return err
 	}
-	text, err := sshConfigText(r.Names, proxy)
+	names, err := a.chooseSSHNames(ctx, conn, expr, r.Names)
+	if err != nil {
+		return err
+	}
+	text, err := sshConfigText(names, proxy)
 	if err != nil {
 		return err
 	}
@@ -125,8 +132,8 @@ func (a *App) proxyCommand(conn *client.Conn, way order.Way, opt client.Options)
 // name, and only that name gets accept-new: an alias may have another proxy. accept-new waits for ssh's second pass,
 // when the user's settings are made. CanonicalizeHostname asks for that pass, and changes no name that goes to a
 // ProxyCommand. "Match final" would ask for it for every host, and so change the settings of some.
-func sshConfigText(names, proxy []string) (string, error) {
-	for _, name := range names {
+func sshConfigText(names sshNames, proxy []string) (string, error) {
+	for _, name := range names.routed {
 		if _, err := call.ParseName(name); err != nil {
 			return "", fmt.Errorf("the overlord's list of machines: %w", err)
 		}
@@ -147,14 +154,18 @@ func sshConfigText(names, proxy []string) (string, error) {
 	b.WriteString("# Written by dominion ssh-config. Include it in the first line of your configuration.\n" +
 		"# For these machines it overrides your ProxyCommand and ProxyJump. Dominion checks each machine's\n" +
 		"# key, so ssh may accept a new host key, unless you have set StrictHostKeyChecking.\n")
-	for some := range slices.Chunk(names, hostsPerLine) {
+	for some := range slices.Chunk(names.routed, hostsPerLine) {
 		// A second pass matches Host against an alias's HostName, where %n would be wrong. So aliases come first.
 		list := strings.Join(some, ",")
 		fmt.Fprintf(&b, "Match host %[1]s !originalhost %[1]s\n    ProxyCommand %[2]s%%h:%%p\n", list, command)
 		fmt.Fprintf(&b, "Host %s\n    ProxyCommand %s%%n:%%p\n", strings.Join(some, " "), command)
 		fmt.Fprintf(&b, "Match originalhost %s\n    ProxyCommand %s%%n:%%p\n", list, command) // It ignores case.
 		b.WriteString("    CanonicalizeHostname yes\n")
-		fmt.Fprintf(&b, "Match canonical originalhost %s\n    StrictHostKeyChecking accept-new\n", list)
+		believed := slices.DeleteFunc(slices.Clone(some), func(name string) bool { return names.doubted[name] })
+		if len(believed) > 0 {
+			fmt.Fprintf(&b, "Match canonical originalhost %s\n", strings.Join(believed, ","))
+			b.WriteString("    StrictHostKeyChecking accept-new\n")
+		}
 	}
 	return b.String(), nil
 }

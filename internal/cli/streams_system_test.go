@@ -39,7 +39,7 @@ func TestSSHConfigKeepsTheUsersSettings(t *testing.T) {
 		alias, strict = "Host short\n HostName w1\n", "Host *\n StrictHostKeyChecking yes\n"
 		own, final    = " ProxyCommand own\n", "Match final all\n"
 	)
-	text, err := sshConfigText([]string{"w1", "w2"}, []string{"connect"})
+	text, err := sshConfigText(sshNames{routed: []string{"w1", "w2"}}, []string{"connect"})
 	if err != nil {
 		t.Fatal(err)
 	}

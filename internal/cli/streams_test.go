@@ -41,14 +41,14 @@ func TestParseForwarding(t *testing.T) {
 }
 
 func TestSSHConfigKeepsTextAsText(t *testing.T) {
-	text, err := sshConfigText([]string{"db1", "web1"}, []string{"/opt/it's 100%/dominion", "connect"})
+	text, err := sshConfigText(sshNames{routed: []string{"db1", "web1"}}, []string{"/opt/it's 100%/dominion", "connect"})
 	if want := "Host db1 web1\n    ProxyCommand '/opt/it'\\''s 100%%/dominion' connect %n:%p\n"; err != nil || !strings.Contains(text, want) {
 		t.Errorf("sshConfigText = %q, %v; want it to hold %q", text, err, want)
 	}
-	if text, err := sshConfigText([]string{"web1\nProxyCommand x"}, []string{"dominion"}); err == nil {
+	if text, err := sshConfigText(sshNames{routed: []string{"web1\nProxyCommand x"}}, []string{"dominion"}); err == nil {
 		t.Errorf("a name with a line end gives %q", text)
 	}
-	if text, err := sshConfigText([]string{"web1"}, []string{"a\nb"}); err == nil {
+	if text, err := sshConfigText(sshNames{routed: []string{"web1"}}, []string{"a\nb"}); err == nil {
 		t.Errorf("a path with a line end gives %q", text)
 	}
 }
