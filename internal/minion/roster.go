@@ -210,13 +210,3 @@ func (a *Agent) tellRoster(ctx context.Context) {
 		}
 	}
 }
-
-// watchRight ends a stream with its right. A single timer would miss that after the clock was set.
-func (a *Agent) watchRight(ctx context.Context, w *work) {
-	for await.Sleep(ctx, timedLook) == nil {
-		if err := a.mayRunCall(w); err != nil {
-			a.refuse(w, err)
-			return
-		}
-	}
-}

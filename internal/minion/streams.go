@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/session"
 	"dominion/internal/stream"
 	"dominion/module"
@@ -112,12 +113,10 @@ func (a *Agent) serveStream(ctx context.Context, env *module.Env, to stream.Targ
 	// Nobody can revoke a certificate that has expired.
 	ctx, cancel := context.WithTimeoutCause(ctx, w.verdict.cert.NotAfter.Add(call.Tolerance).Sub(a.now()), errors.New("the operator's certificate has expired"))
 	defer cancel()
-	if e := w.verdict.claim.Evidence; e != nil && e.Right != nil {
-		var watching sync.WaitGroup
-		watching.Go(func() { a.watchRight(ctx, w) })
-		defer watching.Wait()
-		defer cancel()
-	}
+	var watching sync.WaitGroup
+	watching.Go(func() { a.watchRights(ctx, w) })
+	defer watching.Wait()
+	defer cancel()
 	carrier, err := awaitOperator(ctx, env.Stdout, requests)
 	if err != nil {
 		return err
@@ -132,6 +131,20 @@ func (a *Agent) serveStream(ctx context.Context, env *module.Env, to stream.Targ
 		return call.Errorf(call.Failed, "%s", call.DetailOf(err))
 	}
 	return nil
+}
+
+// watchRights ends a stream when the time takes its right away: that of a request, or of a condition in the roster or
+// the policy. Such a condition may come while the stream is open, and a single timer would miss a clock that is set.
+func (a *Agent) watchRights(ctx context.Context, w *work) {
+	for await.Sleep(ctx, timedLook) == nil {
+		if !a.verifier.dependsOnTime(w.verdict.claim) {
+			continue
+		}
+		if err := a.mayRunCall(w); err != nil {
+			a.refuse(w, err)
+			return
+		}
+	}
 }
 
 // awaitOperator tells the operator's program by live output that it can connect, and waits for it.

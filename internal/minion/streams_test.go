@@ -18,6 +18,8 @@ import (
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
+	rt "dominion/internal/roster/rostertest"
 	"dominion/internal/session"
 	"dominion/internal/stream"
 	"dominion/module"
@@ -30,14 +32,21 @@ type terminalTest struct {
 	agent *Agent
 	peer  *peer
 	mark  string // the terminal's program creates this file
+
+	roster *roster.Version // If roster is set, alice signs her orders for it.
 }
 
-func newTerminalTest(t *testing.T) *terminalTest {
+func newTerminalTest(t *testing.T, changes ...func(*Options)) *terminalTest {
 	x := &terminalTest{t: t, f: newFleet(t), mark: filepath.Join(t.TempDir(), "ran")}
 	serve := func(ctx context.Context, env *module.Env, to stream.Target) error {
 		return x.agent.serveStream(ctx, env, to)
 	}
-	x.agent = newAgent(t, x.f, func(opt *Options) { opt.Table = must[*module.Table](t)(module.NewTable(modules(parts{serve: serve}))) })
+	x.agent = newAgent(t, x.f, func(opt *Options) {
+		opt.Table = must[*module.Table](t)(module.NewTable(modules(parts{serve: serve})))
+		for _, change := range changes {
+			change(opt)
+		}
+	})
 	cert := x.f.minion(t, "web1")
 	x.agent.streams.max = 1
 	x.agent.streams.certificate = func(string) (*tls.Certificate, error) { return &cert, nil }
@@ -48,7 +57,11 @@ func newTerminalTest(t *testing.T) *terminalTest {
 func (x *terminalTest) order(d draft) *fleetpb.Call {
 	args := must[[]byte](x.t)(json.Marshal(map[string]any{"argv": []string{"sh", "-c", `: >"$0"; echo ready; exec sleep 3600`, x.mark}}))
 	d.method, d.args, d.stream = stream.MethodTerminal, string(args), true
-	return x.f.call(x.t, d)
+	c := x.f.call(x.t, d)
+	if x.roster != nil {
+		c.Evidence = rt.Vouch(rt.State(x.roster, c), "alice").Encoded
+	}
+	return c
 }
 
 // open sends alice's order, and attaches with a key and for a job of the test's choice; zero: the order's.

@@ -178,6 +178,15 @@ func (v *verifier) allowed(claim roster.Claim, r policy.Request, machine string)
 	return nil
 }
 
+// dependsOnTime reports whether the time alone can change what allowed says of a claim.
+func (v *verifier) dependsOnTime(claim roster.Claim) bool {
+	if claim.Evidence != nil && claim.Right != nil {
+		return true
+	}
+	version := v.roster.version()
+	return version != nil && version.Policy.ReadsTime() || v.currentPolicy().ReadsTime()
+}
+
 // versionsOf is a steps.Catalogue.
 func (v *verifier) versionsOf(method string) []module.Schema {
 	if m, ok := v.table().Lookup(method); ok {
