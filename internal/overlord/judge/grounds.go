@@ -160,6 +160,11 @@ func (j *Judge) findDenial(w *Work) *denial {
 
 // HasTimeChanged reports whether a condition on the time gives work another answer than at the last call.
 func (j *Judge) HasTimeChanged(w *Work) bool {
+	inPolicy, inRoster := j.hasDenialChanged(w), j.hasRosterVerdictChanged(w) // Each must note its answer.
+	return inPolicy || inRoster
+}
+
+func (j *Judge) hasDenialChanged(w *Work) bool {
 	if !j.access.Policy().ReadsTime() {
 		return false
 	}

@@ -68,6 +68,8 @@ type Work struct {
 	reviewed atomic.Pointer[denial] // HasTimeChanged compares with it.
 	rostered atomic.Pointer[rosterVerdict]
 	departed atomic.Pointer[departure]
+
+	reviewedRoster atomic.Pointer[rosterVerdict] // HasTimeChanged compares with it too.
 }
 
 // Refusal names the machines on which work may not run, and the reason.

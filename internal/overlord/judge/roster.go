@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"slices"
 	"time"
 
 	"dominion/call"
@@ -15,6 +16,7 @@ var errTooOld = call.Errorf(call.Denied, "the order needs an approval, and this 
 // rosterVerdict caches what one version of the roster says of some work.
 type rosterVerdict struct {
 	version *roster.Version
+	second  int64 // If the verdict depends on the time, it is for this Unix time.
 	*roster.Verdict
 	guarded []string // The work needs an approval on these sorted machines.
 }
@@ -33,24 +35,46 @@ func (j *Judge) findRosterVerdict(w *Work) *rosterVerdict {
 	if v == nil || w.Kind == Rule {
 		return nil
 	}
-	if known := w.rostered.Load(); known != nil && known.version == v {
-		return known
-	}
 	kind, req := roster.Order, policy.Request{Calls: w.Rights, Count: w.Count, At: time.Now()}
 	if w.Starts.After(req.At) {
 		req.At = w.Starts
+	}
+	known := w.rostered.Load()
+	if known != nil && known.version == v && (!dependsOnTime(v, w) || known.second == req.At.Unix()) {
+		return known
 	}
 	if w.Kind == Schedule {
 		kind, req.Timeless = roster.Schedule, true
 	}
 	work := roster.Work{Request: req, Machines: w.Machines, Schemas: j.access.Versions}
-	found := &rosterVerdict{version: v, guarded: v.ListGuarded(kind, w.Operator, work)}
+	found := &rosterVerdict{version: v, second: req.At.Unix(), guarded: v.ListGuarded(kind, w.Operator, work)}
 	if w.Claim == (roster.Claim{}) {
 		work.Machines = found.guarded
 	}
 	found.Verdict = v.Judge(w.Claim, work)
 	w.rostered.Store(found)
 	return found
+}
+
+// dependsOnTime leaves out rules, which a window does not end, and schedules, whose machines check each run.
+func dependsOnTime(v *roster.Version, w *Work) bool {
+	return v != nil && v.Policy.ReadsTime() && w.Kind != Rule && w.Kind != Schedule
+}
+
+// hasRosterVerdictChanged reports whether the roster denies or guards other machines than at the last call.
+func (j *Judge) hasRosterVerdictChanged(w *Work) bool {
+	if !dependsOnTime(j.access.Roster.Load(), w) {
+		return false
+	}
+	found := j.findRosterVerdict(w)
+	if found == nil {
+		return false
+	}
+	old := w.reviewedRoster.Swap(found)
+	if old == nil {
+		return found.Denied != nil || found.guarded != nil
+	}
+	return !slices.Equal(old.Denied, found.Denied) || !slices.Equal(old.guarded, found.guarded)
 }
 
 func (j *Judge) refuseByRoster(w *Work, machines []string) Refusal {
