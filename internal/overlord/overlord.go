@@ -99,7 +99,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
 	o.certs = certs.New(co, certs.Parts{
 		Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
-		Routes: o.routes, Rules: o.rules, Schedules: o.schedules,
+		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
 	})
 	o.tree = tree.New(co, tree.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,

@@ -2,6 +2,7 @@
 package certs
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,6 +47,9 @@ type Parts struct {
 	Routes    *routes.Router
 	Rules     *rules.Keeper
 	Schedules *scheduler.Keeper
+
+	// OnOperatorRemoved runs after dominion operator remove. It may be nil.
+	OnOperatorRemoved func(ctx context.Context, name string)
 }
 
 // New returns a Manager.

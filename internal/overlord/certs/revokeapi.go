@@ -77,6 +77,9 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 		if r.Msg.Forget {
 			cm.Schedules.Halt(id)
 		}
+		if r.Msg.Forget && gone {
+			cm.reportRemoved(ctx, id)
+		}
 		// The revocation stands even if this cleanup fails.
 		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
 			cm.Log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
@@ -86,6 +89,13 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	}
 	describeRevocation(out, v)
 	return connect.NewResponse(out), nil
+}
+
+// reportRemoved passes the removal of an operator on, and ignores that of a machine.
+func (cm *Manager) reportRemoved(ctx context.Context, id pki.Identity) {
+	if id.Role == pki.Operator && cm.OnOperatorRemoved != nil {
+		cm.OnOperatorRemoved(ctx, id.Name)
+	}
 }
 
 // banUnrecorded revokes the certificates of a name whose records a restore has lost, whenever they appear.
@@ -234,6 +244,7 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 	}
 	if !dry {
 		cm.Schedules.Halt(id)
+		cm.reportRemoved(ctx, id)
 		err = errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, id.Name, out, id.Role != pki.Operator))
 		out.Unreached, out.SchedulesMayRun = cm.Jobs.UnreachedOf(ctx, id), cm.Schedules.Revoke(ctx, out.Schedules)
 	}

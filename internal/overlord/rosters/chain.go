@@ -51,6 +51,7 @@ type Keeper struct {
 	Parts
 	judge    *judge.Judge
 	requests requests
+	findings findings
 
 	changing sync.Mutex // It is held while the chain or the draft changes, and guards the draft.
 	draft    *roster.Version
@@ -100,7 +101,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 	if draft, bad := roster.Open(encoded); bad == nil && draft.CheckPlace(k.newest()) == nil {
 		k.draft = draft
 	}
-	return cmp.Or(err, k.loadRequests(ctx))
+	return cmp.Or(err, k.loadRequests(ctx), k.loadFindings(ctx))
 }
 
 // extend sends a version to the machines before clients can learn of it, since their orders will name it.

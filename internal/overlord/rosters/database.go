@@ -3,12 +3,14 @@ package rosters
 import (
 	"context"
 
+	"dominion/internal/enrol"
 	"dominion/internal/seal"
 	"dominion/internal/store"
 )
 
 // database lists the methods of the store that this part uses.
 type database interface {
+	CertsOf(ctx context.Context, role, name string) ([]enrol.Cert, error)
 	Meta(ctx context.Context, name string) (string, error)
 	MetaBelow(ctx context.Context, prefix string) ([]string, error)
 	OpenEventsOf(ctx context.Context, source string) ([]store.Event, error)

@@ -3,7 +3,6 @@ package rosters
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -20,7 +19,6 @@ import (
 	"dominion/internal/policy"
 	"dominion/internal/roster"
 	"dominion/internal/session"
-	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -108,17 +106,23 @@ func (k *Keeper) listPeers() map[string]*peer {
 	return maps.Clone(k.peers)
 }
 
-// groupOwn returns the machines that are directly below this overlord, by their states.
+// groupOwn returns the machines that are directly below this overlord, by their states. An offline machine has
+// the state in which it was last seen, if that is known.
 func (k *Keeper) groupOwn() map[roster.State][]string {
-	peers, by := k.listPeers(), make(map[roster.State][]string)
+	peers, faulty, by := k.listPeers(), k.findings.listFaulty(), make(map[roster.State][]string)
 	for _, name := range k.Fleet.Names() {
 		var state roster.State
 		p, s := peers[name], k.Fleet.Session(name)
-		if p != nil {
+		last, isRemembered := faulty[name]
+		switch {
+		case p != nil:
 			state = *p.state.Load()
+		case s == nil && isRemembered:
+			state = last
+		case s == nil:
+			state.IsUnknown = true
 		}
 		state.Kept, state.IsAway, state.IsTooOld = 0, s == nil, s != nil && !s.PeerHas(session.FeatureRoster)
-		state.IsUnknown = state.IsUnknown || p == nil && s == nil
 		by[state] = append(by[state], name)
 	}
 	return by
@@ -171,43 +175,4 @@ func (k *Keeper) RosterStates(
 ) (*connect.Response[apipb.RosterStatesResponse], error) {
 	states, err := json.Marshal(k.Survey(ctx))
 	return connect.NewResponse(&apipb.RosterStatesResponse{States: states}), err
-}
-
-// Notices names the connected machines on which the roster is not in force.
-func (k *Keeper) Notices() (out []*apipb.Notice) {
-	newest, chain := k.newest(), k.links()
-	if newest == nil && len(k.listPeers()) == 0 {
-		return nil
-	}
-	say := func(level, text string) {
-		out = append(out, &apipb.Notice{Subject: "roster", Level: level, Text: text})
-	}
-	by := make(map[string][]string)
-	for state, names := range k.groupOwn() {
-		what := ""
-		switch {
-		case state.IsAway:
-		case state.Problem != "":
-			what = "%s cannot use or keep the roster; see: dominion roster status"
-		case state.Serial > 0 && findDigest(chain, state.Digest) == 0:
-			what = "this overlord lacks the roster of %s; see: dominion roster status"
-		case state.Serial == 0 && newest != nil:
-			what = "the roster does not protect %s; see: dominion roster status"
-			names = slices.DeleteFunc(names, newest.IsExempt)
-		}
-		if what != "" && len(names) > 0 {
-			by[what] = append(by[what], names...)
-		}
-	}
-	if newest != nil {
-		say(apipb.NoticeInfo, fmt.Sprintf("version %d (%s)", newest.Serial, roster.Shorten(newest.Digest)))
-	}
-	if newest != nil && !slices.Contains(newest.Roots, k.Keys.Pin()) {
-		say(apipb.NoticeWarning, "the roster does not name this overlord's root key; see: dominion roster move --help")
-	}
-	for _, what := range slices.Sorted(maps.Keys(by)) {
-		slices.Sort(by[what])
-		say(apipb.NoticeWarning, fmt.Sprintf(what, truncate.Marked(target.Fold(by[what]), 200)))
-	}
-	return out
 }

@@ -213,9 +213,10 @@ func (k *Keeper) Tend(ctx context.Context) error {
 	if k.Storage.Held() {
 		return nil
 	}
+	err := errors.Join(k.dropSettledRemovals(ctx), k.saveFindings(ctx))
+
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()
-	var err error
 	for id, r := range k.requests.all {
 		switch {
 		case r.isOpen():
@@ -225,7 +226,8 @@ func (k *Keeper) Tend(ctx context.Context) error {
 		case time.Since(time.UnixMilli(r.stored.CreatedMs)) > 2*roster.MaxWait:
 			delete(k.requests.all, id)
 			k.Access.EndedRequests.Delete(id)
-			err = k.db().Update(ctx, func(tx *store.Tx) error { return tx.DeleteMeta(ctx, metaRequests+id) })
+			remove := func(tx *store.Tx) error { return tx.DeleteMeta(ctx, metaRequests+id) }
+			err = errors.Join(err, k.db().Update(ctx, remove))
 		}
 	}
 	return errors.Join(err, k.updateEventsLocked(ctx))
@@ -246,11 +248,10 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 		min(time.Since(r.awaited), time.Since(r.changed)) > time.Minute:
 		err = errors.New("its author has left, and only her command can set the schedule")
 	case r.judgedBy != v || v == nil:
-		m := proto.CloneOf(r.stored)
-		if _, err = k.assess(m, v); err == nil {
-			k.useLocked(r, m)
-			r.judgedBy = v
-		}
+		err = k.reassessLocked(r, v)
+	case r.stored.Call != nil && v.Policy.ReadsTime() && time.Since(r.planned) >= headStart:
+		// The state stays, since an order that has asked for an approval must not start just because a window opens.
+		_, err = k.assess(proto.CloneOf(r.stored), v)
 	}
 	if err == nil && r.stored.Call != nil {
 		err = k.advanceOrderLocked(k.actAsAuthor(ctx, r.stored), r)
@@ -262,6 +263,23 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 			k.closeLocked(ctx, r, k.Actor(), roster.Ended, call.DetailOf(err))
 		}
 	}
+}
+
+// reassessLocked applies another version to an open request. It fails if the request has to end.
+func (k *Keeper) reassessLocked(r *request, v *roster.Version) error {
+	m := proto.CloneOf(r.stored)
+	opened, err := k.assess(m, v)
+	if err != nil {
+		return err
+	}
+	// The schedule was set with the approvals that it had then, so a further one would never reach it.
+	if opened.Kind == roster.Schedule && r.stored.State == roster.Approved && m.State == roster.Waiting {
+		return fmt.Errorf("version %d of the roster wants other approvals; to ask for them, %s runs: "+
+			"dominion schedule sign %s", v.Serial, opened.Author, opened.Schedule.Name)
+	}
+	k.useLocked(r, m)
+	r.judgedBy = v
+	return nil
 }
 
 func (k *Keeper) hasStarted(ctx context.Context, r *request) bool {
