@@ -25,7 +25,7 @@ type ScheduleTimes = schedules.Times
 // Schedule is a schedule as the overlord keeps it. Its names are folded.
 type Schedule struct {
 	Name, Signer, Comment string
-	State                 string // It is active, lapsed, revoked, restored, ended or stopped.
+	State                 string // It is active, blocked, lapsed, revoked, restored, ended or stopped.
 	Target, Exclude       string
 	ScheduleTimes
 	When     string   // It has the times as text.
@@ -38,6 +38,10 @@ type Schedule struct {
 	LeaseEnd time.Time
 	Missed   int           // It counts the runs that some machine has missed.
 	Runs     []ScheduleRun // These are the last 20, the newest first.
+
+	Approvals int // Approvals counts the approvals that it was set with.
+	// Approvers names the people whose approval has a key of the roster. It is nil if you may not read the roster.
+	Approvers []string
 
 	serial uint64
 	signed schedules.Signed
@@ -52,7 +56,7 @@ type ScheduleRun struct {
 }
 
 // scheduleOf verifies the document, so that an overlord cannot slip in steps for SignSchedule.
-func (c *Conn) scheduleOf(m *apipb.Schedule) (Schedule, error) {
+func (c *Conn) scheduleOf(ctx context.Context, m *apipb.Schedule) (Schedule, error) {
 	root, err := c.Root()
 	if err != nil {
 		return Schedule{}, err
@@ -73,6 +77,7 @@ func (c *Conn) scheduleOf(m *apipb.Schedule) (Schedule, error) {
 		Next: timeOf(m.GetNextMs()), LeaseEnd: timeOf(m.GetLeaseMs()), Missed: int(m.GetMissed()),
 		serial: doc.Serial, signed: signed,
 	}
+	s.Approvals, s.Approvers = c.findApprovers(ctx, doc.Claim)
 	for _, r := range m.GetRuns() {
 		job, _ := call.ParseJobID(r.GetJob()) // An open run has none.
 		s.Runs = append(s.Runs, ScheduleRun{timeOf(r.GetSlotMs()), job, countsOf(r.GetCounts()), int(r.GetChanged())})
@@ -95,7 +100,7 @@ func (c *Conn) listSchedules(ctx context.Context, req *apipb.ListSchedulesReques
 	}
 	list := make([]Schedule, len(resp.Msg.GetSchedules()))
 	for i, m := range resp.Msg.GetSchedules() {
-		if list[i], err = c.scheduleOf(m); err != nil {
+		if list[i], err = c.scheduleOf(ctx, m); err != nil {
 			return nil, err
 		}
 	}
@@ -127,7 +132,7 @@ func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) 
 	if err != nil {
 		return Schedule{}, err
 	}
-	stopped, err := c.scheduleOf(resp.Msg)
+	stopped, err := c.scheduleOf(ctx, resp.Msg)
 	c.rememberStop(name, stopped.serial)
 	return stopped, err
 }
@@ -208,7 +213,7 @@ func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTim
 		return old, err
 	}
 	c.conn.rememberSchedule(doc, signed)
-	return c.conn.scheduleOf(resp.Msg)
+	return c.conn.scheduleOf(ctx, resp.Msg)
 }
 
 // hasSlotsOf reports whether a schedule is in force with the machines and times of a new version.

@@ -216,7 +216,7 @@ func (x *StopScheduleRequest) GetName() string {
 type Schedule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Document      []byte                 `protobuf:"bytes,1,opt,name=document,proto3" json:"document,omitempty"` // JSON: the signed document
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`       // active, lapsed, revoked, restored, ended or stopped
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`       // active, blocked, lapsed, revoked, restored, ended or stopped
 	Comment       string                 `protobuf:"bytes,3,opt,name=comment,proto3" json:"comment,omitempty"`
 	Lines         []string               `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"` // each step as text, with secrets masked
 	DryRun        bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`

@@ -12,6 +12,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/schedules"
 	"dominion/internal/ui"
 )
 
@@ -58,6 +59,7 @@ func (a *App) scheduleListCmd() *cobra.Command {
 			for i, s := range list {
 				rows[i] = document.ScheduleOf(s)
 			}
+			defer a.noteStoppedSchedules(rows)
 			return List(a, "schedules", rows, []string{"NAME", "STATE", "SIGNER", "TARGET", "NEXT", "MISSED", "LAST RUN"},
 				func(d document.Schedule) []string {
 					last := ""
@@ -69,6 +71,17 @@ func (a *App) scheduleListCmd() *cobra.Command {
 					}
 				})
 		}),
+	}
+}
+
+// noteStoppedSchedules says where the roster has stopped schedules, since the table has no room for that.
+func (a *App) noteStoppedSchedules(rows []document.Schedule) {
+	for _, d := range rows {
+		for _, u := range d.Unable {
+			if a.Output == OutText && strings.HasPrefix(u.Reason, schedules.StoppedByRoster) {
+				a.Note("%s on %s: %s", d.Name, u.Machines, u.Reason)
+			}
+		}
 	}
 }
 
@@ -127,6 +140,7 @@ func (a *App) showSchedule(s client.Schedule) error {
 		}
 	}
 	add(true, "schedule", d.Name+", "+d.State+", signed by "+d.Signer)
+	add(true, "approved", d.DescribeApprovals())
 	add(true, "comment", d.Comment)
 	add(true, "target", describeTargetOf(d))
 	add(d.State == "active", "machines", cmp.Or(phrase.CountedNames(d.Machines), "none at present"))

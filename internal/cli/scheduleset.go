@@ -16,6 +16,7 @@ import (
 	"dominion/internal/input"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/schedules"
 )
 
 const scheduleSetLong = `Set adds or replaces a schedule. Give a command after --, a method with its
@@ -144,7 +145,7 @@ func (a *App) setSchedule(
 	if err != nil {
 		return err
 	}
-	if old.State == "active" {
+	if old.State == "active" || old.State == schedules.Blocked {
 		v.Tell("replaced the schedule that %s had signed", old.Signer)
 	}
 	s.Runs = nil

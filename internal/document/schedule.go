@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/client"
+	"dominion/internal/phrase"
 )
 
 // Schedule is the JSON of dominion schedule. Its names are folded.
@@ -34,6 +35,9 @@ type Schedule struct {
 	MayRun   string        `json:"may_run"`
 	Missed   int           `json:"missed"`
 	Runs     []ScheduleRun `json:"runs"`
+
+	Approvals int      `json:"approvals"`
+	Approvers []string `json:"approvers"` // Approvers is null if the roster cannot be read.
 }
 
 // Unable says why some machines do not run a schedule.
@@ -61,6 +65,7 @@ func ScheduleOf(s client.Schedule) Schedule {
 		Cron: s.Cron, Zone: s.Zone, Every: s.Every.Seconds(), Spread: s.Spread.Seconds(), Within: s.Within.Seconds(),
 		When: s.When, Next: Time(s.Next), Until: Time(s.Until), LeaseEnd: Time(s.LeaseEnd), DryRun: s.DryRun,
 		Steps: s.Lines, Machines: s.Machines, Unable: []Unable{}, MayRun: s.MayRun, Missed: s.Missed, Runs: []ScheduleRun{},
+		Approvals: s.Approvals, Approvers: s.Approvers,
 	}
 	for _, why := range slices.Sorted(maps.Keys(s.Unable)) {
 		d.Unable = append(d.Unable, Unable{s.Unable[why], why})
@@ -74,6 +79,24 @@ func ScheduleOf(s client.Schedule) Schedule {
 		d.Runs = append(d.Runs, run)
 	}
 	return d
+}
+
+// DescribeApprovals returns a text such as "by bob; 1 approval no longer counts", or "" without approvals.
+func (d Schedule) DescribeApprovals() string {
+	if d.Approvals > 0 && d.Approvers == nil {
+		return phrase.Plural(d.Approvals, "approval") + "; the names need the roster, see: dominion roster status"
+	}
+	var parts []string
+	if len(d.Approvers) > 0 {
+		parts = append(parts, "by "+strings.Join(d.Approvers, ", "))
+	}
+	switch void := d.Approvals - len(d.Approvers); {
+	case void == 1:
+		parts = append(parts, "1 approval no longer counts")
+	case void > 1:
+		parts = append(parts, fmt.Sprint(void, " approvals no longer count"))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // DescribeRun returns a text such as "3 ok, 1 missed; 2 would change".

@@ -247,6 +247,7 @@ func (k *Keeper) ListSchedules(
 ) (*connect.Response[apipb.ListSchedulesResponse], error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.planLocked() // A version of the roster may have come since the last Tend.
 	out := new(apipb.ListSchedulesResponse)
 	if r.Msg.Name == "" {
 		for _, e := range k.entries {
@@ -277,7 +278,10 @@ func (k *Keeper) describeLocked(e *entry) *apipb.Schedule {
 		DryRun: e.DryRun, Machines: e.Machines, Unable: make(map[string]string), MayRun: k.listMayRunLocked(e.Name),
 		LeaseMs: apipb.Millis(e.lease.End()), Missed: uint64(max(e.Missed, 0)),
 	}
-	if e.State == active {
+	switch {
+	case e.State == active && e.isBlocked:
+		out.State = schedules.Blocked
+	case e.State == active:
 		out.NextMs = apipb.Millis(e.Next(time.Now()))
 	}
 	for why, machines := range e.unable {

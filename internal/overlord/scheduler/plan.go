@@ -51,7 +51,8 @@ func (k *Keeper) planLocked() {
 		k.judged = filter(k.judged, func(name string) bool { return contains(above, name) })
 	}
 	for _, e := range k.entries {
-		if e.allowed, e.denied, e.unable = nil, nil, make(map[string][]string); e.State == active {
+		e.allowed, e.denied, e.unable, e.isBlocked = nil, nil, make(map[string][]string), false
+		if e.State == active {
 			k.judgeLocked(e, e.Among(k.judged))
 		}
 		running := without(e.allowed, slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(e.unable))...))))
@@ -123,6 +124,7 @@ func (k *Keeper) judgeLocked(e *entry, machines []string) {
 			}
 		}
 	}
+	k.markStoppedLocked(e, machines)
 }
 
 // confirmLocked takes the machines out of MayRun whose peer has accepted the present plan. A machine that has left the

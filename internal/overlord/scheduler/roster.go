@@ -1,0 +1,44 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dominion/internal/roster"
+	"dominion/internal/schedules"
+)
+
+// markStoppedLocked finds the machines on which the roster stops a schedule, and adds the fix to their reason.
+func (k *Keeper) markStoppedLocked(e *entry, machines []string) {
+	v := k.Access.Roster.Load()
+	if v == nil {
+		return
+	}
+	verdict, unsigned := k.judge.AskRoster(e.work), v.CheckAuthor(e.Claim) != nil
+	stopped, unable := slices.Clone(verdict.Denied), make(map[string][]string)
+	for why, names := range e.unable {
+		// A schedule without a personal signature is offered to all machines, and those with the roster refuse it.
+		if why == verdict.Why && verdict.Denied != nil || unsigned && strings.Contains(why, "roster") {
+			stopped = append(stopped, names...)
+			why = describeStop(e, why, unsigned, verdict)
+		}
+		unable[why] = append(unable[why], names...)
+	}
+	slices.Sort(stopped)
+	e.unable, e.isBlocked = unable, len(stopped) > 0 && len(without(machines, stopped)) == 0
+}
+
+func describeStop(e *entry, why string, unsigned bool, verdict *roster.Verdict) string {
+	if strings.HasPrefix(why, schedules.StoppedByRoster) { // A sub-overlord has described it.
+		return why
+	}
+	fix := fmt.Sprintf("%s runs: dominion schedule sign %s", e.Operator(), e.Name)
+	switch {
+	case unsigned:
+		fix = "a person of the roster repeats its dominion schedule set"
+	case verdict.IsHopeless:
+		fix = fmt.Sprintf("a keeper gives %s the right with: dominion roster edit", e.Operator())
+	}
+	return fmt.Sprintf("%s%s; to fix it, %s", schedules.StoppedByRoster, why, fix)
+}
