@@ -224,16 +224,22 @@ func (a *App) listRules(ctx context.Context, conn *client.Conn, group []string) 
 		return err
 	}
 	var rows []document.Rule
+	docs = slices.DeleteFunc(docs, func(d groupRules) bool {
+		return len(d.Rules) == 0 || len(group) > 0 && !strings.EqualFold(GroupName(group[0]), d.Group)
+	})
+	stopped, err := findStoppedRules(ctx, conn, docs)
+	if err != nil {
+		a.Note("dominion rule: it is not known whether the roster stops these rules: %v", err)
+	}
+	defer a.noteStoppedRules(stopped)
 	for _, d := range docs {
 		for _, r := range d.Rules {
-			if len(group) == 0 || strings.EqualFold(GroupName(group[0]), d.Group) {
-				rows = append(rows, document.Rule{
-					Group: d.Group, Name: r.Name, When: r.When,
-					Critical: r.Critical, For: r.For.String(), Every: r.Every.String(),
-					Text: r.Text, Serial: d.Serial, Signer: d.Signer.Identity.Name,
-					Revoked: d.revoked, Denied: d.denied, Outside: r.Outside(),
-				})
-			}
+			rows = append(rows, document.Rule{
+				Group: d.Group, Name: r.Name, When: r.When,
+				Critical: r.Critical, For: r.For.String(), Every: r.Every.String(),
+				Text: r.Text, Serial: d.Serial, Signer: d.Signer.Identity.Name,
+				Revoked: d.revoked, Denied: d.denied, Outside: r.Outside(), Stopped: stopped[d.Group],
+			})
 		}
 	}
 	return List(a, "rules", rows, []string{"GROUP", "RULE", "SIGNER", "FOR", "WHEN", "CRITICAL"}, func(r document.Rule) []string {
@@ -241,6 +247,8 @@ func (a *App) listRules(ctx context.Context, conn *client.Conn, group []string) 
 			r.Signer += " (revoked: not in force)"
 		} else if r.Denied {
 			r.Signer += " (denied: not in force)"
+		} else if r.Stopped != "" {
+			r.Signer += " (stopped by the roster)"
 		}
 		if r.Outside != nil {
 			r.When = "changes outside Dominion: " + strings.Join(r.Outside, ", ")

@@ -80,4 +80,6 @@ type Rule struct {
 	Denied   bool   `json:"denied"`  // the rule rests because the policy no longer lets its signer set rules
 
 	Outside []string `json:"outside,omitempty"`
+	// Stopped says on which machines the roster stops the rule, why, and how to fix that.
+	Stopped string `json:"stopped,omitempty"`
 }

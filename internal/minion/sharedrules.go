@@ -95,7 +95,7 @@ func (s *sharedRules) open(overlord string, signed rules.Signed) (rules.Opened, 
 		return doc, err
 	}
 	return doc, s.agent.mayRun(overlord, doc.Signer.Leaf, doc.Claim, policy.Request{
-		Who: policy.SubjectOf(doc.Signer.Identity.Name, doc.Signer.Leaf), Calls: policy.CallsOf("metric.read"),
+		Who: policy.SubjectOf(doc.Signer.Identity.Name, doc.Signer.Leaf), Calls: policy.CallsOf(rules.Right),
 		Timeless: true,
 	})
 }

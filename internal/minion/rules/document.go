@@ -20,6 +20,9 @@ import (
 // Everybody is the group name that stands for all machines in a document.
 const Everybody = "*"
 
+// Right is the method that the signer of rules must be allowed to call on a machine.
+const Right = "metric.read"
+
 const (
 	documentPrefix = "dominion-rules-v1" // signed before the body
 	maxDocument    = 32 << 10            // bytes
