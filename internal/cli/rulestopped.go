@@ -86,7 +86,7 @@ func listMembersAmong(ctx context.Context, conn *client.Conn, group string, amon
 		return nil, err
 	}
 	found, err := c.ResolveTree(ctx)
-	if code := call.CodeOf(err); code == call.NoMatch || code == call.NotFound { // The group is empty, or gone.
+	if code := call.CodeOf(err); code == call.NoMatch || code == call.Invalid { // The group is empty, or gone.
 		return nil, nil
 	}
 	slices.Sort(found.Names)
