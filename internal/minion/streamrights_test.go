@@ -11,6 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 	rt "dominion/internal/roster/rostertest"
 	"dominion/internal/session"
 )
@@ -19,6 +20,7 @@ import (
 func TestMachineEndsTerminalThatLosesItsRight(t *testing.T) {
 	t.Parallel()
 	const open = "{operators: alice, methods: '*', targets: '*'}"
+	const guarded = "{operators: alice, methods: '*', targets: '*', approvals: 1}"
 	window := fmt.Sprintf(`{operators: alice, methods: '*', targets: '*', when: 'now < timestamp("%s")'}`,
 		stamp(time.Now().Add(time.Hour)))
 	for _, tt := range []struct {
@@ -28,6 +30,7 @@ func TestMachineEndsTerminalThatLosesItsRight(t *testing.T) {
 		passed                 time.Duration
 		want                   string
 	}{
+		{name: "right for a time", roster: guarded, passed: 2 * time.Hour, want: "wants 1 approval"},
 		{name: "window in the roster", roster: window, passed: 2 * time.Hour, want: "the roster does not let alice"},
 		{name: "window in its own policy", policy: window, passed: 2 * time.Hour, want: "this machine's policy"},
 		{name: "window in a later version", roster: open, nextRoster: window, passed: 2 * time.Hour, want: "only when now"},
@@ -37,7 +40,7 @@ func TestMachineEndsTerminalThatLosesItsRight(t *testing.T) {
 			want: "the roster does not let alice",
 		},
 		{
-			name: "version that wants an approval", roster: open, nextRoster: strings.Replace(open, "}", ", approvals: 1}", 1),
+			name: "version that wants an approval", roster: open, nextRoster: guarded,
 			want: "wants 1 approval",
 		},
 	} {
@@ -56,6 +59,13 @@ func TestMachineEndsTerminalThatLosesItsRight(t *testing.T) {
 			if tt.roster != "" {
 				x.roster = rt.First(x.f.trust.Pin(), tt.roster)
 				x.agent.verifier.roster.now.Store(&rosterView{version: x.roster})
+			}
+			if tt.roster == guarded {
+				x.right = rt.Vouch(roster.Statement{
+					Kind: roster.Right, Fleet: x.roster.Fleet, Serial: 1, Author: "alice",
+					Methods: "terminal.open", Targets: "web1",
+					FromMs: time.Now().UnixMilli(), UntilMs: time.Now().Add(time.Hour).UnixMilli(),
+				}, "alice", "bob").Encoded
 			}
 
 			c, operator, err := x.open(x.f.alice, call.JobID{})

@@ -34,6 +34,7 @@ type terminalTest struct {
 	mark  string // the terminal's program creates this file
 
 	roster *roster.Version // If roster is set, alice signs her orders for it.
+	right  []byte          // right is the evidence of a right for a time, which goes with those orders.
 }
 
 func newTerminalTest(t *testing.T, changes ...func(*Options)) *terminalTest {
@@ -59,7 +60,9 @@ func (x *terminalTest) order(d draft) *fleetpb.Call {
 	d.method, d.args, d.stream = stream.MethodTerminal, string(args), true
 	c := x.f.call(x.t, d)
 	if x.roster != nil {
-		c.Evidence = rt.Vouch(rt.State(x.roster, c), "alice").Encoded
+		signed := rt.Vouch(rt.State(x.roster, c), "alice").Signed
+		signed.Right = x.right
+		c.Evidence = rt.Must(roster.NewEvidence(signed)).Encoded
 	}
 	return c
 }
