@@ -151,6 +151,11 @@ func (p *Policy) HasApprovals() bool {
 	return slices.ContainsFunc(p.lines, func(l line) bool { return l.approvals > 0 })
 }
 
+// HasEmergencies reports whether a roster's policy has a line for emergencies.
+func HasEmergencies(p *Policy) bool {
+	return slices.ContainsFunc(p.lines, func(l line) bool { return l.isEmergency })
+}
+
 // AssumeConditions returns a copy in which the condition of each line with approvals holds.
 func (p *Policy) AssumeConditions() *Policy {
 	out := *p

@@ -161,6 +161,19 @@ func TestFleetEditNamesTheScheduleOfARemovedApprover(t *testing.T) {
 	s.alice.do("roster edit --file "+next).tells("stops the schedule backup of alice on db1", "1 approval")
 }
 
+func TestFleetOrderThatFallsBackOnAnEmergencyLineRaisesItsEvent(t *testing.T) {
+	t.Parallel()
+	const urgent = "{operators: alice, methods: '*', targets: '*', emergency: true}"
+	s := newRosterSite(t, openLine+", "+urgent)
+	job := s.alice.do("run db1 --at +30m -- true").word()
+	s.root.do("events").lacks("emergencies")
+
+	s.publish(rt.Next(s.version, "policy", "["+urgent+"]"))
+	s.until("the event is open", func() bool {
+		return strings.Contains(s.root.do("events --open -o json").out.String(), "on db1; job "+job)
+	})
+}
+
 func TestFleetEditSaysThatAReleasedOverlordCannotListTheWork(t *testing.T) {
 	t.Parallel()
 	s := startWithRoster(newSite(t, program.Release(t, program.Release030)), openLine)

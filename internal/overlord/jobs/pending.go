@@ -9,6 +9,9 @@ import (
 	"dominion/internal/policy"
 )
 
+// Work returns the job as the judge sees it.
+func (r *Running) Work() *judge.Work { return r.work }
+
 // ListPending returns the open jobs, each with the machines that have no result yet.
 func (jm *Manager) ListPending(ctx context.Context) (list []judge.Pending) {
 	for _, r := range jm.Table.All() {

@@ -52,6 +52,8 @@ type Keeper struct {
 	judge    *judge.Judge
 	requests requests
 	findings findings
+	// emergencies has the ids of the orders whose event was raised. Such orders are rare, so it only grows.
+	emergencies sync.Map
 
 	changing sync.Mutex // It is held while the chain or the draft changes, and guards the draft.
 	draft    *roster.Version

@@ -268,8 +268,7 @@ func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
 	if err != nil {
 		k.Access.AuditDenied(ctx, caller.From(ctx), p.Order.Method, p.Order.Job.String(), call.DetailOf(err))
 	} else if verdict.IsEmergency {
-		err = k.raiseAlarm(ctx, "emergency-"+claim.ID(), fmt.Sprintf("%s uses the line for emergencies: %s on %.300s; job %s",
-			p.Operator, p.Order.Method, p.FoldedMachines(), p.Order.Job))
+		err = k.raiseEmergency(ctx, p, claim)
 	}
 	return err
 }

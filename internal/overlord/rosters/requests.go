@@ -213,7 +213,7 @@ func (k *Keeper) Tend(ctx context.Context) error {
 	if k.Storage.Held() {
 		return nil
 	}
-	err := errors.Join(k.dropSettledRemovals(ctx), k.saveFindings(ctx))
+	err := errors.Join(k.dropSettledRemovals(ctx), k.saveFindings(ctx), k.reportLateEmergencies(ctx))
 
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()

@@ -18,7 +18,7 @@ func (k *Keeper) ListPending(ctx context.Context, below []string) (list []judge.
 			members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(members, below))))
 		}
 		work := &judge.Work{
-			Kind: judge.Rule, Operator: d.Signer.Identity.Name, Claim: d.Claim, Rights: policy.CallsOf("metric.read"),
+			Kind: judge.Rule, Operator: d.Signer.Identity.Name, Claim: d.Claim, Rights: policy.CallsOf(rules.Right),
 		}
 		list = append(list, judge.Pending{
 			Work: work, Name: d.Group, Machines: members, IsHidden: !k.isVisible(ctx, d.Group),
