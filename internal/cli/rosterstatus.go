@@ -25,6 +25,7 @@ var rosterLimits = []string{
 		"the overlord's root key, or one operator with node.set, can reinstall a node",
 	"cluster facts are not signed: the overlord can make a machine answer queries on a UDP port, " +
 		"unless its minion.yaml has confd: {listen: off}",
+	"the overlord names the provider of your first sign-on on a computer, and the hosts for ssh-config",
 	"a stolen overlord can still read, delay, stop and misreport work; see docs/roster-theft.md",
 }
 
