@@ -48,7 +48,7 @@ func Describe(ctx context.Context, c Config) (About, error) {
 	if err != nil {
 		return About{}, fmt.Errorf("configuration: %w", err)
 	}
-	a := About{Name: s.name, Listen: listen, Key: filepath.Join(s.state, "minion.key"), Root: filepath.Join(s.state, fileRoot)}
+	a := About{Name: s.name, Listen: listen, Key: filepath.Join(s.state, FileKey), Root: filepath.Join(s.state, fileRoot)}
 	if a.Certs, err = certsIn(filepath.Join(s.state, dirCerts)); err != nil {
 		return About{}, err
 	}

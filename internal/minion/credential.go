@@ -18,6 +18,9 @@ import (
 	"dominion/internal/pki"
 )
 
+// FileKey is the machine's key in the agent's state directory.
+const FileKey = "minion.key"
+
 // Files of the state directory beside those of Save.
 const (
 	fileRoot      = "root.crt"

@@ -149,7 +149,7 @@ func (d *daemon) open() error {
 	if err := d.installRename(); err != nil {
 		return fmt.Errorf("take the name %s: %w", d.cfg.name, err)
 	}
-	if d.key, err = d.dir.LoadOrCreateKey("minion.key"); err != nil {
+	if d.key, err = d.dir.LoadOrCreateKey(FileKey); err != nil {
 		return err
 	}
 	if err := d.followNewRoot(); err != nil {

@@ -28,7 +28,7 @@ func ResetRevoked(state string) error {
 }
 
 func resetIdentity(state string, revoked bool) (former string, err error) {
-	if _, err := os.Stat(filepath.Join(state, "minion.key")); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(state, FileKey)); errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
 	dir, err := pki.OpenDir(state)
@@ -50,7 +50,7 @@ func resetIdentity(state string, revoked bool) (former string, err error) {
 	// The key goes last, so that a reset that was cut short can be repeated.
 	for _, name := range []string{
 		dirCerts, fileOverlords, dirTimed, "journal", "log", FileLater, FileEvents, fileRules, dirKeys,
-		fileInventory, fileRenamed, dirSteps, dirSchedules, dirRuns, "minion.key",
+		fileInventory, fileRenamed, dirSteps, dirSchedules, dirRuns, FileKey,
 	} {
 		if err == nil {
 			err = dir.Root().RemoveAll(name)

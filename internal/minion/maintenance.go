@@ -33,7 +33,7 @@ type OwnMaintenance struct{ *pki.Dir }
 
 // OpenMaintenance opens the state directory of an agent. The caller closes it.
 func OpenMaintenance(state string) (OwnMaintenance, error) {
-	if _, err := os.Stat(filepath.Join(state, "minion.key")); err != nil {
+	if _, err := os.Stat(filepath.Join(state, FileKey)); err != nil {
 		return OwnMaintenance{}, fmt.Errorf("found no agent in %s; use sudo, or give --state", state)
 	}
 	dir, err := pki.OpenDir(state)

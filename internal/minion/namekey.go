@@ -44,7 +44,7 @@ func (d *daemon) useKeyOfName() error {
 		return err
 	}
 	d.key = key
-	return d.dir.WriteFile("minion.key", text)
+	return d.dir.WriteFile(FileKey, text)
 }
 
 // certifiedNames returns the names in this machine's certificates for its present key.

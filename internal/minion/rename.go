@@ -71,7 +71,7 @@ func (d *daemon) installRename() error {
 		return err
 	}
 	err := cmp.Or(d.dir.Root().RemoveAll(FileEvents), d.dir.Root().RemoveAll(dirKeys),
-		d.dir.WriteFile("minion.key", r.Key), d.dir.WriteFile(dirCerts+"/"+r.Overlord+".crt", r.Chain))
+		d.dir.WriteFile(FileKey, r.Key), d.dir.WriteFile(dirCerts+"/"+r.Overlord+".crt", r.Chain))
 	if err != nil {
 		return err
 	}

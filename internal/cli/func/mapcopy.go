@@ -15,6 +15,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/minion"
+	"dominion/internal/overlord/statedir"
 )
 
 const (
@@ -75,7 +77,7 @@ func checkCopyFile(file string) error {
 	}
 
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
-		for _, key := range []string{"log.key", "minion.key"} { // Each overlord has the first, each agent the second.
+		for _, key := range []string{statedir.LogKey, minion.FileKey} {
 			if _, err := os.Lstat(filepath.Join(path, key)); err == nil {
 				return cli.Usagef("--copy %s: %s is a state directory; name a file outside it", file, path)
 			}
