@@ -63,6 +63,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		}
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF // truncated from outside
+			r.s.dropDamaged(r.f)
 		}
 	}
 	if err == nil { // the file is whole and empty

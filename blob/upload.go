@@ -161,7 +161,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	}
 	s.mu.Lock()
 	old := s.files[d]
-	if old != nil && (old.whole || old.flight != nil) { // the file arrived by another route
+	if old != nil && (old.whole && old.size == size || old.flight != nil) { // the file arrived by another route
 		old.at = time.Now()
 		s.mu.Unlock()
 		s.forget(id, u)

@@ -50,11 +50,15 @@ func TestFleetUpgradeEvilOverlord(t *testing.T) {
 	evil := []byte("#!/bin/sh\necho >>" + mark + "\n")
 	signed := bytes.Repeat([]byte("#"), len(evil))
 	file := s.executable("signed", signed)
-	if _, err := s.conn.Send(t.Context(), file, client.SendOptions{}); err != nil {
-		t.Fatal(err)
+	swap := func() { // After a failure the overlord verifies the file, and takes it again.
+		if _, err := s.conn.Send(t.Context(), file, client.SendOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		s.swapBlob(signed, evil)
 	}
-	s.swapBlob(signed, evil)
+	swap()
 	s.upgrade("m01", "--program", runtime.GOARCH+"="+file).exits(3).tells("not the one that the order names")
+	swap()
 	s.upgrade("m02", "--program", runtime.GOARCH+"="+file).exits(3).tells("not copied to m02", "other bytes came")
 
 	order := func(program []byte) string {

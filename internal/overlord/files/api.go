@@ -100,6 +100,7 @@ func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
+	sv.resolveDoubt(r.Context(), d)
 	n, ok := sv.Blobs.Has(d)
 	// A file that may not fit is uploaded first, so that it fails before any machine has an order.
 	size, err := strconv.ParseInt(r.URL.Query().Get("size"), 10, 64)

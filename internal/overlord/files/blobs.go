@@ -50,6 +50,7 @@ type Service struct {
 	buffers   sync.Pool           // *[blobChunk]byte
 	streams   limit.Slots[string] // by peer
 	packs     packIndex
+	doubts    doubts
 	repacks   atomic.Int32 // It counts the requests that build a pack.
 
 	mu     sync.Mutex // guards the fields below

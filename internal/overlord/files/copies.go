@@ -38,6 +38,7 @@ type Copy struct {
 	unpin   []func()
 
 	senders   sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
+	sent      sync.Map    // It has a *sync.Once for each sentFile.
 	readAhead atomic.Bool // The manifest is being read before a machine has asked for a file.
 	unpacked  atomic.Bool // A released client or parent has the files only one by one.
 }
@@ -169,6 +170,9 @@ func (all Copies) Open(
 // openFile opens a listed file. A sub-overlord fetches the whole pack for one file, or the files would pass its link a
 // second time when another machine asks for the pack.
 func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, job string) (io.ReadSeekCloser, error) {
+	if _, isSingle := c.b.Blobs.Has(d); isSingle || listed.pack == nil {
+		c.prepareToSend(ctx, d, job)
+	}
 	_, here := c.b.Blobs.Has(d)
 	if !here && listed.pack == nil && c.b.Parent == nil {
 		if r := c.followUpload(d, listed.size, job); r != nil {
@@ -198,6 +202,7 @@ type packedFile struct {
 
 // openPack waits until a pack is here and verified.
 func (c *Copy) openPack(ctx context.Context, pack *blob.Pack, job string) (*blob.Reader, error) {
+	c.prepareToSend(ctx, pack.Digest, job)
 	if _, here := c.b.Blobs.Has(pack.Digest); !here && c.unpacked.Load() {
 		return nil, call.Errorf(call.NotFound, "the files of this order are not packed")
 	}
@@ -266,6 +271,7 @@ func (c *Copy) findFile(ctx context.Context, d blob.Digest, job string) (listedF
 
 // load reads the manifest. The caller holds c.loading.
 func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]listedFile, error) {
+	c.prepareToSend(ctx, c.manifest, job)
 	r, err := c.b.fetch(ctx, c.manifest, c.size, job)
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -367,6 +368,11 @@ func (jm *Manager) carryOut(r *Running) {
 	if err := r.Run.Do(jm.Life, r, jobKeeper{jm.Storage, r}); err != nil {
 		jm.Log.Info("job goes on at the next start", "job", id.String(), "why", err)
 		return
+	}
+	if len(r.copied) > 0 {
+		if counts := r.Run.Watch(math.MaxInt).Counts; counts.Answered == counts.Targeted {
+			r.copied.Confirm(r.Run.Plan.Order.Job.String())
+		}
 	}
 	r.forget()
 	jm.Table.remove(r)
