@@ -190,7 +190,8 @@ func (c *workerPool) reopen() {
 	}
 }
 
-// fetchProgram writes one file of an order's manifest to a file in the state directory.
+// fetchProgram writes one file of an order's manifest to w. That is a file beside the installed program, so it
+// gets only verified bytes.
 func fetchProgram(
 	ctx context.Context, env *module.Env, manifest string, manifestSize int64, program blob.Digest, w io.Writer,
 ) error {
@@ -206,7 +207,7 @@ func fetchProgram(
 		if e.Digest == nil || *e.Digest != program {
 			continue
 		}
-		err := source.StorePrivately(ctx, program, e.Size, w)
+		err := source.WriteVerified(ctx, &e, w)
 		if errors.Is(err, download.ErrMismatch) {
 			return errors.New("the file that arrived is not the one that the order names")
 		}

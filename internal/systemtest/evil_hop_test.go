@@ -47,7 +47,8 @@ type impostor struct {
 	mu     sync.Mutex
 	peers  map[string]*session.Session
 	calls  uint64
-	opened func(s *session.Session, st *session.Stream) // streams of machines; nil: refused
+	opened func(s *session.Session, st *session.Stream)         // streams of machines; nil: refused
+	blobs  func(s *session.Session, id uint64, c *fleetpb.Call) // blobs answers requests for files. It may be nil.
 }
 
 func (s *site) read(name string) []byte {
@@ -181,7 +182,14 @@ func (i *impostor) id() uint64 {
 // leafward is what machines send to an impostor.
 type leafward struct{ i *impostor }
 
-func (h leafward) Call(s *session.Session, id uint64, _ *fleetpb.Call) {
+func (h leafward) Call(s *session.Session, id uint64, c *fleetpb.Call) {
+	h.i.mu.Lock()
+	blobs := h.i.blobs
+	h.i.mu.Unlock()
+	if blobs != nil && c.Method == session.MethodBlob {
+		go blobs(s, id, c) // It ends with the session.
+		return
+	}
 	_ = s.Reply(id, &fleetpb.Result{Output: []byte("{}")})
 }
 func (h leafward) Cancel(*session.Session, uint64)            {}

@@ -21,7 +21,7 @@ var errNoSafePlace = errors.New("no place for unverified bytes")
 // transfer brings one file to its destination's directory.
 type transfer struct {
 	*Source
-	at       *place.Place
+	at       *place.Place // at is nil for WriteVerified.
 	entry    *blob.Entry
 	progress func(have int64)
 	resumed  bool // resumed reports whether bytes of an earlier call were used.
@@ -45,11 +45,8 @@ func (s *Source) WriteDraft(
 
 // receiveOnce fetches the file into a part, a file without a name, or both.
 func (t *transfer) receiveOnce(ctx context.Context) (draft *place.Draft, err error) {
-	part := stageOf(ctx).openPart(ctx, t.at, t.entry)
-	defer func() {
-		_, isTransfer := errors.AsType[*TransferError](err)
-		part.close(isTransfer || err != nil && ctx.Err() != nil)
-	}()
+	part := stageOf(ctx).openPart(ctx, t.at.Dir.Name(), t.entry)
+	defer func() { part.close(canResume(ctx, err)) }()
 	if err := checkRoom(t.at, t.entry); err != nil {
 		return nil, err
 	}
@@ -78,6 +75,12 @@ func (t *transfer) receiveOnce(ctx context.Context) (draft *place.Draft, err err
 		return t.copyToDraft(ctx, unnamed.File)
 	}
 	return unnamed, nil
+}
+
+// canResume reports whether a transfer has ended for another reason than its bytes or its destination.
+func canResume(ctx context.Context, err error) bool {
+	_, isTransfer := errors.AsType[*TransferError](err)
+	return isTransfer || err != nil && ctx.Err() != nil
 }
 
 // checkRoom refuses a file that cannot fit, before it is fetched.

@@ -13,7 +13,6 @@ import (
 	"dominion/blob"
 	"dominion/internal/await"
 	"dominion/internal/diskfree"
-	"dominion/internal/modules/place"
 )
 
 const (
@@ -94,11 +93,11 @@ type part struct {
 }
 
 // openPart creates or resumes the part of a file. It returns nil if the copy must do without one.
-func (s *Stage) openPart(ctx context.Context, at *place.Place, e *blob.Entry) *part {
+func (s *Stage) openPart(ctx context.Context, destination string, e *blob.Entry) *part {
 	if s == nil || os.MkdirAll(s.dir, 0o700) != nil {
 		return nil
 	}
-	folder := sha256.Sum256([]byte(at.Dir.Name())) // Copies to different folders do not wait for each other.
+	folder := sha256.Sum256([]byte(destination)) // Copies to different folders do not wait for each other.
 	path := filepath.Join(s.dir, fmt.Sprintf("%x-%x.part", e.Digest[:], folder[:8]))
 	for began := time.Now(); !s.claim(path); {
 		if time.Since(began) > claimPatience || await.Sleep(ctx, claimEvery) != nil {

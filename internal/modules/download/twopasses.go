@@ -14,29 +14,36 @@ const blockSize = 1 << 20
 
 // receiveInTwoPasses needs no place for unverified bytes. Each pass counts as half of the progress.
 func (t *transfer) receiveInTwoPasses(ctx context.Context) (*place.Draft, error) {
-	digest, size := *t.entry.Digest, t.entry.Size
-	var sums []blob.Digest
-	first := &blockWriter{rest: size, take: func(block []byte) error {
+	sums, err := t.hashBlocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return t.fillDraft(func(draft io.Writer) error { return t.writeMatchingBlocks(ctx, sums, draft) })
+}
+
+// hashBlocks is the first pass. It verifies the file, and returns the digests of its blocks.
+func (t *transfer) hashBlocks(ctx context.Context) (sums []blob.Digest, err error) {
+	size := t.entry.Size
+	err = t.StorePrivately(ctx, *t.entry.Digest, size, &blockWriter{rest: size, take: func(block []byte) error {
 		sums = append(sums, sha256.Sum256(block))
 		t.progress(min(int64(len(sums))*blockSize, size) / 2)
 		return nil
-	}}
-	if err := t.StorePrivately(ctx, digest, size, first); err != nil {
-		return nil, err
-	}
+	}})
+	return sums, err
+}
 
-	return t.fillDraft(func(draft io.Writer) error {
-		written := int64(0)
-		return t.pull(ctx, digest, 0, size, &blockWriter{rest: size, take: func(block []byte) error {
-			if sha256.Sum256(block) != sums[written/blockSize] {
-				return newMismatch(digest)
-			}
-			written += int64(len(block))
-			t.progress((size + written) / 2)
-			_, err := draft.Write(block)
-			return err
-		}})
-	})
+// writeMatchingBlocks is the second pass. It fails at the first block that differs from the first pass.
+func (t *transfer) writeMatchingBlocks(ctx context.Context, sums []blob.Digest, w io.Writer) error {
+	digest, size, written := *t.entry.Digest, t.entry.Size, int64(0)
+	return t.pull(ctx, digest, 0, size, &blockWriter{rest: size, take: func(block []byte) error {
+		if sha256.Sum256(block) != sums[written/blockSize] {
+			return newMismatch(digest)
+		}
+		written += int64(len(block))
+		t.progress((size + written) / 2)
+		_, err := w.Write(block)
+		return err
+	}})
 }
 
 // blockWriter cuts a file into blocks. Only the last one may be short.
