@@ -35,6 +35,10 @@ _dominion() {
 	COMPREPLY=()
 	while IFS= read -r comp; do
 		[[ $comp == "$word"* && $comp != :* && $comp != _activeHelp_* ]] || continue
+		# Inside an open quote bash inserts a word as it is, and the word may come from a stolen overlord.
+		case $quote${comp:${#word}} in
+		"'"*"'"* | '"'*[\"\$\`\\!]*) [[ $quote ]] && continue ;;
+		esac
 		comp=${comp:cut}
 		[[ $quote ]] || printf -v comp %q "$comp"
 		[[ $comp == "''" ]] || COMPREPLY+=("$comp")
