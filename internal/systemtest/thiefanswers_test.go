@@ -259,9 +259,13 @@ func (d *desk) tryPython() {
 		"env", "PYTHONPATH=" + program.Source(d.t) + "/clients/python", "PYTHONDONTWRITEBYTECODE=1",
 		"/usr/bin/python3", rt.Must(filepath.Abs("testdata/forged_calls.py")), d.dir + "/files",
 	}
-	for i, f := range listForgeries()[:night.Or(1, len(listForgeries()))] {
+	for _, f := range listForgeries() {
+		raisesErrors := f.name == "free text" || f.name == "errors"
+		if !raisesErrors && !night.On() {
+			continue
+		}
 		screen := d.try(f, python...)
-		if !strings.Contains(screen, "the end") || i == 0 && !strings.Contains(screen, "poison") {
+		if !strings.Contains(screen, "the end") || raisesErrors && !strings.Contains(screen, "poison") {
 			d.t.Errorf("against %s, Python shows %s", f.name, screen)
 		}
 	}

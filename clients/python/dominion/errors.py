@@ -1,8 +1,16 @@
 """The exceptions of this package. Those of confd have Ganeti's names."""
 
 
+def _escape(text: str) -> str:
+    """Make a message safe for a traceback on a terminal. A machine or a stolen overlord may have written it."""
+    return "".join(c if c.isprintable() or c in "\n\t" else ascii(c)[1:-1] for c in text)
+
+
 class Error(Exception):
     """An order was not given, or not followed to its end. The text says which."""
+
+    def __str__(self) -> str:
+        return _escape(super().__str__())
 
 
 class NoMatch(Error):

@@ -2,6 +2,8 @@
 
 import errno
 
+from dominion.errors import _escape
+
 
 class Func_Client_Exception(Exception):
     """The call failed as a whole. An error of one machine is a value: see func.utils.is_error."""
@@ -9,6 +11,9 @@ class Func_Client_Exception(Exception):
     def __init__(self, value: object = None) -> None:
         super().__init__(value)
         self.value = value
+
+    def __str__(self) -> str:
+        return _escape(super().__str__())
 
 
 def canIgnoreSocketError(e: BaseException) -> bool:
