@@ -57,7 +57,10 @@ func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {
 	slices.SortFunc(out.Schemas, func(a, b module.Schema) int { return cmp.Compare(a.Name, b.Name) })
 	for _, o := range m.GetOffered() {
 		one, err := module.ParseSchemas(slices.Concat([]byte("["), o.GetSchema(), []byte("]")))
-		if err != nil || len(one) != 1 {
+		if err == nil && len(one) != 1 {
+			err = fmt.Errorf("it has %d descriptions", len(one))
+		}
+		if err != nil {
 			return Catalogue{}, call.Errorf(call.Internal, "a method in the overlord's list cannot be read: %v", err)
 		}
 		out.Offered = append(out.Offered, OfferedMethod{Schema: one[0], Names: o.GetNames(), Machines: int(min(o.GetCount(), 1<<31))})

@@ -157,9 +157,9 @@ func (a *App) showSchedule(s client.Schedule) error {
 	for i, line := range d.Steps {
 		add(true, fmt.Sprint("step ", i+1), line)
 	}
-	for _, r := range d.Runs {
+	for i, r := range d.Runs {
 		outcome := strings.TrimSuffix(d.DescribeRun(r)+"; job "+ui.ShortJobID(r.Job), "; job ")
-		add(true, "run", phrase.LocalStamp(*r.Slot)+": "+outcome)
+		add(true, "run", phrase.LocalStamp(s.Runs[i].Slot)+": "+outcome)
 	}
 	return a.Write([]byte(a.FormatPairs(t)))
 }

@@ -49,6 +49,8 @@ type forgery struct {
 	isSubtle bool
 	// fills also sets the fields that the overlord has left empty, and adds rows to each empty list.
 	fills bool
+	// omitsNumbers leaves the numbers and times of added rows at zero.
+	omitsNumbers bool
 }
 
 // listForgeries returns the ways to forge many fields at once. The first one gets the most poison past the client.
@@ -60,16 +62,17 @@ func listForgeries() []forgery {
 		`^ApprovalRequest\.(schedule|comment)`).MatchString
 	isPreparation := regexp.MustCompile(`^(Status|Resolve|Modules|ReadRoster) `).MatchString
 	return []forgery{
-		{"free text in every row", func(f string) bool { return !isError(f) && !isStructure(f) }, true, true},
-		{"free text", func(f string) bool { return !isError(f) && !isStructure(f) }, true, false},
-		{"bytes", func(f string) bool { return strings.Contains(f, "/") }, true, false},
-		{"every field", func(f string) bool { return !isError(f) }, false, true},
-		{"errors", func(f string) bool { return isError(f) && !isPreparation(f) }, false, false},
+		{"free text in every row", func(f string) bool { return !isError(f) && !isStructure(f) }, true, true, false},
+		{"free text", func(f string) bool { return !isError(f) && !isStructure(f) }, true, false, false},
+		{"rows without numbers", func(f string) bool { return !isError(f) && !isStructure(f) }, true, true, true},
+		{"bytes", func(f string) bool { return strings.Contains(f, "/") }, true, false, false},
+		{"every field", func(f string) bool { return !isError(f) }, false, true, false},
+		{"errors", func(f string) bool { return isError(f) && !isPreparation(f) }, false, false, false},
 	}
 }
 
 func forgeOneField(field string) forgery {
-	return forgery{field, func(f string) bool { return f == field }, false, true}
+	return forgery{field, func(f string) bool { return f == field }, false, true, false}
 }
 
 // A forger changes messages by reflection.
@@ -134,7 +137,7 @@ func (f *forger) forgeMessage(m protoreflect.Message, isInvented bool, depth int
 			m.Set(field, protoreflect.ValueOfString(f.forgeString(field, m.Get(field).String(), isInvented)))
 		case field.Kind() == protoreflect.BytesKind && !field.IsList() && !isNew:
 			m.Set(field, protoreflect.ValueOfBytes(f.forgeBytes(nameOfField(field), m.Get(field).Bytes())))
-		case isInvented && f.forgery.fills && !field.IsList():
+		case isInvented && f.forgery.fills && !f.forgery.omitsNumbers && !field.IsList():
 			setToOne(m, field)
 		}
 	}
