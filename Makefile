@@ -163,7 +163,7 @@ screenshots: setup $(BIN)/dominion
 	@UPDATE_MANUAL=1 DOMINION_SCREENSHOTS=$(CURDIR)/.test/screenshots $(RUN) -tags system -run 'Demo|Browser' ./internal/console/
 
 # internal/repotest/runner/plan.go divides the tests among these parts.
-NIGHT_TESTS = libraries commands overlord modules fleets transfers time patching upgrades random waiting \
+NIGHT_TESTS = libraries commands overlord modules fleets thief transfers time patching upgrades random waiting \
   boot packages manual
 NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 

@@ -50,6 +50,7 @@ var nightParts = []struct {
 	{"patching", matchAny(`^internal/systemtest/(patch|reboot|ansible)`, `^internal/install/`)},
 	{"time", matchAny(`^internal/systemtest/(years|ends|time|wrongclock|schedules|operators|renewal|issuing)`)},
 	{"transfers", matchAny(`^internal/systemtest/(copy|files|backup|recover|tunnel|terminal|longwork|evil|faults)`)},
+	{"thief", matchAny(`^internal/systemtest/(thief|roster|approval)`)},
 	{"fleets", matchAny(`^internal/systemtest/`)},
 	{"modules", matchAny(`^internal/(modules|func|provision)/`)},
 	{"overlord", matchAny(`^internal/overlord/`)},
