@@ -124,22 +124,12 @@ func (c *Conn) checkApprovable(
 type RosterState = roster.Holders
 
 // RosterStates asks the whole tree.
-func (c *Conn) RosterStates(ctx context.Context) (states []RosterState, _ error) {
+func (c *Conn) RosterStates(ctx context.Context) ([]RosterState, error) {
 	resp, err := c.Rosters.RosterStates(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(resp.Msg.States, &states); err != nil {
-		return nil, err
-	}
-
-	// The connection does not look into JSON. No state is left out, because it may be that of an unprotected machine.
-	for _, s := range states {
-		if err := answer.CheckFolded(s.Machines); err != nil {
-			return nil, err
-		}
-	}
-	return states, nil
+	return answer.ParseRosterStates(resp.Msg.States)
 }
 
 // findRight returns the longest of this operator's rights that allows some work, or nil.

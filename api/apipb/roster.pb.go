@@ -147,7 +147,8 @@ func (x *SignedRoster) GetVersion() []byte {
 
 type RosterStatesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	States        []byte                 `protobuf:"bytes,1,opt,name=states,proto3" json:"states,omitempty"` // JSON: a list of states, each with its folded machines
+	States        []byte                 `protobuf:"bytes,1,opt,name=states,proto3" json:"states,omitempty"`    // JSON: a list of states, each with its folded machines
+	Partial       bool                   `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"` // the policy may hide further machines from the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +188,13 @@ func (x *RosterStatesResponse) GetStates() []byte {
 		return x.States
 	}
 	return nil
+}
+
+func (x *RosterStatesResponse) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 // ApprovalRequest is for an order, a schedule, or else a right for a time.
@@ -584,9 +592,10 @@ const file_apipb_roster_proto_rawDesc = "" +
 	"\x11ReadRosterRequest\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\"(\n" +
 	"\fSignedRoster\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\fR\aversion\".\n" +
+	"\aversion\x18\x01 \x01(\fR\aversion\"H\n" +
 	"\x14RosterStatesResponse\x12\x16\n" +
-	"\x06states\x18\x01 \x01(\fR\x06states\"\xc7\x02\n" +
+	"\x06states\x18\x01 \x01(\fR\x06states\x12\x18\n" +
+	"\apartial\x18\x02 \x01(\bR\apartial\"\xc7\x02\n" +
 	"\x0fApprovalRequest\x12\x1a\n" +
 	"\bevidence\x18\x01 \x01(\fR\bevidence\x12,\n" +
 	"\x04call\x18\x02 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x1a\n" +

@@ -13,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/answer"
 	"dominion/internal/builtin"
 	"dominion/internal/document"
 	"dominion/internal/roster"
@@ -47,8 +48,7 @@ A limit is one that every roster has.`,
 			if err == nil {
 				err = a.writeRosterStatus(doc)
 			}
-			isOpen := func(m document.Protection) bool { return m.State != "protected" }
-			if err == nil && strict && (doc.Roster == nil || slices.ContainsFunc(doc.Machines, isOpen)) {
+			if err == nil && strict && !isAllProtected(doc) {
 				return QuietExit(ExitIncomplete)
 			}
 			return err
@@ -56,6 +56,22 @@ A limit is one that every roster has.`,
 	}
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 3 unless a roster protects each machine")
 	return cmd
+}
+
+// isAllProtected reports whether the fleet has machines, and each is known to have the newest version.
+func isAllProtected(doc document.RosterStatus) bool {
+	isOpen := func(m document.Protection) bool { return m.State != "protected" }
+	return len(doc.Machines) > 0 && !doc.IsPartial && !slices.ContainsFunc(doc.Machines, isOpen)
+}
+
+// readRosterStates is Conn.RosterStates, but also reports whether the policy may hide machines.
+func readRosterStates(ctx context.Context, conn *client.Conn) (_ []client.RosterState, isPartial bool, _ error) {
+	resp, err := conn.Rosters.RosterStates(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
+	if err != nil {
+		return nil, false, err
+	}
+	states, err := answer.ParseRosterStates(resp.Msg.GetStates())
+	return states, resp.Msg.GetPartial(), err
 }
 
 // listTreeNames returns no names if the overlord has none, or does not tell them.
@@ -71,14 +87,15 @@ func findWaysAround(ctx context.Context, conn *client.Conn, v *client.Roster, ma
 	return append(v.FindWaysAround(schemas, machines), v.Policy.Unknown(schemas, nil)...)
 }
 
-// listUnsignedWork describes the rules and schedules that machines with the roster ignore.
+// listUnsignedWork describes the rules and schedules that machines with the roster ignore, and the keys of removed
+// operators that they still obey.
 func listUnsignedWork(ctx context.Context, conn *client.Conn) (texts []string, _ error) {
 	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range status.Msg.GetNotices() {
-		if n.GetSubject() == roster.UnsignedSubject {
+		if n.GetSubject() == roster.UnsignedSubject || strings.Contains(n.GetText(), roster.RemovedKeyCounts) {
 			texts = append(texts, n.GetText())
 		}
 	}
@@ -95,7 +112,7 @@ func readRosterStatus(ctx context.Context, conn *client.Conn) (doc document.Rost
 		return doc, call.Errorf(call.Denied, "a roster is in force; only its people, and operators who see all machines, "+
 			"may read it")
 	}
-	states, err := conn.RosterStates(ctx)
+	states, isPartial, err := readRosterStates(ctx, conn)
 	unsigned, unread := listUnsignedWork(ctx, conn)
 	if err = cmp.Or(err, unread); err != nil {
 		return doc, err
@@ -104,7 +121,10 @@ func readRosterStatus(ctx context.Context, conn *client.Conn) (doc document.Rost
 	doc = document.RosterStatus{
 		Roster: document.RosterOf(nil, v), Draft: document.RosterOf(v, draft),
 		Machines: document.ProtectionOf(v, states, names), Warnings: append([]string{}, unsigned...),
-		Limits: []string{},
+		Limits: []string{}, IsPartial: isPartial,
+	}
+	if isPartial {
+		doc.Warnings = append(doc.Warnings, "the policy shows you only some machines, so others may be unprotected")
 	}
 	if served < v.Number() {
 		doc.Warnings = append(doc.Warnings, "the overlord lacks this version; see: dominion roster publish --help")

@@ -50,6 +50,8 @@ type RosterStatus struct {
 	Machines []Protection `json:"machines"`
 	Warnings []string     `json:"warnings"`
 	Limits   []string     `json:"limits"` // Limits has what no roster prevents.
+	// IsPartial reports whether the policy may hide further machines from the operator.
+	IsPartial bool `json:"partial"`
 }
 
 // Protection is the state of the roster on some machines.
@@ -70,7 +72,7 @@ func ProtectionOf(newest *client.Roster, states []client.RosterState, known []st
 			isTold[name] = true
 		}
 		if p.State, p.Detail = judgeProtection(newest, s.State); s.IsUnpinned {
-			p.Detail += ", but no configuration keeps an older program from starting"
+			p.Detail += "; no configuration keeps an older program from starting"
 		}
 		if s.IsAway {
 			p.Detail += "; away"
@@ -85,7 +87,11 @@ func ProtectionOf(newest *client.Roster, states []client.RosterState, known []st
 }
 
 func judgeProtection(newest *client.Roster, s roster.State) (state, detail string) {
-	switch {
+	var known *roster.Roster
+	if newest != nil {
+		known = newest.Roster
+	}
+	switch foreign := roster.DescribeForeign(known, s); {
 	case s.IsTooOld:
 		return "unprotected", "the agent or its sub-overlord is too old"
 	case s.IsUnknown:
@@ -94,11 +100,10 @@ func judgeProtection(newest *client.Roster, s roster.State) (state, detail strin
 		return "faulty", s.Problem
 	case s.Serial == 0:
 		return "unprotected", "not adopted"
+	case foreign != "":
+		return "faulty", foreign
 	case s.Serial < newest.Number():
 		return "behind", fmt.Sprintf("version %d (%s)", s.Serial, roster.Shorten(s.Digest))
-	case newest == nil || s.Digest != newest.Digest:
-		return "faulty", fmt.Sprintf("version %d (%s), which the overlord lacks; see: dominion roster publish --help",
-			s.Serial, roster.Shorten(s.Digest))
 	}
 	return "protected", fmt.Sprint("version ", s.Serial)
 }

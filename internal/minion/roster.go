@@ -53,7 +53,7 @@ func restoreRoster(file, digest []byte, configured string) *rosterView {
 		if configured == "" {
 			return nil
 		}
-		why := fmt.Sprintf("this machine's configuration names a roster"+waits, roster.Shorten(configured))
+		why := fmt.Sprintf("this machine's configuration names a roster"+waits, configured) // A typo may be at its end.
 		return &rosterView{wanted: configured, problem: why}
 	}
 	if v, err := roster.OpenTrusted(file); err == nil {
@@ -123,7 +123,7 @@ func (a *Agent) describeRoster() (s roster.State) {
 	}
 	s.Digest, s.IsUnpinned = now.wanted, h.isUnpinned.Load()
 	if s.Problem = cmp.Or(now.whyUnusable(a.trust.Pin()), now.problem); now.version != nil {
-		s.Serial, s.Digest = now.version.Serial, now.version.Digest
+		s.Serial, s.Digest, s.Fleet = now.version.Serial, now.version.Digest, roster.Shorten(now.version.Fleet)
 	}
 	return s
 }

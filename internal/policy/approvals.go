@@ -89,6 +89,9 @@ func (l *line) findMistakeInRoster(m *Members) string {
 	for i, name := range slices.Concat(l.teams, l.approvers) {
 		_, isTeam := m.Teams[name]
 		if _, isPerson := slices.BinarySearch(m.People, name); !isTeam && (!isPerson || i < len(l.teams)) {
+			if i >= len(l.teams) {
+				return fmt.Sprintf("the roster has no team or person %.70q, which approvers names", name)
+			}
 			return fmt.Sprintf("the roster has no team %.70q", name)
 		}
 	}

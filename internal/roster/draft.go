@@ -74,6 +74,11 @@ func (r *Roster) FindWaysAround(schemas []module.Schema, machines []string) (way
 	if r.Quorum == len(r.Keepers) {
 		ways = append(ways, "there is no spare keeper; after the loss of one key, only root on each machine can help")
 	}
+	for _, name := range r.Keepers {
+		if _, isLimited := policy.Limit(name); isLimited {
+			ways = append(ways, fmt.Sprintf("the limited login %s is a keeper; its key may lie unattended on a server", name))
+		}
+	}
 	if r.Exempt != nil {
 		ways = append(ways, fmt.Sprintf("only the overlord counts the approvals for old agents among %.200s", r.Exempt))
 	}

@@ -47,6 +47,7 @@ func Forecast(r *Roster, e *Evidence, w Work, states []Holders) (rulings []Rulin
 		return append(rulings, forecastOutsider(e.Author, w, states)...)
 	}
 
+	rulings = append(rulings, takeForeign(r, &w, states)...)
 	byMachines := len(rulings)
 	guarded := subtract(r.ListGuarded(e.Kind, e.Author, w), r.decideWith(e, w, r.People).Denied)
 	for _, s := range states {
@@ -61,6 +62,22 @@ func Forecast(r *Roster, e *Evidence, w Work, states []Holders) (rulings []Rulin
 	rulings = append(rulings, forecastMember(r, e, w)...)
 	for i := byMachines; i < len(rulings); i++ {
 		rulings[i].StopsOrder = rulings[i].Answer == AnswerDenied
+	}
+	return rulings
+}
+
+// takeForeign removes the machines whose version is not in r's chain from some work, and returns their answers.
+func takeForeign(r *Roster, w *Work, states []Holders) (rulings []Ruling) {
+	for _, s := range states {
+		text := DescribeForeign(r, s.State)
+		if text == "" {
+			continue
+		}
+		answer := AnswerUnknown // That version decides.
+		if isOfOtherFleet(r, s.State) || s.Serial < r.Serial {
+			answer = AnswerDenied
+		}
+		rulings = appendRuling(rulings, answer, takeMachines(w, s), "it has "+text)
 	}
 	return rulings
 }

@@ -17,6 +17,8 @@ const (
 	Hidden = "hidden"
 	// UnsignedSubject marks the notices about work that machines with a roster ignore.
 	UnsignedSubject = "unsigned"
+	// RemovedKeyCounts is part of the notice about a removed operator, which roster status repeats.
+	RemovedKeyCounts = "was removed, but that person's ssh key still counts"
 	// NoteUnchecked is the overlord's note to policy check. A client that asks the roster itself drops it.
 	NoteUnchecked = "the roster may still deny it, or want an approval; see: dominion roster show"
 )
@@ -44,6 +46,8 @@ type AdoptIn struct {
 type State struct {
 	Serial uint64 `json:"serial,omitempty"` // It is 0 while the machine waits for the version of Digest.
 	Digest string `json:"digest,omitempty"`
+	// Fleet is the beginning of the roster's id. Agents up to version 0.3.0 leave it empty.
+	Fleet string `json:"fleet,omitempty"`
 	// Problem says why the machine refuses all orders, or could not keep a version.
 	Problem string `json:"problem,omitempty"`
 	// IsUnpinned says that no configuration file keeps an older program from starting.
@@ -55,6 +59,7 @@ type State struct {
 	IsTooOld  bool `json:"too_old,omitempty"` // Its agent, or a sub-overlord on the way, knows no rosters.
 	IsAway    bool `json:"away,omitempty"`
 	IsUnknown bool `json:"unknown,omitempty"`
+	IsForeign bool `json:"foreign,omitempty"` // The overlord lacks the version.
 }
 
 // Encode returns JSON, or nil for the zero value.
@@ -73,7 +78,7 @@ func ParseState(text []byte) (s State) {
 	}
 	return State{
 		Serial: s.Serial, Digest: truncate.Line(s.Digest, 80), Problem: truncate.Line(s.Problem, 400),
-		IsUnpinned: s.IsUnpinned, Kept: s.Kept,
+		IsUnpinned: s.IsUnpinned, Kept: s.Kept, Fleet: truncate.Line(s.Fleet, 16),
 	}
 }
 

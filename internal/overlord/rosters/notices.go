@@ -239,8 +239,8 @@ func (k *Keeper) describeRemoved(newest *roster.Version) (texts []string) {
 		if owner != name {
 			where += ", for " + owner
 		}
-		texts = append(texts, fmt.Sprintf("the operator %s was removed, but that person's ssh key still counts %s; "+
-			"remove it with: dominion roster edit", name, where))
+		texts = append(texts, fmt.Sprintf("the operator %s %s %s; remove it with: dominion roster edit",
+			name, roster.RemovedKeyCounts, where))
 	}
 	return texts
 }

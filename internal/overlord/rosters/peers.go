@@ -147,7 +147,9 @@ func (k *Keeper) Survey(ctx context.Context) (all []roster.Holders) {
 		names, _ := target.Unfold(h.Machines) // The client names the machines of which it hears nothing.
 		by[h.State] = append(by[h.State], names...)
 	}
+	chain := k.links()
 	for state, names := range by {
+		state.IsForeign = state.Serial > 0 && findDigest(chain, state.Digest) == 0
 		slices.Sort(names)
 		if names = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(names)); len(names) > 0 {
 			all = append(all, roster.Holders{State: state, Machines: target.Fold(names)})
@@ -174,5 +176,6 @@ func (k *Keeper) RosterStates(
 	ctx context.Context, _ *connect.Request[apipb.RosterEmpty],
 ) (*connect.Response[apipb.RosterStatesResponse], error) {
 	states, err := json.Marshal(k.Survey(ctx))
-	return connect.NewResponse(&apipb.RosterStatesResponse{States: states}), err
+	isPartial := !caller.ViewOf(ctx).HasAll(policy.Names)
+	return connect.NewResponse(&apipb.RosterStatesResponse{States: states, Partial: isPartial}), err
 }
