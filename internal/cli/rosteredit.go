@@ -48,6 +48,7 @@ itself. The result replaces an earlier draft.`,
 		}),
 	}
 	p.register(cmd)
+	p.registerForce(cmd)
 	cmd.Flags().StringVar(&file, "file", "", "take the new text from `FILE`; - is standard input")
 	cmd.Flags().BoolVar(&p.isDryRun, "dry-run", false, "show the difference and the warnings, and sign nothing")
 	return cmd
@@ -117,6 +118,9 @@ func (p *proposal) proposeText(ctx context.Context, text []byte) error {
 	} else if !slices.Contains(v.Roots, pki.Pin(root)) {
 		return Usagef("roots lacks this overlord's root key, so all machines would leave; see: dominion roster move --help")
 	}
+	if err := p.checkNoFork(ctx, v); err != nil {
+		return err
+	}
 	if warnings := p.show(ctx, v); p.isDryRun {
 		return p.reportDryRun(v, warnings)
 	}
@@ -171,6 +175,7 @@ DNS name or IP address.`,
 		}),
 	}
 	p.register(cmd)
+	p.registerForce(cmd)
 	cmd.Flags().StringVar(&address, "address", "", "machines enrol at `ADDR` (default: where they connect now)")
 	cmd.Flags().StringVar(&stay, "stay", "", "the machines of `TARGET` keep their addresses")
 	cmd.Flags().StringVar(&fleet, "fleet", "", fleetFlagHelp)

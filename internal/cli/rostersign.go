@@ -26,12 +26,33 @@ type proposal struct {
 	a               *App
 	key             string // It is the value of --key.
 	isDryRun        bool   // isDryRun stops roster edit before it signs.
+	isForced        bool   // isForced is the value of --force.
 	conn            *client.Conn
 	previous, draft *client.Roster // Each may be nil.
 }
 
 func (p *proposal) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.key, "key", "", "sign with the ssh key in `FILE`, which may be another keeper's")
+}
+
+// registerForce is for the commands that call checkNoFork.
+func (p *proposal) registerForce(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&p.isForced, "force", false, "sign although machines have a version that the overlord lacks")
+}
+
+// checkNoFork refuses a version that machines could never take. A machine may lie, so --force overrides it.
+func (p *proposal) checkNoFork(ctx context.Context, v *client.Roster) error {
+	if p.previous == nil || p.isForced {
+		return nil
+	}
+	states, err := p.conn.RosterStates(ctx)
+	if err == nil {
+		err = roster.CheckNoFork(p.previous.Roster, v.Roster, states)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; if that cannot be done, see docs/roster.md before you add --force", err)
+	}
+	return nil
 }
 
 // action reads the present versions before it runs a command.
@@ -160,15 +181,20 @@ not control: a key looks like any other.`,
 				return errNoDraft
 			case !strings.HasPrefix(p.draft.Digest, "sha256:"+word):
 				return fmt.Errorf("the draft is not %.64s; ask who has replaced it, and see: dominion roster show --draft", word)
-			case signature != "":
-				return p.addSignature(ctx, signature)
-			case yes && len(word) < idLength:
+			case yes && signature == "" && len(word) < idLength:
 				return Usagef("--yes needs at least %d characters of the draft's digest", idLength)
+			}
+			if err := p.checkNoFork(ctx, p.draft); err != nil {
+				return err
+			}
+			if signature != "" {
+				return p.addSignature(ctx, signature)
 			}
 			return p.signDraft(ctx, yes)
 		}),
 	}
 	p.register(cmd)
+	p.registerForce(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask; it needs DIGEST")
 	cmd.Flags().StringVar(&signature, "signature", "", "add the signature in `FILE` instead")
 	cmd.MarkFlagsMutuallyExclusive("key", "signature")
