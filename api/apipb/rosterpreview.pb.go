@@ -132,7 +132,7 @@ type StoppedWork struct {
 	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"` // who has signed it
 	Machines      string                 `protobuf:"bytes,4,opt,name=machines,proto3" json:"machines,omitempty"` // folded; where it would stop; empty for a request
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	Uncertain     bool                   `protobuf:"varint,6,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // it depends on a new condition on arguments, which only its signer may try
+	Uncertain     bool                   `protobuf:"varint,6,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // only some runs stop, or a new condition on arguments decides
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -17,11 +17,15 @@ func NewChange(old, draft *Roster) *Change {
 	return &Change{old: old, draft: draft, wide: &wide, narrow: &narrow}
 }
 
+// ReadsTime reports whether a line of either version has a condition on the time.
+func (c *Change) ReadsTime() bool { return c.old.Policy.ReadsTime() || c.draft.Policy.ReadsTime() }
+
 // Loss is where and why a draft would stop some work.
 type Loss struct {
 	Machines    []string // Machines is sorted, and nil if the work goes on.
 	Why         string
-	IsUncertain bool // IsUncertain reports whether a condition that was not tried decides.
+	IsAllowed   bool // IsAllowed reports whether the draft allows the work on all its machines.
+	IsUncertain bool // IsUncertain reports whether a condition decides that was not tried, or is not always false.
 }
 
 // FindLoss returns the machines that judge allows under the version in force, and denies under the draft. Unless the
@@ -30,7 +34,7 @@ func (c *Change) FindLoss(judge func(*Roster) *Verdict, knowsArguments bool) Los
 	before := judge(c.old).Denied
 	compare := func(r *Roster) Loss {
 		after := judge(r)
-		return Loss{Machines: subtract(after.Denied, before), Why: after.Why}
+		return Loss{Machines: subtract(after.Denied, before), Why: after.Why, IsAllowed: after.Denied == nil}
 	}
 	if knowsArguments {
 		return compare(c.draft)

@@ -13,7 +13,9 @@ type Pending struct {
 	Name     string
 	Machines []string  // Machines is sorted, and has those on which the work is still to run.
 	At       time.Time // At is the time of its next start, or zero for now.
-	IsHidden bool      // IsHidden reports whether the caller may not read the work.
+	// Later has some of the further starts of a schedule.
+	Later    []time.Time
+	IsHidden bool // IsHidden reports whether the caller may not read the work.
 }
 
 // TryRoster returns what a roster would say of pending work.

@@ -3,7 +3,9 @@ package rosters
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -14,6 +16,7 @@ import (
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
+	"dominion/internal/phrase"
 	"dominion/internal/policy"
 	"dominion/internal/roster"
 	"dominion/target"
@@ -43,7 +46,7 @@ func (p Preview) PreviewRoster(
 	change := roster.NewChange(old.Roster, draft)
 	out := &apipb.PreviewRosterResponse{HasSubOverlords: len(k.Fleet.Subs()) > 0}
 	k.addStopped(ctx, out, change, roster.Schedule, p.Schedules.ListPending(ctx))
-	k.addStopped(ctx, out, change, roster.Rules, p.Rules.ListPending(ctx, k.listKnown()))
+	k.addStopped(ctx, out, change, roster.Rules, k.dropUnprotected(ctx, p.Rules.ListPending(ctx, k.listKnown())))
 	k.addStopped(ctx, out, change, roster.Order, k.Jobs.ListPending(ctx))
 	k.addStoppedRequests(ctx, out, change)
 	slices.SortFunc(out.Stopped, func(a, b *apipb.StoppedWork) int {
@@ -58,12 +61,55 @@ func knowsArguments(ctx context.Context, operator string) bool {
 	return c.Local || c.Name == operator
 }
 
+// dropUnprotected removes the machines that are known to have no roster from some rules. The overlord does not apply
+// the roster to rules, so those machines keep them.
+func (k *Keeper) dropUnprotected(ctx context.Context, list []judge.Pending) []judge.Pending {
+	if len(list) == 0 {
+		return nil
+	}
+	isOpen := make(map[string]bool)
+	for _, s := range k.Survey(ctx) {
+		names, _ := target.Unfold(s.Machines) // Survey has folded them.
+		for _, name := range names {
+			isOpen[name] = s.Digest == "" && s.Problem == "" && !s.IsUnknown
+		}
+	}
+	for i, p := range list {
+		list[i].Machines = slices.DeleteFunc(slices.Clone(p.Machines), func(name string) bool { return isOpen[name] })
+	}
+	return list
+}
+
+// findLoss tries several starts of a schedule if a window may decide, so that the time of the edit does not.
+func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p judge.Pending) (first roster.Loss) {
+	starts := []time.Time{p.At}
+	if change.ReadsTime() {
+		starts = append(starts, p.Later...)
+	}
+
+	var firstAt time.Time
+	goesOn := false
+	for _, at := range starts {
+		p.At = at
+		try := func(r *roster.Roster) *roster.Verdict { return k.judge.TryRoster(r, p) }
+		loss := change.FindLoss(try, knowsArguments(ctx, p.Work.Operator))
+		if first.Machines == nil {
+			first, firstAt = loss, at
+		}
+		goesOn = goesOn || loss.IsAllowed
+	}
+	if first.Machines != nil && goesOn && !first.IsUncertain {
+		first.IsUncertain = true
+		first.Why = fmt.Sprintf("some runs are denied, as that of %s: %s", phrase.StampOf(&firstAt), first.Why)
+	}
+	return first
+}
+
 func (k *Keeper) addStopped(
 	ctx context.Context, out *apipb.PreviewRosterResponse, change *roster.Change, kind string, list []judge.Pending,
 ) {
 	for _, p := range list {
-		try := func(r *roster.Roster) *roster.Verdict { return k.judge.TryRoster(r, p) }
-		loss := change.FindLoss(try, knowsArguments(ctx, p.Work.Operator))
+		loss := k.findLoss(ctx, change, p)
 		seen := caller.ViewOf(ctx).Select(policy.Names, loss.Machines)
 		switch {
 		case len(loss.Machines) == 0:
@@ -109,7 +155,7 @@ func (k *Keeper) tryRequest(stored *apipb.ApprovalRequest, r *roster.Roster) *ro
 	case err != nil:
 		return &roster.Verdict{Denied: whole, Why: call.DetailOf(err)}
 	case stored.State == roster.Approved && m.State != roster.Approved:
-		return &roster.Verdict{Denied: whole, Why: m.Detail}
+		return &roster.Verdict{Denied: whole, Why: "it would wait again, since " + m.Detail}
 	}
 	return new(roster.Verdict)
 }

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dominion/internal/overlord/judge"
@@ -16,9 +17,27 @@ func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
 		if e.State != active || e.work == nil {
 			continue
 		}
+		next := e.Next(time.Now())
 		list = append(list, judge.Pending{
-			Work: e.work, Name: e.Name, Machines: e.allowed, At: e.Next(time.Now()), IsHidden: !k.isVisible(ctx, e),
+			Work: e.work, Name: e.Name, Machines: e.allowed, At: next, Later: e.sampleSlots(next),
+			IsHidden: !k.isVisible(ctx, e),
 		})
 	}
 	return list
+}
+
+// sampleSlots returns slots after one, at growing distances. They meet the usual windows of hours, weekdays and dates.
+func (e *entry) sampleSlots(after time.Time) (slots []time.Time) {
+	const day = 24 * time.Hour
+	distances := []time.Duration{0, time.Minute, time.Hour}
+	for i := range time.Duration(7) {
+		distances = append(distances, (i+1)*3*time.Hour, (i+1)*day, (i+1)*50*day)
+	}
+	for _, d := range distances {
+		if slot := e.Next(after.Add(d)); !slot.IsZero() && !after.IsZero() {
+			slots = append(slots, slot)
+		}
+	}
+	slices.SortFunc(slots, time.Time.Compare)
+	return slices.CompactFunc(slots, time.Time.Equal)
 }
