@@ -54,6 +54,7 @@ type orderFlags struct {
 	comment  string
 	private  bool
 	at       string
+	askedAt  time.Time // askedAt is the time of --at in a dry run, which itself does not wait.
 
 	duringMaintenance bool
 }
@@ -94,7 +95,7 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 			return Usagef("--at %s: %v", f.at, err)
 		}
 		if f.dryRun {
-			o.At = time.Time{}
+			f.askedAt, o.At = o.At, time.Time{}
 		} else if !given("async") && !given("raw") && cmd.Name() != "fetch" { // these need a reader
 			f.async = true
 		}

@@ -31,7 +31,7 @@ type ordering struct {
 
 // newOrdering prepares the order of the command with this name.
 func (a *App) newOrdering(name string, how *orderFlags, r order.Request) *ordering {
-	r.Way, r.DryRun = how.way, how.dryRun
+	r.Way, r.DryRun, r.PreviewAt = how.way, how.dryRun, how.askedAt
 	v := &JobView{App: a, Name: name, Bar: a.Bar(), body: ui.ResultLines}
 	o := &ordering{request: r, sender: order.Sender{Face: v, Reconnect: a.Reconnect}, view: v, async: how.async}
 	v.decideStage = o.sender.DecideStage

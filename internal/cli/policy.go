@@ -14,6 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/order"
+	"dominion/internal/phrase"
 	"dominion/internal/policy"
 	"dominion/internal/roster"
 	"dominion/internal/ui"
@@ -63,6 +64,9 @@ func listPolicyRows(d document.Rights) (t ui.Table) {
 	for _, l := range d.Roster.Lines {
 		t = append(t, []string{fmt.Sprint("roster line ", l.Line), l.String()})
 	}
+	for _, r := range d.Roster.Rights {
+		t = append(t, []string{"right " + r.ID, r.Methods + " on " + r.Targets + ", until " + phrase.StampOf(&r.Until)})
+	}
 	if d.Roster.KeyProblem != "" {
 		t = append(t, []string{"ssh key", d.Roster.KeyProblem})
 	}
@@ -76,6 +80,11 @@ func addStanding(ctx context.Context, conn *client.Conn, d *document.Rights) err
 	if v != nil || err == nil && digest == roster.Hidden && d.Operator == conn.Login().Operator {
 		d.Roster = document.StandingOf(v, d.Operator)
 	}
+	if err != nil || v == nil || !v.Policy.HasApprovals() {
+		return err
+	}
+	rights, err := order.ListRights(ctx, conn)
+	d.Roster.AddRights(d.Operator, rights)
 	return err
 }
 
@@ -151,6 +160,9 @@ right overlord.policy.`,
 		req.Operator, req.Target, req.Method = words[0], words[1], strings.ToLower(words[2])
 		if at != "" {
 			t, err := parseMoment(at, time.Now(), 1)
+			if strings.HasPrefix(at, "+") {
+				t, err = parseAt(at, time.Now())
+			}
 			if err != nil {
 				return Usagef("--at: %v", err)
 			}

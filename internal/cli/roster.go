@@ -61,7 +61,11 @@ and the exit status is 3.`,
 		defer o.tellTooOld()
 		var barred string
 		err := o.follow(ctx, func(ctx context.Context) (out order.Outcome, err error) {
-			if barred, err = o.prepareAdoption(ctx); err != nil {
+			barred, err = o.prepareAdoption(ctx)
+			switch {
+			case err != nil && barred != "": // They were the only machines.
+				return out, QuietExit(ExitIncomplete)
+			case err != nil:
 				return out, err
 			}
 			return o.send(ctx)

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"dominion/client"
 	"dominion/internal/policy"
+	"dominion/internal/roster"
 )
 
 // Standing is what the roster says of one operator.
@@ -16,13 +18,22 @@ type Standing struct {
 	IsKeeper bool             `json:"keeper"`
 	Teams    []string         `json:"teams"`
 	Lines    []policy.Written `json:"lines"`
+	Rights   []Right          `json:"rights"`
 	// KeyProblem says why this computer cannot sign for her. Only whoami sets it.
 	KeyProblem string `json:"key_problem,omitempty"`
 }
 
+// Right is an approved right for a time.
+type Right struct {
+	ID      string    `json:"id"`
+	Methods string    `json:"methods"`
+	Targets string    `json:"targets"`
+	Until   time.Time `json:"until"`
+}
+
 // StandingOf describes an operator by a version, which is nil if it is hidden from her.
 func StandingOf(v *client.Roster, operator string) *Standing {
-	s := &Standing{Serial: v.Number(), Teams: []string{}, Lines: []policy.Written{}}
+	s := &Standing{Serial: v.Number(), Teams: []string{}, Lines: []policy.Written{}, Rights: []Right{}}
 	if v == nil || !v.Has(operator) {
 		return s
 	}
@@ -32,6 +43,15 @@ func StandingOf(v *client.Roster, operator string) *Standing {
 	s.Teams = append(s.Teams, slices.Sorted(slices.Values(who.Teams))...)
 	s.Lines = append(s.Lines, v.Policy.ListLinesOf(who)...)
 	return s
+}
+
+// AddRights adds those of some approved rights that belong to an operator.
+func (s *Standing) AddRights(operator string, rights []*roster.Evidence) {
+	for _, e := range rights {
+		if e.Author == operator {
+			s.Rights = append(s.Rights, Right{e.ID(), e.Methods, e.Targets, e.Until().UTC()})
+		}
+	}
 }
 
 // Summarize says in a few words what machines with the roster let the operator do.

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/phrase"
 	"dominion/internal/roster"
@@ -16,7 +15,7 @@ import (
 
 // NarrowAdoption excludes from an order of agent.adopt the machines that would hold up all others: those that have the
 // roster and would refuse or wait, and those on which it does not let this operator adopt. It describes the latter,
-// or returns "". If no machine remains, it returns an error.
+// or returns "". If no machine remains, the error is a NoMachineError.
 func (s *Sender) NarrowAdoption(ctx context.Context, r *Request, v *client.Roster) (barredText string, _ error) {
 	whole := *r
 	whole.Options.Sample, whole.Options.Limit = client.Sample{}, 0
@@ -42,7 +41,7 @@ func (s *Sender) NarrowAdoption(ctx context.Context, r *Request, v *client.Roste
 	case len(skipped) == 0:
 		return "", nil
 	case isEmpty && barred != nil:
-		return "", call.Errorf(call.Denied, "%s", barredText)
+		return barredText, NoMachineError("no machine is left")
 	case isEmpty:
 		return "", NoMachineError("no machine is left, because the roster is already on " + phrase.FoldedNames(done))
 	case done != nil:

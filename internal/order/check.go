@@ -42,7 +42,7 @@ func checkOwnOrder(
 		req.AtMs = at.UnixMilli()
 	}
 
-	// An old overlord has no such question, and a limited login may not ask it. The roster's answer still counts.
+	// A released overlord lacks this question, or refuses it to a limited login. The roster's answer still counts.
 	answer := &apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{{Machines: req.Target, Allowed: true}}}
 	if resp, err := conn.Access.CheckPolicy(ctx, connect.NewRequest(req)); err == nil {
 		answer = resp.Msg
@@ -69,6 +69,13 @@ func addRoster(
 		return check, err
 	}
 	check.Notes = slices.DeleteFunc(check.Notes, func(note string) bool { return note == roster.NoteUnchecked })
+	if operator == self {
+		if err := conn.CheckPersonalKey(ctx); err != nil {
+			rulings = []roster.Ruling{{
+				Answer: roster.AnswerDenied, Machines: check.ListMachines(), Reason: call.DetailOf(err), StopsOrder: true,
+			}}
+		}
+	}
 	check.Divide(rulings)
 	return check, nil
 }
@@ -88,7 +95,7 @@ func forecastCall(
 	}
 
 	if v.ListGuarded(roster.Order, operator, work) != nil {
-		rights, err := listRights(ctx, conn)
+		rights, err := ListRights(ctx, conn)
 		if err != nil {
 			return nil, err
 		}
@@ -115,8 +122,8 @@ func describeCall(
 	return work
 }
 
-// listRights returns the approved rights for a time that this operator may read.
-func listRights(ctx context.Context, conn *client.Conn) (rights []*roster.Evidence, _ error) {
+// ListRights returns the approved rights for a time that this operator may read.
+func ListRights(ctx context.Context, conn *client.Conn) (rights []*roster.Evidence, _ error) {
 	resp, err := conn.Rosters.ListRequests(ctx, connect.NewRequest(new(apipb.ListRequestsRequest)))
 	if err != nil {
 		return nil, err

@@ -79,7 +79,7 @@ func (r *Request) explainNoMatch(err error) error {
 
 // preview checks the arguments and the rights, and lists the machines that an order would reach.
 func (s *Sender) preview(
-	ctx context.Context, c *client.Client, schema module.Schema, args []byte, opt client.Options,
+	ctx context.Context, c *client.Client, schema module.Schema, args []byte, request Request,
 ) (*document.Preview, error) {
 	if err := s.Conn.Validate(ctx, schema.Name, args); err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (s *Sender) preview(
 		Maintenance: document.MaintenanceOf(r.Maintenance),
 	}
 	if d.Count > 0 {
-		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, args, r.Names, opt.At)
+		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, args, r.Names, request.PreviewAt)
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +104,7 @@ func (s *Sender) preview(
 			return v.Answer == roster.AnswerAllowed
 		})
 	}
-	if opt.Delegate {
+	if request.Options.Delegate {
 		ways, err := c.Routes(ctx, r.Names)
 		if err != nil {
 			return nil, err

@@ -39,6 +39,8 @@ type Request struct {
 	Way            Way
 	// DryRun asks the method to change nothing. If the method has no dry run, nothing is sent.
 	DryRun bool
+	// PreviewAt is the time for which a preview checks the rights. Zero means now.
+	PreviewAt time.Time
 	// SkipHints is for an order that is not meant for machines below sub-overlords.
 	SkipHints bool
 	// Arguments returns the method's arguments as a JSON object, once its schema is known.
@@ -87,7 +89,7 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	out := Outcome{Request: r}
 	if r.DryRun {
 		if !HasDryRun(schema) {
-			out.Preview, err = s.preview(ctx, c, schema, args, r.Options)
+			out.Preview, err = s.preview(ctx, c, schema, args, r)
 			return out, r.explainNoMatch(err)
 		}
 		if args, err = withDryRun(args); err != nil {

@@ -3,8 +3,10 @@
 package systemtest_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/fleettest/program"
 	"dominion/internal/roster"
@@ -76,6 +78,7 @@ func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {
 	s.alice.do("policy check alice db1 command.run").prints("with the right")
 	s.alice.do("run db1 -- true")
 	s.alice.do("whoami").prints("version 1 has alice as a keeper, in ops", "approvals: 1, approvers: ops").
+		prints("command.run on db1, until").
 		lacks("ssh key")
 	s.root.do("policy check safe db1 command.run").prints("emergency")
 
@@ -91,6 +94,11 @@ func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {
 	newcomer.run("policy", "check", "dora", "db1", "test.ping").exits(3).prints("dora is not in it")
 	s.shell("rm home-bob/.ssh/id_bob")
 	s.bob.do("whoami").prints("ssh key", "run ssh-add")
+	s.bob.run("call", "db1", "test.ping", "--dry-run").exits(3).prints("run ssh-add")
+	s.alice.run("roster", "status", "--strict").exits(3).prints("only some machines")
+	s.root.do("operator remove ci")
+	s.root.run("policy", "check", "ci", "db1", "test.ping").exits(3).prints("the login of ci was revoked")
+	s.root.do("roster status").prints("the operator ci was removed")
 }
 
 func TestFleetOneUncoveredMachineDoesNotHoldUpAnAdoption(t *testing.T) {
@@ -104,7 +112,7 @@ func TestFleetOneUncoveredMachineDoesNotHoldUpAnAdoption(t *testing.T) {
 
 	s.alice.run("roster", "adopt", "*").exits(3).tells("already there: db1\n", ": cache1 did not get the roster")
 	s.awaitProtection(map[string]string{"protected": "db1,web[1,2]", "unprotected": "cache1"})
-	s.alice.run("roster", "adopt", "cache1").exits(1).tells("dominion roster edit")
+	s.alice.run("roster", "adopt", "cache1").exits(3).tells("dominion roster edit")
 	s.alice.run("roster", "adopt", "db1").exits(4).tells("already on db1")
 }
 
@@ -115,8 +123,10 @@ func TestFleetEditNamesTheWorkThatItStops(t *testing.T) {
 	s := newRosterSite(t, lines)
 	s.alice.do("schedule set backup db1 --every 300d -- echo secret")
 	s.alice.do("schedule set other web1 --every 300d -- true")
+	s.startConfigured("open1") // It has no roster, and so keeps the rules.
+	s.await(3)
 	s.alice.do("rule set * full --when false")
-	job := s.alice.do("run * --at +30m -- true").word()
+	job := s.alice.do("run db1,web1 --at +30m -- true").word()
 	request := s.alice.do("request vault command.run --for 1h --async -o json").readKey("id")
 	edit := func(u *user, policy string) *command {
 		return u.run("roster", "edit", "--dry-run", "--file", s.writeDraft("policy", "["+policy+"]")).exits(0)
@@ -124,7 +134,7 @@ func TestFleetEditNamesTheWorkThatItStops(t *testing.T) {
 
 	guarded := "{teams: ops, methods: '*', targets: 'web*'}, {teams: ops, methods: '*', targets: db1, approvals: 1}"
 	stops := []string{
-		"stops the schedule backup of alice on db1: for command.", "stops the rules for * of alice on db1",
+		"stops the schedule backup of alice on db1: for command.", "stops the rules for * of alice on db1:",
 		"stops the job " + job + " of alice on db1", "stops the request " + request + " of alice",
 	}
 	draft := s.writeDraft("policy", "["+guarded+"]")
@@ -172,6 +182,67 @@ func TestFleetOrderThatFallsBackOnAnEmergencyLineRaisesItsEvent(t *testing.T) {
 	s.until("the event is open", func() bool {
 		return strings.Contains(s.root.do("events --open -o json").out.String(), "on db1; job "+job)
 	})
+}
+
+// setWindow returns a policy whose only line has a condition on the time, such as "now <", and an hour from now.
+func setWindow(comparison string) string {
+	return "[{operators: '*', methods: '*', targets: '*', when: '" + comparison + ` timestamp("` +
+		time.Now().Add(time.Hour).UTC().Format(time.RFC3339) + `")'}]`
+}
+
+func TestFleetWindowIsJudgedForTheTimeOfTheWork(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, openLine)
+	s.alice.do("schedule set often db1 --every 20m -- true")
+	for _, comparison := range []string{"now <", "now >"} {
+		s.alice.do("roster edit --dry-run --file "+s.writeDraft("policy", setWindow(comparison))).
+			tells("may stop the schedule often", "some runs are denied")
+	}
+
+	s.publish(rt.Next(s.version, "policy", setWindow("now <")))
+	s.alice.do("run db1 --dry-run -- true").prints("would call")
+	s.alice.run("run", "db1", "--at", "+2h", "--dry-run", "--", "true").exits(3).prints("only when now <")
+	s.alice.run("policy", "check", "alice", "db1", "command.run", "--at", "+2h").exits(3)
+	s.alice.run("run", "db1", "--at", "+2h", "--", "true").exits(1).tells("only when now <")
+}
+
+func TestFleetKeepersDoNotSplitARosterThatTheOverlordHasLost(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, openLine)
+	lost := s.publish(rt.Next(s.version, "exempt", "lost"))
+	s.alice.do("call * test.ping")
+	s.root.do("roster forget --yes")
+	s.publish(s.version) // That is what a restore leaves.
+
+	const refusal = "version 2 (%s) is in force on db1,web1, but the overlord lacks it"
+	draft, want := s.writeDraft("exempt", "other"), fmt.Sprintf(refusal, roster.Shorten(lost.Digest))
+	s.bob.run("roster", "edit", "--file", draft).exits(1).tells(want, "dominion roster publish")
+	s.bob.run("policy", "check", "bob", "db1", "test.ping").exits(3).prints("unknown", "which the overlord lacks")
+	digest := s.bob.do("roster edit --force -o json --file " + draft).readKey("digest")
+	sign := []string{"roster", "sign", "--yes", "--key", rt.WriteKey(s.dir, "safe"), digest}
+	s.bob.run(sign...).exits(1).tells(want)
+
+	// Once it is split, the machines are not merely behind. The manual's way out works.
+	s.bob.run(append(sign, "--force")...).exits(0)
+	s.publish(rt.Next(rt.Next(s.version, "exempt", "other"), "exempt", "third"))
+	s.awaitProtection(map[string]string{"faulty": "db1,web1"})
+	s.bob.run("call", "db1", "test.ping", "--dry-run").exits(3).prints("denied")
+	s.root.do("roster forget --yes")
+	s.setPolicy("- {operators: '*', methods: '*,overlord.roster', targets: '*'}")
+	s.alice.do("roster publish")
+	s.bob.do("roster forget --yes")
+	s.bob.do("call * test.ping")
+}
+
+func TestFleetMachineOfAnEarlierRosterHoldsUpNoEdit(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, openLine)
+	s.root.do("roster forget --yes")
+	s.bob.do("roster forget --yes")
+	s.version = s.publish(rt.First(s.pin, openLine, "carol"))
+	s.bob.do("roster status").prints("another roster", "only root on the machine")
+	s.bob.run("policy", "check", "bob", "db1", "test.ping").exits(3).prints("denied", "another roster")
+	s.bob.do("roster edit --file " + s.writeDraft("exempt", "a")).prints("needs 1 more")
 }
 
 func TestFleetEditSaysThatAReleasedOverlordCannotListTheWork(t *testing.T) {

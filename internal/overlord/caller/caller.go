@@ -67,7 +67,8 @@ func (c Caller) MayUse(path string) error {
 	case "FleetService/Status", "FleetService/Resolve", "FleetService/Modules", "FleetService/Call", "FleetService/RollOut", "FleetService/Steer",
 		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator",
 		"WatcherService/Heartbeat", "AccessService/ShowPolicy", "RosterService/ReadRoster", "RosterService/RosterStates",
-		"RosterService/AskApproval", "RosterService/ListRequests", "RosterService/AnswerRequest":
+		"RosterService/AskApproval", "RosterService/ListRequests", "RosterService/AnswerRequest",
+		"AccessService/CheckPolicy":
 		return nil
 	}
 	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript || method == upgrade.MethodUpgrade) {

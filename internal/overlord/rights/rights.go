@@ -13,6 +13,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/enrol"
 	"dominion/internal/input"
 	"dominion/internal/label"
 	"dominion/internal/overlord/access"
@@ -114,6 +115,10 @@ func (a API) CheckPolicy(
 			return a.Storage.Labels.Of(machine)
 		})
 	}
+	if why := a.describeRevoked(ctx, who.Name); why != "" {
+		denial := &apipb.PolicyVerdict{Machines: target.Fold(slices.DeleteFunc(machines, isAnywhere)), Reason: why}
+		return connect.NewResponse(&apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{denial}}), nil
+	}
 	d := p.Decide(request, policy.Call{Method: m.Method, Args: m.Args}, machines)
 	out := &apipb.CheckPolicyResponse{Notes: a.listNotes(ctx, p, machines)}
 	if p == nil && d.Denied == nil {
@@ -136,6 +141,22 @@ func (a API) CheckPolicy(
 		out.Verdicts[0].Machines = ""
 	}
 	return connect.NewResponse(out), nil
+}
+
+func isAnywhere(machine string) bool { return machine == policy.Anywhere }
+
+// describeRevoked returns "" unless an operator has lost her last login by a revocation. A name that never had a login
+// is only a question about the policy.
+func (a API) describeRevoked(ctx context.Context, name string) string {
+	if name == caller.From(ctx).Name {
+		return ""
+	}
+	certs, _ := a.db().CertsOf(ctx, string(pki.Operator), name) // findSubject has just read them.
+	isLive := func(c enrol.Cert) bool { return c.Live(time.Now()) }
+	if len(certs) == 0 || certs[0].Revoked.IsZero() || slices.ContainsFunc(certs, isLive) {
+		return ""
+	}
+	return "the login of " + name + " was revoked"
 }
 
 func describeDenial(p *policy.Policy, who policy.Subject, d policy.Decision) *apipb.PolicyVerdict {
