@@ -139,7 +139,8 @@ func ShortTarget(s string) string {
 }
 
 func (a *App) jobShowCmd() *cobra.Command {
-	return &cobra.Command{
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
 		Use: "show ID", Short: "Show everything about a job",
 		Example: `  # Show a job, and what to do next
   dominion job show 0c52a1`,
@@ -153,7 +154,7 @@ func (a *App) jobShowCmd() *cobra.Command {
 			if a.Output != OutText {
 				return a.Document(document.JobDetailOf(&info))
 			}
-			if err := a.Write([]byte(a.FormatPairs(jobTable(&info)))); err != nil {
+			if err := a.Write([]byte(a.FormatPairs(jobTable(cmd, &info)))); err != nil {
 				return err
 			}
 			if names, _ := order.MayStillRun(ctx, conn, &info); len(names) > 0 { // The job itself has been shown.
@@ -163,9 +164,10 @@ func (a *App) jobShowCmd() *cobra.Command {
 			return nil
 		}),
 	}
+	return cmd
 }
 
-func jobTable(i *client.JobInfo) ui.Table {
+func jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	d := document.JobDetailOf(i)
 	t := ui.Table{{"job", d.Job}}
 	add := func(name, value string) {
@@ -210,19 +212,9 @@ func jobTable(i *client.JobInfo) ui.Table {
 		add("outputs", "removed to free space, or by audit redact")
 	}
 	add("audit record", fmt.Sprint(i.Record))
-	switch {
-	case !strings.Contains(d.Next, " rerun ") || i.Bare:
-		add("next", d.Next)
-	case transferCommands[i.Method] != "":
-		add("next", transferCommands[i.Method]+i.ID.String())
-	case i.Method == client.MethodSteps:
-		add("next", d.Next+" --steps FILE")
-	case i.Method == "command.shell":
-		add("next", d.Next+" --shell -- COMMAND")
-	case strings.HasPrefix(i.Method, "command."):
-		add("next", d.Next+" -- COMMAND")
-	default:
-		add("next", d.Next+" ARGUMENTS")
+	if strings.Contains(d.Next, " rerun ") {
+		d.Next = newRerunHint(cmd, i).String()
 	}
+	add("next", d.Next)
 	return t
 }

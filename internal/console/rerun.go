@@ -82,7 +82,8 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		"target": {target.Fold(names)}, "method": {info.Method}, "comment": {info.Comment},
 		"timeout": {phrase.Duration(info.Timeout)}, "way": {map[bool]string{true: "map", false: "direct"}[info.Delegate]},
 	}
-	if info.Line == info.Method+" (private)" {
+	earlier := order.TermsOf(&info)
+	if earlier.Private {
 		form.Set("private", "on")
 	}
 	if info.Rollout != nil {
@@ -98,8 +99,14 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		told.Tell("Every machine has answered that job.")
 	case len(lacking) > 0:
 		told.Tell("The console keeps no secret. Fill in again: %s.", strings.Join(lacking, ", "))
-	case !known && !info.Bare:
-		told.Tell("A job keeps no arguments. Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
+	case !known && !earlier.IsComplete:
+		told.Tell("That job does not tell all its arguments, such as a user, nor whether it was a dry run. "+
+			"Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
+	case !known && len(earlier.Arguments) > 0:
+		told.Tell("A job keeps no arguments. Fill them in as in the earlier order: %s", info.Line)
+	}
+	if earlier.DryRun {
+		told.Tell("That job was a dry run. \"Dry run\" repeats it; \"Send the order\" makes the changes.")
 	}
 	running, err := order.MayStillRun(ctx, c.conn, &info)
 	if len(running) > 0 {

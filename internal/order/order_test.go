@@ -209,7 +209,7 @@ func rerunReachesRefusedStage(b bench) {
 	})
 	checkStatuses(b.T, doc, "m01 answered", "m02 skipped")
 	out, err = b.sender.Rerun(b.Context(), doc.Job, newRequest("", "", map[string]any{}),
-		func(*client.JobInfo) error { return nil })
+		order.RerunOptions{Check: func(*client.JobInfo) error { return nil }})
 	if err != nil {
 		b.Fatal(err)
 	}
