@@ -1,11 +1,16 @@
 package console
 
 import (
+	"context"
 	"net/url"
+	"path"
+	"strings"
 	"testing"
 	"time"
 
 	"dominion/call"
+	"dominion/client"
+	"dominion/internal/fleettest"
 )
 
 func TestStagesOfAJobFillOnlyTheirOwnFields(t *testing.T) {
@@ -23,5 +28,21 @@ func TestRememberedArgumentsKeepTheirMethod(t *testing.T) {
 	form := url.Values{"method": {"file.remove"}}
 	if sent.fillIn(job, form); form.Get("method") != "file.stat" {
 		t.Errorf("the rerun has the method %s of the overlord's record; want file.stat", form.Get("method"))
+	}
+}
+
+func TestRerunOfADryRunSaysSo(t *testing.T) {
+	t.Parallel()
+	f := fleettest.New(t, 1)
+	v := startConsole(t, Options{Conn: f.Conn, Confirm: func(context.Context, Question) error { return nil }})
+	const form = "target=m01&method=file.write&arg.content=x&seen=1&do=dry-run&arg.path="
+	v.post("/order", form+path.Join(t.TempDir(), "no/f"))
+	jobs, err := f.Conn.Jobs(t.Context(), client.JobFilter{Limit: 1})
+	if err != nil || len(jobs) != 1 {
+		t.Fatalf("the jobs are %v, %v", jobs, err)
+	}
+	v.await("/jobs/"+jobs[0].ID.String(), "Run again")
+	if _, page := v.get("/order?rerun=" + jobs[0].ID.String()); !strings.Contains(page, "That job was a dry run") {
+		t.Errorf("the page does not say that the job was a dry run:\n%s", page)
 	}
 }

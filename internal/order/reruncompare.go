@@ -49,29 +49,40 @@ func (p *repetition) compareArguments(ctx context.Context, r *Request) error {
 		return err
 	}
 	r.Arguments = func(module.Schema) ([]byte, error) { return args, nil } // Standard input can be read only once.
-	var given map[string]any
-	if err := json.Unmarshal(args, &given); err != nil {
-		return call.Errorf(call.Invalid, "the arguments are not a JSON object: %v", err)
-	}
-
-	e := &MissingError{Job: p.job.ID, Method: r.Method, Given: readTerms(r.Method, schema.Line(nil, args))}
-	e.Missing = p.earlier.findMissing(schema, given)
-	for _, f := range schema.Fields {
-		isDecided := f.Name == dryRunField && (r.DryRun || p.opt.ForReal)
-		mayLack := given[f.Name] == nil || strings.HasPrefix(f.Type, "map[")
-		if !p.earlier.IsComplete && mayLack && !isDecided {
-			e.Unknown = append(e.Unknown, f.Name)
+	if !p.opt.AsGiven {
+		if err := CheckRepeats(p.job, schema, args, r.DryRun || p.opt.ForReal); err != nil {
+			return err
 		}
 	}
-	if len(e.Missing)+len(e.Unknown) > 0 && !p.opt.AsGiven {
-		return e
-	}
 
-	if given[dryRunField] == nil {
+	var given map[string]any
+	if json.Unmarshal(args, &given) != nil || given[dryRunField] == nil {
 		p.keepDryRun(r)
 	}
 	if dropDryRun(schema.Line(nil, args)) != dropDryRun(p.job.Line) {
 		p.tellEarlier()
+	}
+	return nil
+}
+
+// CheckRepeats returns a *MissingError if args lack arguments of a job, or may lack some. decidesDryRun says that the
+// operator has chosen for or against a dry run.
+func CheckRepeats(job *client.JobInfo, schema module.Schema, args []byte, decidesDryRun bool) error {
+	var given map[string]any
+	if err := json.Unmarshal(args, &given); err != nil {
+		return call.Errorf(call.Invalid, "the arguments are not a JSON object: %v", err)
+	}
+	earlier := TermsOf(job)
+	e := &MissingError{Job: job.ID, Method: schema.Name, Given: readTerms(schema.Name, schema.Line(nil, args))}
+	e.Missing = earlier.findMissing(schema, given)
+	for _, f := range schema.Fields {
+		mayLack := given[f.Name] == nil || strings.HasPrefix(f.Type, "map[")
+		if !earlier.IsComplete && mayLack && (f.Name != dryRunField || !decidesDryRun) {
+			e.Unknown = append(e.Unknown, f.Name)
+		}
+	}
+	if len(e.Missing)+len(e.Unknown) > 0 {
+		return e
 	}
 	return nil
 }
