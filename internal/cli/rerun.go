@@ -203,7 +203,8 @@ func (r *rerun) refusePlaceholders() error {
 	}
 	for _, word := range named {
 		if name, found := strings.CutSuffix(word, "="+valuePlaceholder); found && !r.terms.AsGiven {
-			return Usagef("write the value of %s in place of %s; if that is the value, add --as-given", name, valuePlaceholder)
+			const text = "write the value of %s in place of %s; if that is the value, add --as-given"
+			return Usagef(text, name, valuePlaceholder)
 		}
 	}
 	return nil

@@ -104,7 +104,8 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 		}
 		return nil
 	case err != nil:
-		return call.Errorf(call.Invalid, "the stages of job %s cannot be read; give them again, or add --no-stages", p.job.ID)
+		const text = "the stages of job %s cannot be read; give them again, or add --no-stages"
+		return call.Errorf(call.Invalid, text, p.job.ID)
 	case o.Wait > 0:
 		return call.Errorf(call.Invalid, "job %s had stages, which exclude --wait-for; leave that out, "+
 			"or add --no-stages to order all machines at once", p.job.ID)

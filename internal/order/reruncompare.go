@@ -126,8 +126,8 @@ func (p *repetition) compareSteps(ctx context.Context, r *Request) error {
 		if at >= 0 {
 			p.earlier.DryRun = steps.ParseResult(groups[at].Output).DryRun
 		} else if !p.opt.AsGiven {
-			const text = "job %s does not tell whether it was a dry run; nothing was sent; add --dry-run or --dry-run=false"
-			return call.Errorf(call.Invalid, text, p.job.ID)
+			return call.Errorf(call.Invalid, "job %s does not tell whether it was a dry run; nothing was sent; "+
+				"add --dry-run or --dry-run=false", p.job.ID)
 		}
 	}
 	p.keepDryRun(r)
