@@ -128,6 +128,9 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	} else if r.pulse.status.GetDelegate() {
 		flags = append(flags, "--delegate=false")
 	}
+	if argsErr == nil {
+		argsErr = c.checkRerun(ctx, d, args)
+	}
 	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d), argsErr); err != nil {
 		d.Problem = ui.Shorten(describeError(err), 1500)
 	}

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -79,7 +80,7 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		return nil, nil, err
 	}
 	form := url.Values{
-		"target": {target.Fold(names)}, "method": {info.Method}, "comment": {info.Comment},
+		"target": {target.Fold(names)}, "method": {info.Method}, "comment": {info.Comment}, "rerun": {info.ID.String()},
 		"timeout": {phrase.Duration(info.Timeout)}, "way": {map[bool]string{true: "map", false: "direct"}[info.Delegate]},
 	}
 	earlier := order.TermsOf(&info)
@@ -113,4 +114,19 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		told.Tell("The first run may still go on on %s.", phrase.FoldedNames(running))
 	}
 	return form, told, err
+}
+
+// checkRerun refuses the form of a rerun if it lacks arguments of its job. The buttons decide about a dry run.
+func (c *Console) checkRerun(ctx context.Context, d *draft, args []byte) error {
+	if !d.Form.Has("rerun") || d.Form.Has("as-given") {
+		return nil
+	}
+	info, err := c.conn.FindJob(ctx, d.Form.Get("rerun"))
+	if err != nil {
+		return err
+	}
+	if err := order.CheckRepeats(&info, d.Schema, args, true); err != nil {
+		return fmt.Errorf("%w; fill that in, or tick \"Send these arguments even if the job had more\"", err)
+	}
+	return nil
 }

@@ -46,3 +46,24 @@ func TestRerunOfADryRunSaysSo(t *testing.T) {
 		t.Errorf("the page does not say that the job was a dry run:\n%s", page)
 	}
 }
+
+func TestRerunWithoutAnArgumentIsRefused(t *testing.T) {
+	t.Parallel()
+	confirm := func(context.Context, Question) error { return nil }
+	v := startConsole(t, Options{Conn: fleettest.New(t, 1).Conn, Confirm: confirm})
+	const form = "target=m01&method=command.shell&arg.script=false&seen=1&do=send"
+	job, _ := v.post("/order", form+"&arg.dir=/usr")
+	v.await(job, "Run again")
+	if _, page := v.get("/order?rerun=" + path.Base(job)); !strings.Contains(page, `name="rerun" value="`+path.Base(job)) {
+		t.Errorf("the form does not name its job:\n%s", page)
+	}
+	again := form + "&rerun=" + path.Base(job)
+	if next, body := v.post("/order", again); next != "" || !strings.Contains(body, "also had dir") {
+		t.Errorf("without the directory, the rerun leads to %q: %s", next, body)
+	}
+	for _, more := range []string{"&arg.dir=/tmp", "&as-given=on"} {
+		if next, body := v.post("/order", again+more); next == "" {
+			t.Errorf("with %s, the rerun gives %s", more, body)
+		}
+	}
+}
