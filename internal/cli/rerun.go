@@ -32,7 +32,8 @@ A closed job keeps its arguments only as masked text, which job show prints.
 Give them again as for call, or give the flags of a run and its command after
 --. You may change a value. If an argument of the job is missing, nothing is
 sent, and the error has the whole command. --as-given skips that comparison.
-You need it for a private or redacted job, whose arguments are unknown.
+The arguments of a private or redacted job are unknown, so on a terminal you
+need that flag for it, and a script gets a warning.
 
 The new order keeps the job's stages, dry run, timeout and privacy. Stages that
 you give replace all of the job's, and --dry-run=false carries out a dry run.
@@ -67,7 +68,7 @@ then shows the steps that it leaves out, and asks.`,
 		if timeout == 0 && cmd.Flags().Changed("timeout") {
 			opt.Timeout = -1
 		}
-		r.cmd, r.terms.Check = cmd, r.check
+		r.cmd, r.terms.Check, r.terms.IsScript = cmd, r.check, !a.InTerm
 		r.terms.ForReal = !how.dryRun && cmd.Flags().Changed("dry-run")
 		if r.terms.NoStages && opt.Rollout.On() {
 			return Usagef("--no-stages and the flags for stages exclude each other")

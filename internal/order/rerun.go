@@ -18,6 +18,8 @@ type RerunOptions struct {
 	Check func(*client.JobInfo) error
 	// AsGiven accepts arguments that lack some of the job's, or that cannot be compared with them.
 	AsGiven bool
+	// IsScript only warns if the job does not tell its arguments. A released script that gives them all must work on.
+	IsScript bool
 	// NoStages leaves out the job's stages.
 	NoStages bool
 	// ForReal carries out a job that was a dry run.

@@ -50,7 +50,10 @@ func (p *repetition) compareArguments(ctx context.Context, r *Request) error {
 	}
 	r.Arguments = func(module.Schema) ([]byte, error) { return args, nil } // Standard input can be read only once.
 	if !p.opt.AsGiven {
-		if err := CheckRepeats(p.job, schema, args, r.DryRun || p.opt.ForReal); err != nil {
+		err := CheckRepeats(p.job, schema, args, r.DryRun || p.opt.ForReal)
+		if e, ok := errors.AsType[*MissingError](err); ok && len(e.Missing) == 0 && p.opt.IsScript {
+			p.Face.Tell("warning: %v; if you have given all that it had, add --as-given", e)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -123,9 +126,13 @@ func (p *repetition) compareSteps(ctx context.Context, r *Request) error {
 			return err
 		}
 		at := slices.IndexFunc(groups, func(g *client.Group) bool { return len(steps.ParseResult(g.Output).Steps) > 0 })
-		if at >= 0 {
+		switch {
+		case at >= 0:
 			p.earlier.DryRun = steps.ParseResult(groups[at].Output).DryRun
-		} else if !p.opt.AsGiven {
+		case p.opt.AsGiven:
+		case p.opt.IsScript:
+			p.Face.Tell("warning: job %s does not tell whether it was a dry run; add --dry-run or --dry-run=false", p.job.ID)
+		default:
 			return call.Errorf(call.Invalid, "job %s does not tell whether it was a dry run; nothing was sent; "+
 				"add --dry-run or --dry-run=false", p.job.ID)
 		}

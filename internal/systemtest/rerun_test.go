@@ -15,7 +15,7 @@ func TestFleetRerunLosesNoArgumentAtAReleasedOverlord(t *testing.T) {
 		s := startSite(t, program.Release(t, commit), 1)
 		s.root.binary = program.Today(t)
 		job := s.root.try("run m01 -o json --dir /usr -- false").exits(3).readKey("job")
-		s.root.try("job rerun "+job+" -- pwd").exits(2).tells(" dir", "nothing was sent")
+		s.root.onTerminal("job", "rerun", job, "--", "pwd").shows(" dir").shows("nothing was sent").exits(2)
 		again := "job rerun " + job + " --dir /usr"
 		if commit == program.Releases(t)[0] {
 			again += " --as-given"
@@ -33,7 +33,7 @@ func TestFleetRerunWithARosterShowsWhatItKeeps(t *testing.T) {
 		tells("with the stages of the overlord's record: --batch 1", "stage 2 of 2")
 
 	s.root.do("audit redact " + job)
-	s.alice.try("job rerun " + job + " -- pwd").exits(2).tells("does not tell all its arguments")
+	s.alice.onTerminal("job", "rerun", job, "--", "pwd").shows("does not tell all its arguments").exits(2)
 
 	job = s.alice.try("call * file.write -o json --batch 1 --dry-run content=x path=" + s.dir + "/no/f").
 		exits(3).readKey("job")
