@@ -83,6 +83,7 @@ func (r *Roster) decideWith(e *Evidence, w Work, approvers []string) *Verdict {
 			denied, v.IsEmergency = left, v.IsEmergency || len(left) < len(denied)
 		}
 		if denied != nil {
+			v.Why = cmp.Or(v.Why, describeExpiry(right, c.Method, w.At, denied))
 			r.explain(v, p, w.Request, c, denied)
 		}
 		if denied != nil && c.Method == methodRename {
@@ -91,6 +92,16 @@ func (r *Roster) decideWith(e *Evidence, w Work, approvers []string) *Verdict {
 		v.Denied = sortOnce(append(v.Denied, denied...))
 	}
 	return v
+}
+
+// describeExpiry returns "" unless a right for a denied call has expired by a time. right may be nil.
+func describeExpiry(right *Evidence, method string, at time.Time, denied []string) string {
+	if right == nil || at.Before(right.Until()) || !right.methods.Match(method) ||
+		!slices.ContainsFunc(denied, right.targets.Matches) {
+		return ""
+	}
+	return fmt.Sprintf("the right %s for %s has expired (%s); to ask for a new one, see: dominion request --help",
+		right.ID(), method, right.Until().UTC().Format(time.RFC3339))
 }
 
 // explain adds to a verdict what a denied call lacks.
