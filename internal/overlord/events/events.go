@@ -49,7 +49,7 @@ type Keeper struct {
 	targets                *targets.Resolver
 	hooksFailed, hooksLate prometheus.Counter
 
-	raised map[string]problems // The open events of notices belong to the caller of RaiseNotices.
+	raised map[string]*raisedNotice // The open events of notices belong to the caller of RaiseNotices.
 
 	holds     atomic.Bool          // The store may have held events.
 	raisedFor *storage.Maintenance // RaiseHeld has last seen these periods.
