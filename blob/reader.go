@@ -76,7 +76,13 @@ func (r *Reader) Read(p []byte) (int, error) {
 }
 
 // ReadAt implements io.ReaderAt. Call it only after Whole has succeeded.
-func (r *Reader) ReadAt(p []byte, offset int64) (int, error) { return r.file.ReadAt(p, offset) }
+func (r *Reader) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := r.file.ReadAt(p, offset)
+	if errors.Is(err, io.EOF) && offset+int64(n) < r.size { // truncated from outside
+		r.s.dropDamaged(r.f)
+	}
+	return n, err
+}
 
 // most limits the bytes of one Read.
 const most = 1 << 30

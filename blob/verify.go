@@ -38,6 +38,20 @@ func (s *Store) DropIfDamaged(ctx context.Context, d Digest) error {
 	return nil
 }
 
+// DropIfResized forgets a whole file that something else has removed, shortened or extended. It reads no content.
+func (s *Store) DropIfResized(d Digest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.files[d]
+	if s.closed || f == nil || !f.whole || f.flight != nil {
+		return
+	}
+	if info, err := s.root.Stat(f.name()); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.size {
+		s.opt.Log.Warn("damaged blob removed", "blob", d.String())
+		s.drop(f)
+	}
+}
+
 // dropDamaged removes a file, unless its download is still running or another file has replaced it.
 func (s *Store) dropDamaged(f *file) {
 	s.mu.Lock()

@@ -81,7 +81,8 @@ func (c *Conn) fetchRequestFile(ctx context.Context, id string, d blob.Digest, s
 		ask.Offset += int64(len(resp.Msg.Data))
 	}
 	if ask.Offset != size || blob.Digest(sum.Sum(nil)) != d {
-		return call.Errorf(call.Denied, "the overlord's file is not the signed one, %s", d)
+		return call.Errorf(call.Denied, "the overlord's file is not the signed one, %s; "+
+			"if its disk has damaged it, the author repeats the command, which replaces it", d)
 	}
 	return nil
 }

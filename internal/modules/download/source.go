@@ -30,6 +30,8 @@ const bufferSize = 128 << 10
 // ErrMismatch is wrapped by the error for bytes that do not have their digest.
 var ErrMismatch = errors.New("the received bytes do not match")
 
+const mismatchHint = "repeat the command, which replaces a damaged file on the overlord"
+
 // TransferError is a failure of the overlord or of the connection to it. The next file would fail too.
 type TransferError struct{ error }
 
@@ -68,7 +70,7 @@ func (s *Source) ReadManifest(ctx context.Context, digest string, size int64) (*
 	}
 	text, err := s.ReadAll(ctx, d, size)
 	if errors.Is(err, ErrMismatch) {
-		return nil, call.Errorf(call.Failed, "the received manifest does not match %s", d)
+		return nil, call.Errorf(call.Failed, "the received manifest does not match %s; %s", d, mismatchHint)
 	}
 	if err != nil {
 		return nil, err
@@ -113,7 +115,9 @@ func checkSum(sum []byte, want blob.Digest) error {
 	return nil
 }
 
-func newMismatch(want blob.Digest) error { return fmt.Errorf("%w %s", ErrMismatch, want) }
+func newMismatch(want blob.Digest) error {
+	return fmt.Errorf("%w %s; %s", ErrMismatch, want, mismatchHint)
+}
 
 // pull copies the bytes of a file from have up to size, and retries if the connection breaks. It returns a
 // *TransferError, or the error of w.

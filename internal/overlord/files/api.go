@@ -177,6 +177,7 @@ func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil || size < 0 {
 		return nil, call.Errorf(call.Invalid, "the size is not a number")
 	}
+	sv.resolveDoubt(r.Context(), d) // The store would keep a damaged file, and discard the upload.
 	return haveFile{Have: size, All: true}, explainNoRoom(sv.Blobs.Commit(id, d, size))
 }
 

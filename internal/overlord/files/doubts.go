@@ -9,41 +9,44 @@ import (
 
 // A cached file can be damaged on the disk. Only the machines notice that, because hashing each file for each order
 // would slow all copies. So a file is in doubt from the moment that it is sent until its job has succeeded on all
-// machines. The next order that needs a file in doubt has it verified, and a damaged one is uploaded or fetched again.
+// machines, and so is every file of an earlier process. The next order that needs a file in doubt has it verified, and
+// a damaged one is uploaded or fetched again.
 
-// maxDoubts limits the memory for files that were never asked for again.
-const maxDoubts = 2 * blob.MaxEntries
+// maxCleared limits the memory for files that were never asked for again.
+const maxCleared = 2 * blob.MaxEntries
 
-// doubts is a set of cached files.
+// doubts is the set of all files but those that were cleared.
 type doubts struct {
-	mu    sync.Mutex
-	files map[blob.Digest]struct{}
+	mu      sync.Mutex
+	cleared map[blob.Digest]struct{}
 }
 
 func (x *doubts) add(d blob.Digest) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.files == nil || len(x.files) >= maxDoubts { // A forgotten file fails one more copy.
-		x.files = make(map[blob.Digest]struct{})
-	}
-	x.files[d] = struct{}{}
+	delete(x.cleared, d)
 }
 
 func (x *doubts) remove(d blob.Digest) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	delete(x.files, d)
+	if x.cleared == nil || len(x.cleared) >= maxCleared { // A forgotten file is read once more.
+		x.cleared = make(map[blob.Digest]struct{})
+	}
+	x.cleared[d] = struct{}{}
 }
 
 func (x *doubts) has(d blob.Digest) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	_, ok := x.files[d]
-	return ok
+	_, ok := x.cleared[d]
+	return !ok
 }
 
-// resolveDoubt removes a file from the cache if it is in doubt and damaged.
+// resolveDoubt removes a file from the cache if it is gone or has another size, or if it is in doubt and damaged. It
+// clears a file that is missing, because the store verifies whatever arrives.
 func (sv *Service) resolveDoubt(ctx context.Context, d blob.Digest) {
+	sv.Blobs.DropIfResized(d)
 	if sv.doubts.has(d) && sv.Blobs.DropIfDamaged(ctx, d) == nil {
 		sv.doubts.remove(d)
 	}

@@ -125,6 +125,7 @@ func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 	rand.Read(id[:])
 	size, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, 0, bytes.NewReader(pack))
 	if err == nil {
+		sv.resolveDoubt(r.Context(), d)
 		err = sv.Blobs.Commit(id, d, size)
 	}
 	return haveFile{Have: size, All: true}, explainNoRoom(err)
