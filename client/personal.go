@@ -34,8 +34,8 @@ func (c *Conn) notify(format string, args ...any) {
 	}
 }
 
-// findSigner finds one of the wanted keys. file is the user's choice, and may be empty.
-func (c *Conn) findSigner(wanted []sshsig.Key, file string) (none sshsig.Signer, _ error) {
+// findSigners finds at least one of the wanted keys, the newest first. file is the user's choice, and may be empty.
+func (c *Conn) findSigners(wanted []sshsig.Key, file string) ([]sshsig.Signer, error) {
 	home, _ := findHome() // Without a home there are no files.
 	named, _ := readFile(c.known.shelf.dir, keyListFile)
 	public, _ := filepath.Glob(filepath.Join(home, ".ssh", "*.pub"))
@@ -44,28 +44,81 @@ func (c *Conn) findSigner(wanted []sshsig.Key, file string) (none sshsig.Signer,
 	if file = cmp.Or(file, os.Getenv(keyVariable)); file != "" {
 		key, err := sshsig.KeyOf(file)
 		if err != nil {
-			return none, fmt.Errorf("read the ssh key %s: %w", file, err)
+			return nil, fmt.Errorf("read the ssh key %s: %w", file, err)
 		} else if !slices.Contains(wanted, key) {
-			return none, call.Errorf(call.Denied, "the key %s cannot sign this; see: dominion roster show", file)
+			return nil, call.Errorf(call.Denied, "the key %s cannot sign this; see: dominion roster show", file)
 		}
 		wanted, files = []sshsig.Key{key}, []string{file}
 	}
-	if s, found := sshsig.Find(wanted, files); found {
-		return s, nil
+	if found := sshsig.Find(wanted, files); len(found) > 0 {
+		c.sortNewestFirst(found)
+		return found, nil
 	}
-	return none, call.Errorf(call.Denied,
+	return nil, call.Errorf(call.Denied,
 		"the roster wants your ssh key %s, which is neither in ssh-agent nor in ~/.ssh; "+
 			"run ssh-add, or name its file in %s", wanted[0].Fingerprint(), keyVariable)
+}
+
+// sortNewestFirst orders keys by the version with which they came into the roster, so that work which is signed during
+// a change of keys outlasts the old key.
+func (c *Conn) sortNewestFirst(signers []sshsig.Signer) {
+	if len(signers) < 2 {
+		return
+	}
+	age := make(map[sshsig.Key]int)    // It counts versions.
+	v, _ := c.known.shelf.readNewest() // Versions that cannot be read tell no keys apart.
+	for depth := 0; v != nil; depth++ {
+		left := 0
+		for _, s := range signers {
+			if age[s.Key] == depth && v.OwnerOf(s.Key) != "" {
+				age[s.Key]++
+				left++
+			}
+		}
+		if left < 2 || v.Serial == 1 {
+			break
+		}
+		v, _ = c.known.shelf.read(v.Fleet, v.Serial-1)
+	}
+	slices.SortStableFunc(signers, func(a, b sshsig.Signer) int { return cmp.Compare(age[a.Key], age[b.Key]) })
+}
+
+// chooseSigner returns the first key that a script can use, or else the first that is in ssh-agent, or else the first.
+func chooseSigner(signers []sshsig.Signer) sshsig.Signer {
+	if len(signers) == 1 {
+		return signers[0]
+	}
+	at := slices.IndexFunc(signers, func(s sshsig.Signer) bool { return !s.NeedsPerson() })
+	if at < 0 {
+		at = slices.IndexFunc(signers, func(s sshsig.Signer) bool { return s.File == "" })
+	}
+	return signers[max(at, 0)]
+}
+
+// noteOlderKey tells the user if lasting work gets another key than her newest, since it ends with its key.
+func (c *Conn) noteOlderKey(wanted []sshsig.Key) {
+	if len(wanted) < 2 {
+		return
+	}
+	signers, err := c.findSigners(wanted, "")
+	if err != nil { // Signing reports it.
+		return
+	}
+	if chosen := chooseSigner(signers); chosen != signers[0] {
+		c.notify("signing with your key %s, since %s needs a passphrase or a touch; to use that one, name its file in %s",
+			chosen.Key.Fingerprint(), signers[0].Key.Fingerprint(), keyVariable)
+	}
 }
 
 // signPersonally signs with one of the wanted keys, of which there is at least one.
 func (c *Conn) signPersonally(
 	ctx context.Context, wanted []sshsig.Key, file, space string, text []byte,
 ) ([]byte, error) {
-	s, err := c.findSigner(wanted, file)
+	signers, err := c.findSigners(wanted, file)
 	if err != nil {
 		return nil, err
 	}
+	s := chooseSigner(signers)
 	if s.NeedsTouch() {
 		c.notify("touch your security key")
 	}
@@ -139,7 +192,7 @@ func (c *Conn) CheckPersonalKey(ctx context.Context) error {
 	if v == nil || err != nil {
 		return err
 	}
-	_, err = c.findSigner(v.KeysOf(c.context.Operator), "")
+	_, err = c.findSigners(v.KeysOf(c.context.Operator), "")
 	return err
 }
 
@@ -152,6 +205,9 @@ func (c *Conn) signStatement(
 	}
 	if s.Fleet, s.Serial, s.Author = v.Fleet, v.Serial, c.context.Operator; body != nil {
 		s.Key, s.Body = pki.FingerprintOf(c.context.certificate().Leaf), roster.DigestOf(body)
+	}
+	if s.Kind == roster.Rules || s.Kind == roster.Schedule {
+		c.noteOlderKey(v.KeysOf(s.Author))
 	}
 	signature, err := c.signPersonally(ctx, v.KeysOf(s.Author), "", roster.AuthorSpace, s.Encode())
 	if err != nil {

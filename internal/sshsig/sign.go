@@ -24,20 +24,27 @@ type Signer struct {
 	File string // It is empty if the key is in ssh-agent.
 }
 
-// Find returns one of the wanted keys. It prefers ssh-agent, which needs no passphrase, and then tries the files.
-func Find(wanted []Key, files []string) (Signer, bool) {
+// Find returns a signer for each wanted key that is at hand. It prefers ssh-agent, and then tries the files.
+func Find(wanted []Key, files []string) (found []Signer) {
 	loaded := sshagent.ListKeys()
-	if at := slices.IndexFunc(wanted, func(k Key) bool { return slices.Contains(loaded, string(k)) }); at >= 0 {
-		return Signer{Key: wanted[at]}, true
-	}
-	for _, file := range files {
-		file = strings.TrimSuffix(file, ".pub")
-		_, missing := os.Stat(file)
-		if key, err := KeyOf(file); missing == nil && err == nil && slices.Contains(wanted, key) {
-			return Signer{key, file}, true
+	for _, key := range wanted {
+		if slices.Contains(loaded, string(key)) {
+			found = append(found, Signer{Key: key})
 		}
 	}
-	return Signer{}, false
+	for _, file := range files {
+		if len(found) == len(wanted) {
+			break
+		}
+		file = strings.TrimSuffix(file, ".pub")
+		_, missing := os.Stat(file)
+		key, err := KeyOf(file)
+		isFound := slices.ContainsFunc(found, func(s Signer) bool { return s.Key == key })
+		if missing == nil && err == nil && !isFound && slices.Contains(wanted, key) {
+			found = append(found, Signer{key, file})
+		}
+	}
+	return found
 }
 
 // ReadFile reads a file with keys or a signature, in any usual encoding.
@@ -90,6 +97,11 @@ func readUnlocked(path string) ssh.Signer {
 
 // NeedsTouch reports whether the key is on a FIDO2 token.
 func (s Signer) NeedsTouch() bool { return strings.HasPrefix(s.Key.String(), "sk-") }
+
+// NeedsPerson reports whether signing takes a passphrase or a touch.
+func (s Signer) NeedsPerson() bool {
+	return s.NeedsTouch() || s.File != "" && readUnlocked(s.File) == nil
+}
 
 // Sign returns a signature that Verify accepts.
 func (s Signer) Sign(ctx context.Context, namespace string, message []byte) (signature []byte, err error) {

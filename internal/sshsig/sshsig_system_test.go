@@ -40,7 +40,7 @@ func TestSignaturesAgreeWithOpenSSH(t *testing.T) {
 		}
 		if err == nil {
 			shell("echo a $(cat key.pub) >signers; rm key.pub")
-			signer, _ := sshsig.Find([]sshsig.Key{key}, []string{"key.pub"})
+			signer := sshsig.Find([]sshsig.Key{key}, []string{"key.pub"})[0]
 			os.WriteFile("ours", sshsig.Armour(rt.Must(signer.Sign(t.Context(), "space", []byte("text")))), 0o600)
 			shell("ssh-keygen -Y verify -f signers -I a -n space -s ours <m")
 		}
