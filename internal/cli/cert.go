@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -117,7 +118,7 @@ also asks, unless you give the fingerprint.`,
 		}
 		if held := resp.Msg.GetHeld(); len(held) > 0 {
 			a.Note("dominion cert sign: left alone: %s (in use by another key, asked for by several, rejected before, or refused by a hook); sign each by name, see: dominion cert pending",
-				strings.Join(held, ", "))
+				strings.Join(slices.Compact(slices.Sorted(slices.Values(held))), ", "))
 		}
 		return a.names("signed", words[0], "request of", resp.Msg.GetSigned())
 	})

@@ -29,14 +29,18 @@ func (a *App) compareRequestedKeys(ctx context.Context, conn *client.Conn, name,
 
 	differs := false
 	for _, r := range resp.Msg.GetPending() {
+		which := "the request"
+		if r.GetRejected() {
+			which = "a request that was REJECTED"
+		}
 		switch {
 		case known.KeyFor(r) == "" || fingerprint != "" && fingerprint != r.GetFingerprint():
 		case known.Differs(r):
 			differs = true
-			a.Note("dominion cert sign: %s: the request has %s, and the machine had %s. Unless it was reinstalled, "+
-				"somebody is posing as it", known.Describe(r), r.GetFingerprint(), known.KeyFor(r))
+			a.Note("dominion cert sign: %s: %s has %s, and the machine had %s. Unless it was reinstalled, "+
+				"somebody is posing as it", known.Describe(r), which, r.GetFingerprint(), known.KeyFor(r))
 		default:
-			a.Note("dominion cert sign: the request has %s", known.Describe(r))
+			a.Note("dominion cert sign: %s has %s, %s", which, known.Describe(r), r.GetFingerprint())
 		}
 	}
 	if !differs || fingerprint != "" || !a.InTerm {

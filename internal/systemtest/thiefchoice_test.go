@@ -211,7 +211,8 @@ func TestFleetKnownKeysOutlastAMove(t *testing.T) {
 		prints("  the key that this computer knows for db1", "WARNING: NOT the key that this computer knows for web1")
 	s.bob.do("cert pending").lacks("this computer")
 
-	s.alice.do("cert sign db1").tells("has the key that this computer knows")
+	s.alice.do("cert reject db1")
+	s.alice.do("cert sign db1").tells("was REJECTED has the key that this computer knows")
 	s.alice.onTerminal("cert", "sign", "web*").shows("WARNING").shows("[y/N]").types("n\n").exits(1)
 	s.alice.do("cert sign web1").tells("WARNING", "posing")
 	next.await(2)

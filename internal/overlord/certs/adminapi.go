@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -91,6 +92,8 @@ func (cm *Manager) SignCert(ctx context.Context, r *connect.Request[apipb.SignCe
 	for _, h := range signed.Held {
 		out.Held = append(out.Held, h.Identity.Name)
 	}
+	slices.Sort(out.Held)
+	out.Held = slices.Compact(out.Held) // Several keys may ask for one name.
 	return connect.NewResponse(out), nil
 }
 
