@@ -17,6 +17,7 @@ import (
 	"dominion/internal/install"
 	"dominion/internal/label"
 	"dominion/internal/phrase"
+	"dominion/internal/schedules"
 	"dominion/internal/ui"
 )
 
@@ -63,7 +64,7 @@ certificates expire while it is off.`,
 			defer a.Note("dominion cert revoke: %s cannot be told, so the orders that wait below it may still run; "+
 				"shut it and its machines down", words[0])
 		}
-		return a.showRevocation(words[0], dry, resp.Msg)
+		return a.showRevocation(conn, words[0], dry, resp.Msg)
 	})
 	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator or overlord")
 	cmd.Flags().StringVar(&req.Serial, "serial", "", "only the certificate with this `SERIAL`, in hex")
@@ -100,7 +101,7 @@ func tokenIDs(tokens []*apipb.Token) []string {
 	return ids
 }
 
-func (a *App) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse) error {
+func (a *App) showRevocation(conn *client.Conn, name string, dry bool, m *apipb.RevokeCertResponse) error {
 	if m.GetUnlisted() {
 		a.Note("dominion cert revoke: only this overlord refuses %s for now; the others learn of it when the host of the root's key answers", name)
 	}
@@ -117,7 +118,8 @@ func (a *App) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse)
 	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
 		return err
 	}
-	return a.Write([]byte(a.FormatPairs(revocationTable(dry, m))))
+	serial, _ := conn.ServedRoster()
+	return a.Write([]byte(a.FormatPairs(revocationTable(dry, serial > 0, m))))
 }
 
 func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {
@@ -139,7 +141,7 @@ func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {
 	return fmt.Sprintf("revoked %s; revocation list %d", certs, m.GetNumber())
 }
 
-func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t ui.Table) {
+func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Table) {
 	verb := "ended"
 	if dry {
 		verb = "would end"
@@ -172,7 +174,7 @@ func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t ui.Table) {
 		t = append(t, []string{verb, "rules for " + group + "; to keep them: dominion rule sign " + install.Quote(group)})
 	}
 	for _, name := range m.GetSchedules() {
-		t = append(t, []string{verb, "schedule " + name + "; to keep it: dominion schedule sign " + name})
+		t = append(t, []string{verb, "schedule " + name + "; " + schedules.DescribeTakeover(name, hasRoster)})
 		if machines := m.GetSchedulesMayRun()[name]; machines != "" {
 			t = append(t, []string{"MAY RUN", "schedule " + name + " on " + machines + ", not reached, for up to 30 days"})
 		}

@@ -47,7 +47,7 @@ func (a *App) removeCmd(cmd *cobra.Command, role pki.Role, rest func(context.Con
 		if err != nil {
 			return err
 		}
-		if err := a.showRevocation(name, dry, resp.Msg); err != nil || dry {
+		if err := a.showRevocation(conn, name, dry, resp.Msg); err != nil || dry {
 			return err
 		}
 		return rest(ctx, conn, name, resp.Msg)

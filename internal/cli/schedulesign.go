@@ -13,14 +13,15 @@ func (a *App) scheduleSignCmd() *cobra.Command {
 	var f scheduleFlags
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "sign NAME", Short: "Take over a schedule, or give it a new end",
+		Use: "sign NAME", Short: "Sign a schedule again, or give it a new end",
 		Long: `Sign puts your signature under the same target, times and steps. Read them
-first with dominion schedule show. Another operator's schedule needs the right
-overlord.schedules.
+first with dominion schedule show. Without a roster you can thus take over
+another operator's schedule, if you have the right overlord.schedules.
 
-With a roster it renews only your own schedules. It shows what you would sign,
-secrets included, and asks. Without a terminal it signs only the version that
-this computer has signed last, unless you give --yes.`,
+With a roster it renews only your own schedules; take over another's with
+dominion schedule set. It shows what you would sign, secrets included, and asks.
+Without a terminal it signs only the version that this computer has signed last,
+unless you give --yes.`,
 		Example: `  # Keep a schedule for another year
   dominion schedule sign trim --until 1y`,
 		Args: Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,

@@ -91,6 +91,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.rosters = rosters.New(co, rosters.Parts{
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs, Routes: o.routes,
 	})
+	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected
 	o.machines = machines.New(co, o.access, o.routes, o.jobs)
 	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)

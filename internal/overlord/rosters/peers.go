@@ -130,6 +130,30 @@ func (k *Keeper) groupOwn() map[roster.State][]string {
 
 // Survey returns the states of the whole branch, as far as the caller may know its machines.
 func (k *Keeper) Survey(ctx context.Context) (all []roster.Holders) {
+	chain := k.links()
+	for state, names := range k.groupBranch(ctx) {
+		state.IsForeign = state.Serial > 0 && findDigest(chain, state.Digest) == 0
+		slices.Sort(names)
+		if names = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(names)); len(names) > 0 {
+			all = append(all, roster.Holders{State: state, Machines: target.Fold(names)})
+		}
+	}
+	return all
+}
+
+// ListProtected returns the sorted machines of the whole branch that have a roster, or may have one.
+func (k *Keeper) ListProtected(ctx context.Context) (protected []string) {
+	for state, names := range k.groupBranch(ctx) {
+		if state.Digest != "" || state.Problem != "" || state.IsUnknown {
+			protected = append(protected, names...)
+		}
+	}
+	slices.Sort(protected)
+	return slices.Compact(protected)
+}
+
+// groupBranch is groupOwn with the machines of the sub-overlords.
+func (k *Keeper) groupBranch(ctx context.Context) map[roster.State][]string {
 	limit := surveyTime
 	if end, ok := ctx.Deadline(); ok { // The parent must still get the rest.
 		limit = min(limit, time.Until(end)*3/4)
@@ -147,15 +171,7 @@ func (k *Keeper) Survey(ctx context.Context) (all []roster.Holders) {
 		names, _ := target.Unfold(h.Machines) // The client names the machines of which it hears nothing.
 		by[h.State] = append(by[h.State], names...)
 	}
-	chain := k.links()
-	for state, names := range by {
-		state.IsForeign = state.Serial > 0 && findDigest(chain, state.Digest) == 0
-		slices.Sort(names)
-		if names = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(names)); len(names) > 0 {
-			all = append(all, roster.Holders{State: state, Machines: target.Fold(names)})
-		}
-	}
-	return all
+	return by
 }
 
 func (k *Keeper) askBranch(ctx context.Context, sub string) (below []roster.Holders) {

@@ -44,6 +44,9 @@ const (
 // Keeper keeps the signed rules of groups. It serves dominion.v1.RuleService.
 type Keeper struct {
 	*core.Core
+	// ListProtected returns the sorted machines that may have a roster. It is required once there is one.
+	ListProtected func(context.Context) []string
+
 	access  *access.Control
 	judge   *judge.Judge
 	targets *targets.Resolver
@@ -184,6 +187,7 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	if err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
 		return nil, err
 	}
+	loss := k.checkReplacement(ctx, doc, members) // It may wait for sub-overlords, so it comes before the lock.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old, known := k.own[doc.Group]
@@ -200,6 +204,8 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 		return nil, call.Errorf(call.Conflict, "somebody has just changed the rules of %s; try again", doc.Group)
 	case !known && len(k.own) >= maxRuleGroups, size > maxRuleBytes:
 		return nil, call.Errorf(call.TooMany, "the overlord keeps rules for at most %d groups, and %d bytes of them", maxRuleGroups, maxRuleBytes)
+	case loss != nil:
+		return nil, loss
 	}
 	if err := k.saveLocked(ctx, groupRules{Opened: doc}, c.Actor()); err != nil {
 		return nil, err

@@ -77,10 +77,11 @@ func (k *Keeper) SetSchedule(
 	if err != nil {
 		return nil, err
 	}
+	loss := k.checkReplacement(ctx, e) // It may wait for sub-overlords, so it comes before the lock.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old := k.findLocked(e.Name)
-	if err := k.admitLocked(ctx, e, old); err != nil {
+	if err := cmp.Or(k.admitLocked(ctx, e, old), loss); err != nil {
 		return nil, err
 	}
 	rows := []store.Schedule{e.row()}

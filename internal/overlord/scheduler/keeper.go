@@ -42,6 +42,9 @@ const metaTree = "schedule_tree" // Its value is a tree in JSON.
 type Keeper struct {
 	*core.Core
 	Parts
+	// ListProtected returns the sorted machines that may have a roster. It is required once there is one.
+	ListProtected func(context.Context) []string
+
 	judge *judge.Judge
 
 	arrived atomic.Bool  // The store may have unseen runs.

@@ -244,21 +244,31 @@ func (k *Keeper) publishNoticesLocked() {
 
 // describeEnd completes a sentence about a schedule that has ended unasked, or is about to.
 func (k *Keeper) describeEnd(e *entry, now time.Time) string {
-	keep := "; to keep it: dominion schedule sign " + e.Name
 	switch {
 	case e.State == revoked:
-		return "has ended, since " + e.Signer.Identity.String() + " was revoked" + keep
+		return "has ended, since " + e.Signer.Identity.String() + " was revoked" + k.describeRenewal(e, "")
 	case e.State == restored:
-		return "has ended with a restore" + keep
+		return "has ended with a restore" + k.describeRenewal(e, "")
 	case !e.isLive():
 	case e.lease.End().Sub(now) < warnTime && k.Keys.Root == nil:
 		return "runs only until " + e.lease.End().Format(time.DateOnly) +
 			", unless the host with the root key is active again"
 	case e.lease.End().Sub(now) < warnTime:
 		return "runs only until " + e.lease.End().Format(time.DateOnly) + ", since the login of " + e.Operator() +
-			" has ended" + keep
+			" has ended" + k.describeRenewal(e, "")
 	case e.Until.Sub(now) < min(warnTime, e.Until.Sub(e.From)/10):
-		return "ends at " + phrase.Stamp(e.Until.UnixMilli()) + keep + " --until 1y"
+		return "ends at " + phrase.Stamp(e.Until.UnixMilli()) + k.describeRenewal(e, " --until 1y")
 	}
 	return ""
+}
+
+// describeRenewal says how to keep a schedule. flags are those for schedule sign.
+func (k *Keeper) describeRenewal(e *entry, flags string) string {
+	switch v := k.Access.Roster.Load(); {
+	case v == nil:
+		return "; " + schedules.DescribeTakeover(e.Name, false) + flags
+	case e.State == revoked, v.CheckAuthor(e.Claim) != nil:
+		return "; " + schedules.DescribeTakeover(e.Name, true)
+	}
+	return fmt.Sprintf("; to keep it, %s runs: dominion schedule sign %s%s", e.Operator(), e.Name, flags)
 }
