@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/await"
+	"dominion/internal/install"
 	"dominion/internal/phrase"
 	"dominion/internal/roster"
 	"dominion/target"
@@ -131,7 +132,8 @@ func (c *Conn) obtainApproval(
 		r, err = requestOf(resp.Msg)
 	}
 	if err == nil && r.State == roster.Waiting {
-		c.notify("%s; waiting until %s for: dominion approve %s", r.Detail, phrase.StampOf(&r.Expires), e.ID())
+		c.notify("%s; waiting until %s for: dominion approve %s%s",
+			r.Detail, phrase.StampOf(&r.Expires), e.ID(), c.findFlagForSub(ctx))
 		if how == LeaveRequest {
 			return r, &WaitingError{Request: r, IsNew: true}
 		}
@@ -146,6 +148,15 @@ func (c *Conn) obtainApproval(
 		c.notify("%s", r.Detail)
 	}
 	return r, err
+}
+
+// findFlagForSub returns the flag that leads another person's command to this overlord, if it is a sub-overlord.
+func (c *Conn) findFlagForSub(ctx context.Context) string {
+	resp, err := c.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	if err != nil || resp.Msg.GetParent() == nil { // The request is filed, and only the hint is poorer.
+		return ""
+	}
+	return " --overlord " + install.Quote(c.where)
 }
 
 // awaitAnswer outlasts a restart of the overlord.

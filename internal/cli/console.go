@@ -135,8 +135,13 @@ func (a *App) serveConsole(ctx context.Context, conn *client.Conn, f consoleFlag
 }
 
 // programWords returns the beginning of a command line that reaches the same overlord.
-func (a *App) programWords() string {
-	words := "dominion"
+func (a *App) programWords() string { return "dominion" + a.endpointFlags() }
+
+// addressJob returns a job's id for a suggested command, with the flags that reach its overlord.
+func (a *App) addressJob(id any) string { return fmt.Sprint(id) + a.endpointFlags() }
+
+// endpointFlags returns the given flags that choose the overlord, each after a space.
+func (a *App) endpointFlags() (words string) {
 	for _, flag := range [][2]string{{"state", a.state}, {"overlord", a.Overlord}, {"context", a.Context}} {
 		if flag[1] != "" {
 			words += " --" + flag[0] + " " + install.Quote(flag[1])

@@ -159,7 +159,7 @@ func (a *App) jobShowCmd() *cobra.Command {
 			}
 			if names, _ := order.MayStillRun(ctx, conn, &info); len(names) > 0 { // The job itself has been shown.
 				const text = "dominion job show: it may still run on %s; before a rerun, stop it with: dominion job cancel %s"
-				a.Note(text, ui.EscapeLine(phrase.FoldedNames(names)), info.ID)
+				a.Note(text, ui.EscapeLine(phrase.FoldedNames(names)), a.addressJob(info.ID))
 			}
 			return nil
 		}),

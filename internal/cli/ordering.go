@@ -96,7 +96,7 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	}
 	err = o.readAndFeed(ctx, job, in)
 	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile && errors.Is(err, syscall.EPIPE) {
-		return explainClosedPipe(job)
+		return o.view.explainClosedPipe(job)
 	}
 	other := func(g *client.Group) bool {
 		return g.Code != call.OK && (g.Code != call.Cancelled || g.Status != call.DidFail)
@@ -151,12 +151,12 @@ func (o *ordering) readAndFeed(ctx context.Context, job *client.Job, in *Interru
 }
 
 // explainClosedPipe ends a command whose reader has left, as head does.
-func explainClosedPipe(job *client.Job) error {
+func (v *JobView) explainClosedPipe(job *client.Job) error {
 	if job.Counts().Done() == job.Targeted() {
 		return QuietExit(exitClosedPipe)
 	}
 	const text = "the output was closed, but the job may go on; stop it with: dominion job cancel %s"
-	return ExitWith(exitClosedPipe, fmt.Sprintf(text, job.ID))
+	return ExitWith(exitClosedPipe, fmt.Sprintf(text, v.App.addressJob(job.ID)))
 }
 
 // detach prints the job's id as soon as the overlord has the job.
@@ -181,7 +181,7 @@ func (o *ordering) tellStart(ctx context.Context, job *client.Job) {
 		return
 	}
 	v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
-		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
+		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), v.App.addressJob(job.ID))
 	if len(job.Unknown) > 0 {
 		v.Tell("no machine is named %s", phrase.ReadableNames(job.Unknown))
 	}
@@ -196,7 +196,7 @@ func (o *ordering) tellLimits(job *client.Job) {
 	v, opt := o.view, o.request.Options
 	switch limit := phrase.Duration(job.Timeout); {
 	case job.Timeout == 0:
-		v.Tell("the job has no time limit; stop it with: dominion job cancel %s", job.ID)
+		v.Tell("the job has no time limit; stop it with: dominion job cancel %s", v.App.addressJob(job.ID))
 	case opt.Timeout != 0, o.request.Method == client.MethodSteps:
 		v.Tell("each machine stops the job after %s", limit)
 	default:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/internal/event"
+	"dominion/internal/install"
 	"dominion/internal/roster"
 	"dominion/internal/store"
 	"dominion/internal/truncate"
@@ -62,12 +63,25 @@ func (k *Keeper) updateEventsLocked(ctx context.Context) error {
 	for id, r := range k.requests.all {
 		if r.stored.State == roster.Waiting && !isOpen[id] {
 			news = append(news, newEvent(requestEvent+id, event.Warning,
-				fmt.Sprintf("%s asks for %s; %s; see: dominion approve %s",
-					r.evidence.Author, r.stored.Summary, r.stored.Detail, id)))
+				fmt.Sprintf("%s asks for %s; %s; %s",
+					r.evidence.Author, r.stored.Summary, r.stored.Detail, k.describeWayTo(id))))
 		}
 	}
 	if err = k.Events.RaiseOwn(ctx, news, now); err == nil {
 		k.requests.eventsAt = now
 	}
 	return err
+}
+
+// describeWayTo says how to see a request. The events of a sub-overlord are read at the top, which lacks its requests.
+func (k *Keeper) describeWayTo(id string) string {
+	see := "see: dominion approve " + id
+	switch {
+	case k.Parent == nil:
+		return see
+	case k.Config.Address == "":
+		return fmt.Sprintf("it waits at the sub-overlord %s, so add --overlord with its address; %s", k.Config.Name, see)
+	}
+	return fmt.Sprintf("it waits at the sub-overlord %s; %s --overlord %s",
+		k.Config.Name, see, install.Quote(k.Config.Address))
 }
