@@ -80,14 +80,16 @@ func TestFleetHintsLeadToTheSubOverlord(t *testing.T) {
 	low.up(flags...)
 	low.startConfigured("low-1")
 	low.await(1)
-	flag := " --overlord " + low.address
+	flag := " --context alice --overlord " + low.address
 	low.root.sees("status", "version 1")
 
 	c := s.alice.try("run low-1 --async" + flag + " -- true")
 	id := c.awaitRequest()
 	s.bob.try("approve --yes "+id).exits(1).tells("at the overlord overlord", "--overlord")
 	s.root.sees("events --open", "it waits at the sub-overlord low")
-	s.bob.do(regexp.MustCompile(`dominion (approve .*)`).FindStringSubmatch(c.err.String())[1] + " --yes")
+	hint := regexp.MustCompile(`dominion (approve .*)`).FindStringSubmatch(c.err.String())[1]
+	s.bob.try(hint).exits(1).tells("--context NAME") // His login is for the top.
+	s.bob.do(hint + " --context bob --yes")
 
 	c = s.alice.do("call low-1 test.ping --at +1h" + flag)
 	s.alice.do(regexp.MustCompile(`dominion (job cancel .*)`).FindStringSubmatch(c.err.String())[1])
