@@ -105,8 +105,8 @@ func (c *Conn) noteOlderKey(wanted []sshsig.Key) {
 		return
 	}
 	if chosen := chooseSigner(signers); chosen != signers[0] {
-		c.notify("signing with your key %s, since %s needs a passphrase or a touch; to use that one, name its file in %s",
-			chosen.Key.Fingerprint(), signers[0].Key.Fingerprint(), keyVariable)
+		c.notify("signing with your key %s, since %s needs a passphrase or a touch; "+
+			"to use that one, name its file in %s", chosen.Key.Fingerprint(), signers[0].Key.Fingerprint(), keyVariable)
 	}
 }
 

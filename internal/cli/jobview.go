@@ -93,13 +93,13 @@ func (v *JobView) read(ctx context.Context, job *client.Job) error {
 func (v *JobView) explainBreak(ctx context.Context, job *client.Job, err error) error {
 	switch je, ok := errors.AsType[*client.JobError](err); {
 	case ctx.Err() != nil && v.watching:
-		return ExitWith(exitInterrupted, fmt.Sprintf("stopped watching; the job goes on; cancel it with: dominion job cancel %s",
-			v.App.addressJob(job.ID)))
+		return ExitWith(exitInterrupted,
+			"stopped watching; the job goes on; cancel it with: dominion job cancel "+v.App.addressJob(job.ID))
 	case ctx.Err() != nil && !job.Accepted():
 		return InterruptedOr(ctx, &client.JobError{ID: job.ID, What: client.Ordering, Err: err})
 	case ctx.Err() != nil:
-		return ExitWith(exitInterrupted, fmt.Sprintf("interrupted; the job may go on; see it again with: dominion job watch %s",
-			v.App.addressJob(job.ID)))
+		return ExitWith(exitInterrupted,
+			"interrupted; the job may go on; see it again with: dominion job watch "+v.App.addressJob(job.ID))
 	case ok && je.Lost:
 		return fmt.Errorf("%w; see it again with: dominion job watch %s", err, v.App.addressJob(je.ID))
 	}

@@ -125,9 +125,9 @@ func (k *Keeper) findLocked(ctx context.Context, word string) (*request, error) 
 	if len(found) > 1 || word == "" {
 		return nil, call.Errorf(call.Invalid, "%.40q is too short for one request; see: dominion approve", word)
 	} else if len(found) == 0 && (k.Parent != nil || len(k.Fleet.Subs()) > 0) {
-		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you at the overlord %s; if it was made at "+
-			"another, add --overlord with that one's address; its event names it: dominion events --open",
-			word, k.Config.Name)
+		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you at the overlord %s; "+
+			"if it was made at another, add --overlord with that one's address; "+
+			"its event names it: dominion events --open", word, k.Config.Name)
 	} else if len(found) == 0 {
 		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you; see: dominion approve", word)
 	}
