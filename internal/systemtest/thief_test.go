@@ -227,7 +227,7 @@ func TestFleetThiefWithOnePersonsKeysGetsNoApproval(t *testing.T) {
 		FromMs: now - 9, UntilMs: now,
 	}
 	mixed.Right = rt.Vouch(right, "alice", "bob").Encoded
-	x.want("1 approval", evil, mixed)
+	x.want("has expired", evil, mixed)
 	right.UntilMs += 1e6
 	mixed.Right = rt.Vouch(right, "alice", "alice").Encoded
 	x.want("1 approval", evil, mixed)
