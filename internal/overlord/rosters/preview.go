@@ -67,15 +67,13 @@ func (k *Keeper) dropUnprotected(ctx context.Context, list []judge.Pending) []ju
 	if len(list) == 0 {
 		return nil
 	}
-	isOpen := make(map[string]bool)
-	for _, s := range k.Survey(ctx) {
-		names, _ := target.Unfold(s.Machines) // Survey has folded them.
-		for _, name := range names {
-			isOpen[name] = s.Digest == "" && s.Problem == "" && !s.IsUnknown
-		}
+	protected := k.ListProtected(ctx)
+	isOpen := func(name string) bool {
+		_, isProtected := slices.BinarySearch(protected, name)
+		return !isProtected
 	}
 	for i, p := range list {
-		list[i].Machines = slices.DeleteFunc(slices.Clone(p.Machines), func(name string) bool { return isOpen[name] })
+		list[i].Machines = slices.DeleteFunc(slices.Clone(p.Machines), isOpen)
 	}
 	return list
 }

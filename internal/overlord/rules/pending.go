@@ -6,7 +6,6 @@ import (
 
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/policy"
 )
 
 // ListPending returns the rules in force, by group. below has the machines of the sub-overlords.
@@ -17,11 +16,8 @@ func (k *Keeper) ListPending(ctx context.Context, below []string) (list []judge.
 		if d.Group == rules.Everybody {
 			members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(members, below))))
 		}
-		work := &judge.Work{
-			Kind: judge.Rule, Operator: d.Signer.Identity.Name, Claim: d.Claim, Rights: policy.CallsOf(rules.Right),
-		}
 		list = append(list, judge.Pending{
-			Work: work, Name: d.Group, Machines: members, IsHidden: !k.isVisible(ctx, d.Group),
+			Work: workOf(d), Name: d.Group, Machines: members, IsHidden: !k.isVisible(ctx, d.Group),
 		})
 	}
 	return list
