@@ -301,6 +301,9 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 
 // startJob has an order confirmed, signed and approved, and sends it.
 func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, raw []byte, r Resolved) (*Job, error) {
+	if err := c.conn.refuseMistakes(ctx, schema, raw); err != nil {
+		return nil, err
+	}
 	method := schema.Name
 	cleared, err := c.clearOrder(ctx, method, raw, r.Names)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/mistake"
 	"dominion/internal/pki"
 	"dominion/internal/schedules"
 	"dominion/internal/steps"
@@ -232,6 +233,9 @@ func (c *Client) chooseMachines(ctx context.Context, doc *schedules.Document, pl
 	names := slices.Sorted(slices.Values(slices.Concat(r.Names, r.Unknown)))
 	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {
 		doc.Target, doc.Exclude = target.Fold(names), ""
+	}
+	if err := mistake.Refuse(ctx, c.conn.Fleet); err != nil {
+		return nil, err
 	}
 	if plan.DryRun || len(r.Names) == 0 {
 		return names, nil

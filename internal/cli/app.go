@@ -123,7 +123,7 @@ func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []stri
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
-		err := f(ctx, cmd, args)
+		err := f(a.collectMistakes(ctx, cmd), cmd, args)
 		a.noteDryRun(cmd, err)
 		switch {
 		case err == nil:
@@ -141,7 +141,7 @@ func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []s
 		if err := a.checkWords(cmd, args); err != nil {
 			return err
 		}
-		err := f(cmd.Context(), cmd, args)
+		err := f(a.collectMistakes(cmd.Context(), cmd), cmd, args)
 		if a.noteDryRun(cmd, err); err != nil {
 			return Ran(err)
 		}

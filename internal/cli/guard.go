@@ -71,6 +71,7 @@ func (f *orderFlags) register(cmd *cobra.Command) {
 	fl.BoolVar(&f.duringMaintenance, "during-maintenance", false, "also change machines that are in maintenance")
 	f.delegate.Register(cmd)
 	quietFlag(cmd)
+	ForceFlag(cmd)
 	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "7d"}, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
 		panic(err) // a bug: the flag does not exist

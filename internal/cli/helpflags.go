@@ -18,7 +18,7 @@ var flagGroups = []struct{ title, flags string }{
 	{"Stages (see: dominion help rollouts):", "canary batch order-by pause confirm max-failures ignore-unreachable"},
 	{"Output:", "quiet diff sort fold raw live output"},
 	{"Waiting:", "timeout wait-for at async"},
-	{"Safety and audit:", "dry-run yes-count during-maintenance comment private"},
+	{"Safety and audit:", "dry-run yes-count force during-maintenance comment private"},
 }
 
 // flags lists the visible flags of cmd.

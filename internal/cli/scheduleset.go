@@ -81,6 +81,7 @@ func (a *App) scheduleSetCmd() *cobra.Command {
 	fl.StringVar(&f.options.Comment, "comment", "", "record `TEXT` with each run")
 	fl.BoolVar(&f.options.Private, "private", false, "keep the arguments out of jobs and logs")
 	f.registerSigning(cmd, "1y")
+	ForceFlag(cmd)
 	return cmd
 }
 

@@ -41,6 +41,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	o := a.o
 	brief := &apipb.StatusResponse{
 		Level: apiLevel, DelegateViews: o.Config.DelegateViews, SubOverlords: uint64(len(o.Fleet.Subs())),
+		StrictOrders: o.Config.StrictOrders,
 	}
 	if r.Msg.Brief {
 		return connect.NewResponse(brief), nil
@@ -67,7 +68,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.notices(),
 	}
 	out.Notices = append(out.Notices, o.events.NoticesFromBelow(ctx)...)
-	out.DelegateViews, out.SubOverlords = brief.DelegateViews, brief.SubOverlords
+	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
 	o.Fleet.AddRefusals(out)
 	o.Fleet.AddPresence(out, o.Storage.Maintenance().Machines()...)
 	if view := caller.ViewOf(ctx); !view.HasAll(policy.Facts) {

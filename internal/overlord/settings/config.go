@@ -92,6 +92,10 @@ type Config struct {
 	// Let `minions`, `ping` and `status` show the whole tree, unless the command has `--delegate=false`.
 	// Default: `false`. Example: `true`.
 	DelegateViews bool `yaml:"delegate_views"`
+	// Let the command line and the console refuse a change with a likely mistake, such as excluding a name that no
+	// machine has, unless it has `--force`. Otherwise they only warn. `dominion setup` turns this on for new fleets.
+	// See docs/mistakes.md. Default: `false`. Example: `true`.
+	StrictOrders bool `yaml:"strict_orders"`
 
 	// Programs that list the members of groups named `@SOURCE/GROUP`. See docs/targets.md.
 	Groups GroupsConfig `yaml:"groups"`

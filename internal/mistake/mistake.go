@@ -1,0 +1,107 @@
+// Package mistake handles likely mistakes: valid input that probably means something else, such as the exclusion of a
+// name that no machine has.
+//
+// A front end puts a [Collector] into the context of one command or request. Whatever reads the input calls [Report],
+// which shows a warning. Whatever changes something calls [Refuse] first, which fails if there was a mistake and the
+// overlord has strict_orders. Without a Collector, as in a daemon or a user's Go program, both do nothing.
+package mistake
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+)
+
+// Collector gathers the likely mistakes of one command. It is safe for concurrent use.
+type Collector struct {
+	// Warn shows a mistake, once. The text is not escaped. Warn may be nil.
+	Warn func(text string)
+	// IsForced lets changes go ahead despite strict_orders.
+	IsForced bool
+	// HowToForce completes the sentence "If you mean it, ...", as in "add --force".
+	HowToForce string
+
+	mu    sync.Mutex
+	found []string
+}
+
+type collectorKey struct{}
+
+// WithCollector returns a context whose mistakes go to c. With nil, they are ignored.
+func WithCollector(ctx context.Context, c *Collector) context.Context {
+	return context.WithValue(ctx, collectorKey{}, c)
+}
+
+func findCollector(ctx context.Context) *Collector {
+	c, _ := ctx.Value(collectorKey{}).(*Collector)
+	return c
+}
+
+// IsCollected reports whether anybody reads the mistakes of ctx. A check that costs a request should ask first.
+func IsCollected(ctx context.Context) bool { return findCollector(ctx) != nil }
+
+// Report notes likely mistakes. Each text says what will happen, and after a semicolon what to write instead.
+func Report(ctx context.Context, texts ...string) {
+	c := findCollector(ctx)
+	if c == nil {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, text := range texts {
+		if slices.Contains(c.found, text) {
+			continue
+		}
+		c.found = append(c.found, text)
+		if c.Warn != nil {
+			c.Warn(text)
+		}
+	}
+}
+
+// List returns the mistakes that were reported, in their order.
+func (c *Collector) List() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.found)
+}
+
+// An overlord tells its settings. The field Fleet of client.Conn is the real one.
+type overlord interface {
+	Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error)
+}
+
+// Refuse returns an error with the code Invalid if a change must not go ahead. It asks the overlord only after a
+// mistake, so a correct command costs no request.
+func Refuse(ctx context.Context, o overlord) error {
+	c := findCollector(ctx)
+	if c == nil || c.IsForced {
+		return nil
+	}
+	count := len(c.List())
+	if count == 0 {
+		return nil
+	}
+
+	status, err := o.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	if err != nil {
+		return fmt.Errorf("ask for strict_orders: %w", err)
+	}
+	if !status.Msg.GetStrictOrders() {
+		return nil
+	}
+
+	what := "a likely mistake"
+	if count > 1 {
+		what = fmt.Sprintf("%d likely mistakes", count)
+	}
+	return call.Errorf(call.Invalid, "nothing was changed: strict_orders refuses %s. If you mean it, %s",
+		what, c.HowToForce)
+}
