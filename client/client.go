@@ -200,6 +200,9 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if n := len(r.Names); c.opt.Limit > 0 && n > c.opt.Limit {
 		return Resolved{}, call.Errorf(call.TooMany, "%s names %d machines and the limit is %d", c.asked(), n, c.opt.Limit)
 	}
+	if err := c.checkExclusions(ctx, p); err != nil {
+		return Resolved{}, err
+	}
 	if c.opt.OnResolve != nil {
 		c.opt.OnResolve(r)
 	}

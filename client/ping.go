@@ -37,6 +37,9 @@ func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 		}
 		resolve, ping = c.ResolveTree, c.conn.Tree.Ping
 	}
+	if err := c.checkExclusions(ctx, plan{live: c.opt.Delegate}); err != nil {
+		return nil, err
+	}
 	wait := c.opt.Timeout
 	if wait <= 0 {
 		wait = DefaultPing

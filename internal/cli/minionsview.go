@@ -15,6 +15,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/machinelist"
+	"dominion/internal/mistake"
 	"dominion/internal/order"
 	"dominion/internal/ui"
 	"dominion/target"
@@ -75,10 +76,11 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 	for _, name := range append(slices.Clone(v.fields), v.sort) {
 		req.Facts = req.Facts || strings.Contains(name, "facts.")
 	}
-	if !v.narrow {
-		return req, nil
-	}
 	expr := cmp.Or(v.target, "*")
+	if !v.narrow {
+		_, err := mistake.CheckExclusions(ctx, expr, v.exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
+		return req, err
+	}
 	v.opt.OnResolve = func(r client.Resolved) { order.TellFiltered(tell, &v.opt, r) }
 	c, err := conn.Target(expr, v.opt)
 	if err != nil {

@@ -22,13 +22,16 @@ import (
 type Collector struct {
 	// Warn shows a mistake, once. The text is not escaped. Warn may be nil.
 	Warn func(text string)
+	// Note shows a doubt about input that has a common honest use, and is therefore never refused. Note may be nil.
+	Note func(text string)
 	// IsForced lets changes go ahead despite strict_orders.
 	IsForced bool
 	// HowToForce completes the sentence "If you mean it, ...", as in "add --force".
 	HowToForce string
 
-	mu    sync.Mutex
-	found []string
+	mu      sync.Mutex
+	found   []string
+	checked map[string]bool // checked has the terms that CheckExclusions has seen.
 }
 
 type collectorKey struct{}
@@ -45,6 +48,12 @@ func findCollector(ctx context.Context) *Collector {
 
 // IsCollected reports whether anybody reads the mistakes of ctx. A check that costs a request should ask first.
 func IsCollected(ctx context.Context) bool { return findCollector(ctx) != nil }
+
+// IsForced reports whether the operator insists on what the command says.
+func IsForced(ctx context.Context) bool {
+	c := findCollector(ctx)
+	return c == nil || c.IsForced
+}
 
 // Report notes likely mistakes. Each text says what will happen, and after a semicolon what to write instead.
 func Report(ctx context.Context, texts ...string) {

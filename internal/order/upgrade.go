@@ -15,6 +15,7 @@ import (
 	"dominion/client"
 	"dominion/internal/consent"
 	"dominion/internal/document"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/internal/upgrade"
 	"dominion/module"
@@ -110,6 +111,9 @@ func (u *Upgrade) Explain(ctx context.Context, g *client.Group) {
 func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []string, err error) {
 	u.Request.Method = upgrade.MethodUpgrade
 	r, err := u.Sender.Resolve(ctx, &u.Request)
+	if err == nil && !u.Request.DryRun {
+		err = mistake.Refuse(ctx, u.Sender.Conn.Fleet)
+	}
 	if err != nil {
 		return nil, err
 	}

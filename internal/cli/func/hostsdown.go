@@ -13,6 +13,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/input"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -69,6 +70,7 @@ func (h *hostsDown) exclude(ctx context.Context, conn *client.Conn, spec string,
 		}
 	}
 	if h.members != "" {
+		mistake.TrustExclusion(ctx, h.members)
 		o.Exclude = trimTarget(o.Exclude + ";" + h.members)
 	}
 	return nil

@@ -96,6 +96,7 @@ func (l *funcLine) register(cmd *cobra.Command) {
 	fl.Bool("version", false, "print the version") // keeps cobra from adding -v
 	fl.IntVar(&l.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
 	fl.IntVar(&l.upTo, "up-to", 0, "do not ask for confirmation if at most `N` machines match (or "+funcUpTo+")")
+	cli.ForceFlag(cmd)
 	if err := fl.MarkHidden("target"); err != nil {
 		panic(err) // a bug: the flag does not exist
 	}
