@@ -19,6 +19,8 @@ const (
 	auditCounts = `\d+ (audit )?records?|records? \d+|had \d+|lost: \d+|\d+ jobs`
 	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
 	stages = `dominion \w+: (stopped in )?stage \d of \d(: 1 failed, 0 tolerated)?`
+	// isStrict checks that setup has made the manual's fleet refuse likely mistakes.
+	isStrict = "grep -x 'strict_orders: true' /etc/dominion/overlord.yaml"
 )
 
 // guides returns the pages that a new user follows with sudo and a key for ssh. No folder is shared between the hosts.
@@ -26,6 +28,7 @@ func guides() []page {
 	return []page{{
 		path:   "docs/quickstart.md",
 		before: "web1$ sudo systemctl -q enable --now nginx\nweb2$ sudo systemctl -q enable --now nginx",
+		after:  isStrict,
 		notes: map[string]note{
 			"make install":   {by: "the README's story"},
 			"setup overlord": {install: "db1"},

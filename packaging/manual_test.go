@@ -238,6 +238,9 @@ func (r *reader) take(t *testing.T, host string, s step, n note) (out string) {
 	if !strings.Contains(out, n.says) {
 		t.Errorf("%s$ %s\ndoes not say %q:\n%s", host, s.text, n.says, out)
 	}
+	if strings.Contains(out, "likely mistake") {
+		t.Errorf("%s$ %s\nwarns of a mistake:\n%s", host, s.text, out)
+	}
 	for other := range strings.FieldsSeq(n.install) {
 		r.script(t, other, installLine.FindString(out))
 	}

@@ -372,7 +372,7 @@ func (x *EnrolResponse) GetRootHost() string {
 
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Brief         bool                   `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"` // only level, delegate_views and sub_overlords are wanted; they need no store
+	Brief         bool                   `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"` // only level, delegate_views, sub_overlords and strict_orders are wanted; they need no store
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -16,6 +16,7 @@ import (
 const demoTopConfig = `guard: 1000
 delegate: true
 delegate_views: true
+strict_orders: true
 provision: {enabled: true, listen: "127.0.0.1:0", shell: /bin/sh}
 `
 

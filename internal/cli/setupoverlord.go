@@ -105,6 +105,7 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		{Name: "join", Value: want.Join},
 		{Name: "pin", Value: want.Pin},
 		{Name: "token_file", Value: absolute(want.TokenFile)},
+		s.chooseStrictOrders(want),
 	}...)
 	if err != nil {
 		return badConfig(err)
@@ -139,6 +140,22 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		return err
 	}
 	return s.awaitOverlord(ctx, state)
+}
+
+// chooseStrictOrders turns strict_orders on for a new fleet. The scripts of an existing one must keep working, also at
+// a new sub-overlord or standby host.
+func (s *setupRun) chooseStrictOrders(want settings.Config) setup.Key {
+	key := setup.Key{Name: "strict_orders", Value: "", Yield: true}
+	file, err := setup.Configure[settings.Config](settings.DefaultConfig)
+	if err != nil || cmp.Or(want.Parent, want.Join, file.Value.Parent, file.Value.Join) != "" {
+		return key // The caller reads the file too, and reports its error.
+	}
+
+	state := cmp.Or(s.a.state, file.Value.State, settings.DefaultState)
+	if _, err := os.Stat(filepath.Join(state, statedir.TLSCert)); errors.Is(err, fs.ErrNotExist) {
+		key.Value = true
+	}
+	return key
 }
 
 // confineNewOverlord leaves an overlord that has run before as it is, because its hooks may need anything.

@@ -28,7 +28,18 @@ func (o *Overlord) notices() []*apipb.Notice {
 		o.rules.Notices(),
 		o.schedules.Notices(),
 		backups.Notices(o.Core),
+		o.adviseStrictOrders(),
 	)
+}
+
+func (o *Overlord) adviseStrictOrders() []*apipb.Notice {
+	if o.Config.StrictOrders {
+		return nil
+	}
+	return []*apipb.Notice{{
+		Subject: "mistakes", Level: apipb.NoticeAdvice,
+		Text: "only get a warning; to refuse them, set strict_orders: true in overlord.yaml and restart",
+	}}
 }
 
 // raiseNotices keeps one event open for each subject that has a problem.

@@ -24,7 +24,7 @@ import (
 // Key is a key that a configuration should have.
 type Key struct {
 	Name    string
-	Value   any    // a string or a list of strings; "": skip this key
+	Value   any    // a string, a list of strings or a bool; "": skip this key
 	Yield   bool   // a different value in the file wins; otherwise it is an error
 	Replace bool   // overwrite a different value in the file
 	Advice  string // This next step ends the error about a different value. Empty means to edit the file.

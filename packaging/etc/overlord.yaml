@@ -25,6 +25,9 @@
 # An operator has to confirm a change on more machines than this.
 #guard: 100
 
+# Refuse a change with a likely mistake, such as a mistyped name after -x, unless it has --force.
+#strict_orders: true
+
 # How long results stay, and how much room their outputs get.
 #retention: {results: 8760h, outputs: 2G}
 
