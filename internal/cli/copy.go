@@ -16,6 +16,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/mistake"
 	"dominion/internal/modules/copy"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
@@ -152,7 +153,13 @@ func (c *copying) arguments(s module.Schema) ([]byte, error) {
 // upload sends the files to the overlord, then orders the copy.
 func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	v := c.view
+	if err := c.refuseExcludedFiles(ctx); err != nil {
+		return order.Outcome{}, err
+	}
 	r, err := c.sender.Resolve(ctx, &c.request) // fail before the upload if no machine matches
+	if err == nil && !c.request.DryRun {
+		err = mistake.Refuse(ctx, c.sender.Conn.Fleet)
+	}
 	if err != nil {
 		return order.Outcome{}, err
 	}
