@@ -102,7 +102,7 @@ front.`,
 }
 
 func (a *app) nodeApproveCmd() *cobra.Command {
-	return &cobra.Command{
+	return withForce(&cobra.Command{
 		Use: "approve TARGET", Short: "Approve nodes that wait",
 		Long: `Approve admits new nodes. They then get their scripts and files, secrets included,
 and may enrol as minions.
@@ -112,7 +112,7 @@ boot. The running boot ends, and the next machine that asks gets the node. Check
 addresses with "dominion node status" first.`,
 		Example: "  # Let one node boot\n  dominion node approve n0007\n  # Let a range of nodes boot\n  dominion node approve 'n[0000-0015]'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.ApproveNodes(ctx, connect.NewRequest(&apipb.ApproveNodesRequest{Target: words[0]}))
 			if err != nil {
 				return cli.NoNode(err)
@@ -122,19 +122,19 @@ addresses with "dominion node status" first.`,
 			}
 			return a.unknownNodes(resp.Msg.GetUnknown())
 		}),
-	}
+	})
 }
 
 // nodeRemoveCmd returns the command under one of its names, remove or delete.
 func (a *app) nodeRemoveCmd(name string) *cobra.Command {
-	return &cobra.Command{
+	return withForce(&cobra.Command{
 		Use: name + " TARGET", Short: "Remove nodes",
 		Long: `Remove deletes nodes with their settings, and ends their boots. A machine that boots
 again becomes a new node. Its minion stays in the fleet; to remove both, run
 "dominion minions remove".`,
 		Example: "  # Remove one node\n  dominion node " + name + " n0007",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: words[0]}))
 			if err != nil {
 				return cli.NoNode(err)
@@ -150,7 +150,7 @@ again becomes a new node. Its minion stays in the fleet; to remove both, run
 			}
 			return a.unknownNodes(resp.Msg.GetUnknown())
 		}),
-	}
+	})
 }
 
 func (a *app) nodeReplaceCmd() *cobra.Command {
@@ -182,14 +182,14 @@ changing only a network card, use "dominion node set NODE mac=..." instead.`,
 }
 
 func (a *app) nodeRetryCmd() *cobra.Command {
-	return &cobra.Command{
+	return withForce(&cobra.Command{
 		Use: "retry TARGET", Short: "Let stopped nodes boot again",
 		Long: `A node stops after three failed boots in a row; "dominion node status" shows why.
 Retry lets the stopped nodes of TARGET boot again, and leaves all others alone.
 A node that waits in iPXE continues within 15 seconds.`,
 		Example: "  # Let one node try again\n  dominion node retry n0007\n  # After you have fixed a script\n  dominion node retry '*'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 			found, err := findNodes(ctx, conn, words[0], "")
 			if err != nil {
 				return err
@@ -213,7 +213,7 @@ A node that waits in iPXE continues within 15 seconds.`,
 			}
 			return a.unknownNodes(found.GetUnknown())
 		}),
-	}
+	})
 }
 
 // findNodes returns the nodes of a target. It fails if the target is a pattern that matches none.

@@ -15,6 +15,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -73,6 +74,7 @@ func (a *app) powerActionCmd(action, short, long string) *cobra.Command {
 	if action != "status" {
 		cmd.Flags().IntVar(&p.yesCount, "yes-count", 0, "do not ask if the target has exactly `N` nodes")
 		cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show the nodes")
+		cli.ForceFlag(cmd)
 	}
 	return cmd
 }
@@ -93,6 +95,9 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 	if err != nil {
 		return cli.NoNode(err)
 	}
+	if err := checkExclusions(ctx, conn, words[0], p.exclude); err != nil {
+		return err
+	}
 	names := []string{}
 	for _, n := range plan.Msg.GetNodes() {
 		names = append(names, n.GetName())
@@ -103,6 +108,9 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 		return unknown
 	case p.dryRun:
 		return cmp.Or(p.preview(names, plan.Msg.GetGuarded()), unknown)
+	}
+	if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+		return err
 	}
 	if err := p.confirm(ctx, names, plan.Msg.GetGuarded()); err != nil {
 		return err

@@ -22,7 +22,7 @@ import (
 const nodeKeys = "group, vnfs, enabled, debug, boot, desc, mac, ip, bmc, bmc_user, bmc_password, bmc_pin"
 
 func (a *app) nodeSetCmd() *cobra.Command {
-	return &cobra.Command{
+	return withForce(&cobra.Command{
 		Use: "set TARGET KEY=VALUE...", Short: "Change the settings of nodes",
 		Long: `Set changes the settings of nodes. An empty value removes a setting.
 
@@ -54,8 +54,8 @@ A single key and its value may also be two words.`,
   # Store the BMCs of many nodes
   dominion node set 'n*' 'bmc=ipmi://{name}-bmc' bmc_user=admin bmc_password=@-`,
 		Args: cli.Args(2, -1, "a target and KEY=VALUE"), ValidArgsFunction: a.completeNodeSet,
-		RunE: a.WithConn(a.setNodes),
-	}
+		RunE: a.changeNodes(a.setNodes),
+	})
 }
 
 func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string) error {

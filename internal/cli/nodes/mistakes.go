@@ -1,0 +1,51 @@
+package nodes
+
+import (
+	"context"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/mistake"
+	"dominion/target"
+)
+
+// checkExclusions warns of excluded names that no node has.
+func checkExclusions(ctx context.Context, conn *client.Conn, expr, exclude string) error {
+	lookup := func(ctx context.Context, expr string) (found target.Result, _ error) {
+		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: expr}))
+		if err != nil {
+			return found, err
+		}
+		for _, n := range resp.Msg.GetNodes() {
+			found.Names = append(found.Names, n.GetName())
+		}
+		found.Unknown, err = target.Unfold(resp.Msg.GetUnknown())
+		return found, err
+	}
+	_, err := mistake.CheckExclusions(ctx, expr, exclude, lookup)
+	return err
+}
+
+// changeNodes is WithConn for a command that changes the nodes which its first word names. The command needs withForce.
+func (a *app) changeNodes(
+	change func(ctx context.Context, conn *client.Conn, words []string) error,
+) func(*cobra.Command, []string) error {
+	return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		if err := checkExclusions(ctx, conn, words[0], ""); err != nil {
+			return err
+		}
+		if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+			return err
+		}
+		return change(ctx, conn, words)
+	})
+}
+
+func withForce(cmd *cobra.Command) *cobra.Command {
+	cli.ForceFlag(cmd)
+	return cmd
+}
