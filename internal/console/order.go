@@ -53,6 +53,8 @@ type draft struct {
 
 	Problem        string // It says why the order cannot be sent.
 	Notes          notes
+	Mistakes       notes
+	NeedsForce     bool // NeedsForce reports whether strict_orders refuses the order unless the operator insists.
 	Count          int
 	Names, Unknown string
 	Away           string // These machines of the order are not connected.
@@ -64,6 +66,7 @@ type draft struct {
 	Command        string
 
 	request order.Request
+	refusal error  // refusal is set with NeedsForce.
 	asked   string // It is the command line for the confirmation.
 }
 
@@ -128,11 +131,15 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	} else if r.pulse.status.GetDelegate() {
 		flags = append(flags, "--delegate=false")
 	}
+	ctx = d.collectMistakes(ctx)
 	if argsErr == nil {
 		argsErr = c.checkRerun(ctx, d, args)
 	}
 	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d), argsErr); err != nil {
 		d.Problem = ui.Shorten(describeError(err), 1500)
+	}
+	if !dryRun && c.weighMistakes(ctx, d) {
+		flags = append(flags, "--force")
 	}
 	if d.Guarded && !dryRun {
 		flags = append(flags, "--yes-count", strconv.Itoa(d.Count))
@@ -213,6 +220,8 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 		shown, err := c.runDry(ctx, r)
 		out.regions += shown
 		return out, err
+	case d.NeedsForce && !d.IsForced():
+		return out, d.refusal
 	case d.Guarded && strings.TrimSpace(form.Get("count")) != strconv.Itoa(d.Count):
 		return out, fmt.Errorf("the order reaches %s; type that number to confirm it", phrase.Count(d.Count, "machine"))
 	}
