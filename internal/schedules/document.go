@@ -179,8 +179,12 @@ func (o *Opened) DependsOnName(old, renamed string) bool {
 	if o.Names(old) {
 		return !o.Names(renamed) && !strings.ContainsAny(o.Target, "*?")
 	}
-	excluded, err := target.Parse(o.Exclude)
-	return err == nil && excluded.Matches(old) && o.Names(renamed)
+	for _, text := range []string{o.Exclude, strings.ReplaceAll(o.Target, "!", ",")} { // Either can exclude it.
+		if mentioned, err := target.Parse(text); err == nil && mentioned.Matches(old) {
+			return o.Names(renamed)
+		}
+	}
+	return false
 }
 
 // DelayOf returns how long after each slot a machine starts. It stays the same in a new version of the schedule.
