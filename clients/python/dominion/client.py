@@ -19,7 +19,15 @@ from dominion.errors import Error, Incomplete, NoMatch
 
 Steps = Union[str, "os.PathLike[str]", Sequence[Mapping[str, object]]]  # a file, or the list that it would have
 
-_WARNINGS = ("left out", "no machine has the label ", "no machine is known ", "version ", "not enrolled: ", "unknown: ")
+_WARNINGS = (
+    "left out",
+    "likely mistake: ",
+    "no machine has the label ",
+    "no machine is known ",
+    "version ",
+    "not enrolled: ",
+    "unknown: ",
+)
 
 
 @dataclass(frozen=True)
