@@ -260,7 +260,7 @@ func pages(t testing.TB, n int) (*ecdsa.PrivateKey, []minion.LogOut) {
 
 func noPages(*minionLog, int64, [][]byte, []*audit.MinionRecord) {}
 
-func answer(t testing.TB, out minion.LogOut) call.Result {
+func answerWithLog(t testing.TB, out minion.LogOut) call.Result {
 	t.Helper()
 	b, err := json.Marshal(out)
 	if err != nil {
@@ -276,7 +276,7 @@ func TestMinionLog(t *testing.T) {
 		if l.done {
 			t.Fatalf("done before page %d", i)
 		}
-		if err := l.take(answer(t, o)); err != nil {
+		if err := l.take(answerWithLog(t, o)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -315,7 +315,7 @@ func TestMinionLog(t *testing.T) {
 			var cut call.Result
 			out := outs[0]
 			tt.spoil(l, &out, &cut)
-			r := answer(t, out)
+			r := answerWithLog(t, out)
 			r.Code, r.Cut = cut.Code, cut.Cut
 			if err := l.take(r); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("take = %v; want an error with %q", err, tt.want)
@@ -326,7 +326,7 @@ func TestMinionLog(t *testing.T) {
 
 func FuzzMinionLog(f *testing.F) {
 	key, outs := pages(f, 3)
-	f.Add(answer(f, outs[0]).Output)
+	f.Add(answerWithLog(f, outs[0]).Output)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l := &minionLog{name: "web1", key: &key.PublicKey, sink: noPages}
 		if err := l.take(call.Result{Machine: "web1", Output: b}); err == nil && (!l.done || l.records != 3) {
