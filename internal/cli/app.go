@@ -163,7 +163,11 @@ func (a *App) Endpoint() client.Endpoint {
 
 // Dial connects to the overlord that the flags name.
 func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
-	conn, err := client.Dial(ctx, a.Endpoint())
+	endpoint := a.Endpoint()
+	if a.state == "" && endpoint.State != "" && a.Getenv("DOMINION_CONTEXT") != "" {
+		a.Note("dominion: DOMINION_CONTEXT is ignored, because DOMINION_STATE is set; unset one of them")
+	}
+	conn, err := client.Dial(ctx, endpoint)
 	if err != nil {
 		return nil, err
 	}

@@ -48,6 +48,9 @@ A limit is one that every roster has.`,
 			if err == nil {
 				err = a.writeRosterStatus(doc)
 			}
+			if err == nil && strict && len(doc.Machines) == 0 {
+				return ExitWith(ExitIncomplete, "no machine is known to have the roster")
+			}
 			if err == nil && strict && !isAllProtected(doc) {
 				return QuietExit(ExitIncomplete)
 			}

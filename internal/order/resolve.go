@@ -106,10 +106,11 @@ func (s *Sender) preview(
 	}
 	if request.Options.Delegate {
 		ways, err := c.Routes(ctx, r.Names)
-		if err != nil {
+		if err == nil {
+			d.Ways = document.WaysOf(ways.Paths)
+		} else if call.CodeOf(err) != call.Denied { // A limited login may order by the map, but not read it.
 			return nil, err
 		}
-		d.Ways = document.WaysOf(ways.Paths)
 	}
 	return d, nil
 }

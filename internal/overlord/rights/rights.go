@@ -198,12 +198,28 @@ func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string)
 	if a.Access.Roster.Load() != nil && machines[0] != policy.Anywhere {
 		notes = append(notes, roster.NoteUnchecked)
 	}
-	if p == nil || machines[0] == policy.Anywhere {
+	if machines[0] == policy.Anywhere {
 		return notes
 	}
-	notes = append(notes, "the own policy of a machine or a sub-overlord may deny more")
+
+	visible := caller.ViewOf(ctx).Select(policy.Names, machines)
+	cloned := slices.DeleteFunc(slices.Clone(visible), func(name string) bool { return a.Fleet.CloneText(name) == "" })
+	if len(cloned) > 0 {
+		notes = append(notes, target.Fold(cloned)+": a cloned machine gets no orders; see: dominion status")
+	}
+	isElsewhere := func(name string) bool {
+		_, isHere := a.Fleet.State(name)
+		return !isHere
+	}
+	if p != nil || len(a.Fleet.Subs()) > 0 && slices.ContainsFunc(machines, isElsewhere) {
+		notes = append(notes, "the own policy of a machine or a sub-overlord may deny more")
+	}
+	if p == nil {
+		return notes
+	}
+
 	var older []string
-	for _, s := range a.Fleet.SessionsOf(caller.ViewOf(ctx).Select(policy.Names, machines)) {
+	for _, s := range a.Fleet.SessionsOf(visible) {
 		if !s.PeerHas(session.FeatureConditions) {
 			older = append(older, s.Peer().Name)
 		}
