@@ -70,6 +70,8 @@ type PreviewRosterResponse struct {
 	Stopped         []*StoppedWork         `protobuf:"bytes,1,rep,name=stopped,proto3" json:"stopped,omitempty"`
 	Hidden          uint32                 `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"`                                            // further pieces of work, which the caller may not read
 	HasSubOverlords bool                   `protobuf:"varint,3,opt,name=has_sub_overlords,json=hasSubOverlords,proto3" json:"has_sub_overlords,omitempty"` // what was ordered at a sub-overlord is not listed
+	Granted         []*GrantedRequest      `protobuf:"bytes,4,rep,name=granted,proto3" json:"granted,omitempty"`
+	HiddenGranted   uint32                 `protobuf:"varint,5,opt,name=hidden_granted,json=hiddenGranted,proto3" json:"hidden_granted,omitempty"` // further such requests, which the caller may not read
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -125,6 +127,89 @@ func (x *PreviewRosterResponse) GetHasSubOverlords() bool {
 	return false
 }
 
+func (x *PreviewRosterResponse) GetGranted() []*GrantedRequest {
+	if x != nil {
+		return x.Granted
+	}
+	return nil
+}
+
+func (x *PreviewRosterResponse) GetHiddenGranted() uint32 {
+	if x != nil {
+		return x.HiddenGranted
+	}
+	return 0
+}
+
+// GrantedRequest waits for an approval now, and would go ahead without it.
+type GrantedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	Summary       string                 `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	Uncertain     bool                   `protobuf:"varint,4,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // a new condition on arguments decides
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantedRequest) Reset() {
+	*x = GrantedRequest{}
+	mi := &file_apipb_rosterpreview_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantedRequest) ProtoMessage() {}
+
+func (x *GrantedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_rosterpreview_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantedRequest.ProtoReflect.Descriptor instead.
+func (*GrantedRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_rosterpreview_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *GrantedRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *GrantedRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+func (x *GrantedRequest) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *GrantedRequest) GetUncertain() bool {
+	if x != nil {
+		return x.Uncertain
+	}
+	return false
+}
+
 type StoppedWork struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // schedule, rules, order or request
@@ -139,7 +224,7 @@ type StoppedWork struct {
 
 func (x *StoppedWork) Reset() {
 	*x = StoppedWork{}
-	mi := &file_apipb_rosterpreview_proto_msgTypes[2]
+	mi := &file_apipb_rosterpreview_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -151,7 +236,7 @@ func (x *StoppedWork) String() string {
 func (*StoppedWork) ProtoMessage() {}
 
 func (x *StoppedWork) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_rosterpreview_proto_msgTypes[2]
+	mi := &file_apipb_rosterpreview_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -164,7 +249,7 @@ func (x *StoppedWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedWork.ProtoReflect.Descriptor instead.
 func (*StoppedWork) Descriptor() ([]byte, []int) {
-	return file_apipb_rosterpreview_proto_rawDescGZIP(), []int{2}
+	return file_apipb_rosterpreview_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StoppedWork) GetKind() string {
@@ -215,11 +300,18 @@ const file_apipb_rosterpreview_proto_rawDesc = "" +
 	"\n" +
 	"\x19apipb/rosterpreview.proto\x12\vdominion.v1\"*\n" +
 	"\x14PreviewRosterRequest\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\fR\x04text\"\x8f\x01\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\"\xed\x01\n" +
 	"\x15PreviewRosterResponse\x122\n" +
 	"\astopped\x18\x01 \x03(\v2\x18.dominion.v1.StoppedWorkR\astopped\x12\x16\n" +
 	"\x06hidden\x18\x02 \x01(\rR\x06hidden\x12*\n" +
-	"\x11has_sub_overlords\x18\x03 \x01(\bR\x0fhasSubOverlords\"\xa3\x01\n" +
+	"\x11has_sub_overlords\x18\x03 \x01(\bR\x0fhasSubOverlords\x125\n" +
+	"\agranted\x18\x04 \x03(\v2\x1b.dominion.v1.GrantedRequestR\agranted\x12%\n" +
+	"\x0ehidden_granted\x18\x05 \x01(\rR\rhiddenGranted\"t\n" +
+	"\x0eGrantedRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\boperator\x18\x02 \x01(\tR\boperator\x12\x18\n" +
+	"\asummary\x18\x03 \x01(\tR\asummary\x12\x1c\n" +
+	"\tuncertain\x18\x04 \x01(\bR\tuncertain\"\xa3\x01\n" +
 	"\vStoppedWork\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -242,21 +334,23 @@ func file_apipb_rosterpreview_proto_rawDescGZIP() []byte {
 	return file_apipb_rosterpreview_proto_rawDescData
 }
 
-var file_apipb_rosterpreview_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_apipb_rosterpreview_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_apipb_rosterpreview_proto_goTypes = []any{
 	(*PreviewRosterRequest)(nil),  // 0: dominion.v1.PreviewRosterRequest
 	(*PreviewRosterResponse)(nil), // 1: dominion.v1.PreviewRosterResponse
-	(*StoppedWork)(nil),           // 2: dominion.v1.StoppedWork
+	(*GrantedRequest)(nil),        // 2: dominion.v1.GrantedRequest
+	(*StoppedWork)(nil),           // 3: dominion.v1.StoppedWork
 }
 var file_apipb_rosterpreview_proto_depIdxs = []int32{
-	2, // 0: dominion.v1.PreviewRosterResponse.stopped:type_name -> dominion.v1.StoppedWork
-	0, // 1: dominion.v1.RosterPreviewService.PreviewRoster:input_type -> dominion.v1.PreviewRosterRequest
-	1, // 2: dominion.v1.RosterPreviewService.PreviewRoster:output_type -> dominion.v1.PreviewRosterResponse
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 0: dominion.v1.PreviewRosterResponse.stopped:type_name -> dominion.v1.StoppedWork
+	2, // 1: dominion.v1.PreviewRosterResponse.granted:type_name -> dominion.v1.GrantedRequest
+	0, // 2: dominion.v1.RosterPreviewService.PreviewRoster:input_type -> dominion.v1.PreviewRosterRequest
+	1, // 3: dominion.v1.RosterPreviewService.PreviewRoster:output_type -> dominion.v1.PreviewRosterResponse
+	3, // [3:4] is the sub-list for method output_type
+	2, // [2:3] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_apipb_rosterpreview_proto_init() }
@@ -270,7 +364,7 @@ func file_apipb_rosterpreview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_rosterpreview_proto_rawDesc), len(file_apipb_rosterpreview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -464,6 +464,11 @@ func declareFields() map[string]fields {
 			"summary":   text,
 			"approvers": actor,
 		},
+		"GrantedRequest": {
+			"id":       text,
+			"operator": actor,
+			"summary":  text,
+		},
 		"StoppedWork": {
 			"kind":     keyword,
 			"name":     text,

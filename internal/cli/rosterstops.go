@@ -15,8 +15,8 @@ import (
 	"dominion/internal/roster"
 )
 
-// listStops describes the work that a version would stop. It is the overlord's word, and must not keep a keeper from
-// signing, so a failure is one more text.
+// listStops describes the work that a version would stop or start. It is the overlord's word, and must not keep a
+// keeper from signing, so a failure is one more text.
 func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts []string) {
 	resp, err := conn.RosterPreview.PreviewRoster(ctx, connect.NewRequest(&apipb.PreviewRosterRequest{Text: v.Text}))
 	if err != nil {
@@ -35,9 +35,27 @@ func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts 
 			"root on the overlord's host sees it with: dominion roster edit --dry-run --file FILE",
 			phrase.Plural(n, "item")))
 	}
+	texts = append(texts, describeGranted(resp.Msg)...)
 	if resp.Msg.GetHasSubOverlords() {
 		texts = append(texts, "orders and rules that were given at a sub-overlord are not checked here; "+
 			"try the text there with: dominion roster edit --dry-run --file FILE")
+	}
+	return texts
+}
+
+// describeGranted names the waiting requests that a version would let go ahead.
+func describeGranted(m *apipb.PreviewRosterResponse) (texts []string) {
+	for _, r := range m.GetGranted() {
+		verb := "starts"
+		if r.Uncertain {
+			verb = "may start"
+		}
+		texts = append(texts, fmt.Sprintf("this version %s the waiting request of %s without a further approval: "+
+			"%.300s; to prevent that: dominion reject %s", verb, r.Operator, r.Summary, install.Quote(r.Id)))
+	}
+	if n := int(m.GetHiddenGranted()); n > 0 {
+		texts = append(texts, fmt.Sprintf("this version may start %s that you may not read, without a further approval",
+			phrase.Plural(n, "waiting request")))
 	}
 	return texts
 }

@@ -17,8 +17,15 @@ func NewChange(old, draft *Roster) *Change {
 	return &Change{old: old, draft: draft, wide: &wide, narrow: &narrow}
 }
 
-// ReadsTime reports whether a line of either version has a condition on the time.
-func (c *Change) ReadsTime() bool { return c.old.Policy.ReadsTime() || c.draft.Policy.ReadsTime() }
+// FindGain reports whether the draft may allow some work, and whether that is certain. It tries conditions on arguments
+// as FindLoss does.
+func (c *Change) FindGain(allows func(*Roster) bool, knowsArguments bool) (isPossible, isCertain bool) {
+	if knowsArguments {
+		isCertain = allows(c.draft)
+		return isCertain, isCertain
+	}
+	return allows(c.wide), allows(c.narrow)
+}
 
 // Loss is where and why a draft would stop some work.
 type Loss struct {

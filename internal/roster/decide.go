@@ -30,7 +30,12 @@ type Verdict struct {
 	IsHopeless  bool     // No approval would help for one of them.
 	Approvers   []string // The approvals of these people would help.
 	IsEmergency bool     // Only a line for emergencies allows a call.
+
+	timing policy.Timing
 }
+
+// TimingOf returns the evaluations by which a verdict depends on the time, apart from a right for a time.
+func TimingOf(v *Verdict) policy.Timing { return v.timing }
 
 // Err returns nil if no machine is denied.
 func (v *Verdict) Err() error {
@@ -69,7 +74,9 @@ func (r *Roster) decideWith(e *Evidence, w Work, approvers []string) *Verdict {
 	}
 	w.Who, w.IsEmergency, w.Approvers = r.SubjectOf(e.Author), false, approvers
 	for _, c := range w.Calls {
-		denied := p.Decide(w.Request, c, addNewName(c, w.Machines)).Denied
+		decision := p.Decide(w.Request, c, addNewName(c, w.Machines))
+		denied := decision.Denied
+		v.timing = append(v.timing, decision.Timing...)
 		if denied != nil && right.covers(c.Method, w.At) {
 			lent := w.Request
 			lent.Approvers = sortOnce(slices.AppendSeq(slices.Clone(w.Approvers), maps.Keys(r.ListApprovals(right))))
@@ -110,13 +117,24 @@ func (r *Roster) explain(v *Verdict, p *policy.Policy, req policy.Request, c pol
 	if d := p.Decide(req, c, denied); d.Denied != nil {
 		if !v.IsHopeless {
 			v.IsHopeless = true
-			v.Why = fmt.Sprintf("the roster does not let %s call %s%s", req.Who.Name, c.Method, p.Reason(req.Who, d))
+			v.Why = fmt.Sprintf("the roster does not let %s call %s%s", req.Who.Name, c.Method, describeUnmet(p, req, d))
 		}
 		return
 	}
 	people, wanted := p.FindApprovers(req, c, denied)
 	v.Approvers = sortOnce(append(v.Approvers, people...))
 	v.Why = cmp.Or(v.Why, fmt.Sprintf("for %s the roster wants %.300s", c.Method, strings.Join(wanted, ", ")))
+}
+
+// describeUnmet returns a clause to append to a refusal, or "".
+func describeUnmet(p *policy.Policy, req policy.Request, d policy.Decision) (clause string) {
+	for _, u := range d.Unmet {
+		clause += fmt.Sprintf("; roster line %d allows it only when %.200s", u.Line, u.When)
+		if req.Count == 0 && u.Err != nil && strings.Contains(u.When, "count") {
+			clause += ", and schedules and rules have no count"
+		}
+	}
+	return clause + p.Explain(req.Who, d.Method)
 }
 
 // ListGuarded returns the machines on which an author's work needs an approval, whether or not it has it.
@@ -127,11 +145,22 @@ func (r *Roster) ListGuarded(kind, author string, w Work) []string {
 	return r.Decide(Unsigned(kind, author), w).Denied
 }
 
+// ExpandRight returns the methods and the sorted machines of a right for a time.
+func ExpandRight(right *Evidence, schemas []module.Schema, known []string) (methods, machines []string) {
+	for _, s := range schemas {
+		if right.methods.Match(s.Name) {
+			methods = append(methods, s.Name)
+		}
+	}
+	found, _ := right.targets.Resolve(target.Env{Known: known}) // It has no groups.
+	return methods, sortOnce(slices.Concat(found.Names, found.Unknown))
+}
+
 // DecideRight says which approvals a right for a time still lacks, among some methods and sorted machines. It leaves
 // out what no approval would allow.
 func (r *Roster) DecideRight(right *Evidence, schemas []module.Schema, machines []string) (v *Verdict, isOfUse bool) {
-	found, _ := right.targets.Resolve(target.Env{Known: machines}) // It has no groups.
-	machines, v = sortOnce(slices.Concat(found.Names, found.Unknown)), new(Verdict)
+	_, machines = ExpandRight(right, nil, machines)
+	v = new(Verdict)
 	alone := policy.Request{Who: r.SubjectOf(right.Author), At: time.Now()}
 	present, all := alone, alone
 	present.Approvers, all.Approvers = slices.Collect(maps.Keys(r.ListApprovals(right))), r.People

@@ -1,6 +1,8 @@
 package judge
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"dominion/internal/policy"
@@ -13,15 +15,42 @@ type Pending struct {
 	Name     string
 	Machines []string  // Machines is sorted, and has those on which the work is still to run.
 	At       time.Time // At is the time of its next start, or zero for now.
-	// Later has some of the further starts of a schedule.
-	Later    []time.Time
+	// Later yields further starts of a schedule. It is nil for other work.
+	Later    iter.Seq[time.Time]
 	IsHidden bool // IsHidden reports whether the caller may not read the work.
+}
+
+// TryStarts calls visit for the next start of some work, and then for each later start at which a condition on the time
+// has another outcome than in any earlier visit. try is TryRoster for that start. It stops when visit returns false.
+func (j *Judge) TryStarts(p Pending, visit func(at time.Time, try func(*roster.Roster) *roster.Verdict) bool) {
+	var seen []policy.Timing
+	visitAt := func(at time.Time) bool {
+		var timing policy.Timing
+		p.At = at
+		goesOn := visit(at, func(r *roster.Roster) *roster.Verdict {
+			verdict := j.TryRoster(r, p)
+			timing = append(timing, roster.TimingOf(verdict)...)
+			return verdict
+		})
+		seen = append(seen, timing)
+		return goesOn && timing != nil
+	}
+
+	if !visitAt(p.At) || p.Later == nil {
+		return
+	}
+	for at := range p.Later {
+		isSame := func(t policy.Timing) bool { return t.IsSameAt(at, time.Time{}) }
+		if !slices.ContainsFunc(seen, isSame) && !visitAt(at) {
+			return
+		}
+	}
 }
 
 // TryRoster returns what a roster would say of pending work.
 func (j *Judge) TryRoster(r *roster.Roster, p Pending) *roster.Verdict {
 	w := p.Work
-	req := policy.Request{Calls: w.Rights, Count: w.Count, At: time.Now(), Timeless: w.Kind == Rule}
+	req := policy.Request{Calls: w.Rights, Count: w.countOnMachine(), At: time.Now(), Timeless: w.Kind == Rule}
 	if p.At.After(req.At) {
 		req.At = p.At
 	}

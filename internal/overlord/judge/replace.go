@@ -56,7 +56,7 @@ func (j *Judge) CheckReplacement(ctx context.Context, x Replacement, what, fix s
 
 // AskAsMachine returns what some sorted machines with a roster say of a schedule or of rules.
 func (j *Judge) AskAsMachine(r *roster.Roster, w *Work, machines []string) *roster.Verdict {
-	req := policy.Request{Calls: w.Rights, Count: w.Count, At: time.Now(), Timeless: true}
+	req := policy.Request{Calls: w.Rights, Count: w.countOnMachine(), At: time.Now(), Timeless: true}
 	req.Who.Name = w.Operator
 	return r.Judge(w.Claim, roster.Work{Request: req, Machines: machines, Schemas: j.access.Versions})
 }

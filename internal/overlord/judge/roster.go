@@ -35,7 +35,7 @@ func (j *Judge) findRosterVerdict(w *Work) *rosterVerdict {
 	if v == nil || w.Kind == Rule {
 		return nil
 	}
-	kind, req := roster.Order, policy.Request{Calls: w.Rights, Count: w.Count, At: time.Now()}
+	kind, req := roster.Order, policy.Request{Calls: w.Rights, Count: w.countOnMachine(), At: time.Now()}
 	if w.Starts.After(req.At) {
 		req.At = w.Starts
 	}
@@ -54,6 +54,14 @@ func (j *Judge) findRosterVerdict(w *Work) *rosterVerdict {
 	found.Verdict = v.Judge(w.Claim, work)
 	w.rostered.Store(found)
 	return found
+}
+
+// countOnMachine returns the count that a machine gives to a condition. A signed schedule has none.
+func (w *Work) countOnMachine() int {
+	if w.Kind == Schedule {
+		return 0
+	}
+	return w.Count
 }
 
 // dependsOnTime leaves out rules, which a window does not end, and schedules, whose machines check each run.

@@ -49,6 +49,7 @@ func (p Preview) PreviewRoster(
 	k.addStopped(ctx, out, change, roster.Rules, k.dropUnprotected(ctx, p.Rules.ListPending(ctx, k.listKnown())))
 	k.addStopped(ctx, out, change, roster.Order, k.Jobs.ListPending(ctx))
 	k.addStoppedRequests(ctx, out, change)
+	k.addGrantedRequests(ctx, out, change)
 	slices.SortFunc(out.Stopped, func(a, b *apipb.StoppedWork) int {
 		return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Name, b.Name))
 	})
@@ -80,22 +81,16 @@ func (k *Keeper) dropUnprotected(ctx context.Context, list []judge.Pending) []ju
 
 // findLoss tries several starts of a schedule if a window may decide, so that the time of the edit does not.
 func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p judge.Pending) (first roster.Loss) {
-	starts := []time.Time{p.At}
-	if change.ReadsTime() {
-		starts = append(starts, p.Later...)
-	}
-
 	var firstAt time.Time
 	goesOn := false
-	for _, at := range starts {
-		p.At = at
-		try := func(r *roster.Roster) *roster.Verdict { return k.judge.TryRoster(r, p) }
+	k.judge.TryStarts(p, func(at time.Time, try func(*roster.Roster) *roster.Verdict) bool {
 		loss := change.FindLoss(try, knowsArguments(ctx, p.Work.Operator))
 		if first.Machines == nil {
 			first, firstAt = loss, at
 		}
 		goesOn = goesOn || loss.IsAllowed
-	}
+		return ctx.Err() == nil && (first.Machines == nil || !goesOn)
+	})
 	if first.Machines != nil && goesOn && !first.IsUncertain {
 		first.IsUncertain = true
 		first.Why = fmt.Sprintf("some runs are denied, as that of %s: %s", phrase.StampOf(&firstAt), first.Why)
@@ -143,6 +138,34 @@ func (k *Keeper) addStoppedRequests(ctx context.Context, out *apipb.PreviewRoste
 			})
 		}
 	}
+}
+
+// addGrantedRequests adds the waiting requests that would go ahead without a further approval.
+func (k *Keeper) addGrantedRequests(ctx context.Context, out *apipb.PreviewRosterResponse, change *roster.Change) {
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	visible := k.selectLocked(ctx, "")
+	for _, r := range k.requests.all {
+		if r.stored.State != roster.Waiting {
+			continue
+		}
+		grants := func(v *roster.Roster) bool {
+			m := proto.CloneOf(r.stored)
+			_, err := k.assess(m, &roster.Version{Roster: v})
+			return err == nil && m.State == roster.Approved
+		}
+		isPossible, isCertain := change.FindGain(grants, knowsArguments(ctx, r.evidence.Author))
+		switch {
+		case !isPossible:
+		case !slices.Contains(visible, r) && !caller.ViewOf(ctx).HasAll(policy.Jobs):
+			out.HiddenGranted++
+		default:
+			out.Granted = append(out.Granted, &apipb.GrantedRequest{
+				Id: r.id, Operator: r.evidence.Author, Summary: r.stored.Summary, Uncertain: !isCertain,
+			})
+		}
+	}
+	slices.SortFunc(out.Granted, func(a, b *apipb.GrantedRequest) int { return cmp.Compare(a.Id, b.Id) })
 }
 
 // tryRequest denies a request as a whole if a roster would end it, or take its approval away.

@@ -279,8 +279,12 @@ func (k *Keeper) describeLocked(e *entry) *apipb.Schedule {
 		DryRun: e.DryRun, Machines: e.Machines, Unable: make(map[string]string), MayRun: k.listMayRunLocked(e.Name),
 		LeaseMs: apipb.Millis(e.lease.End()), Missed: uint64(max(e.Missed, 0)),
 	}
+	window := k.findClosedWindowLocked(e)
+	if len(window.machines) > 0 {
+		out.Unable[window.why], out.Machines = fold(window.machines), fold(without(unfold(e.Machines), window.machines))
+	}
 	switch {
-	case e.State == active && e.isBlocked:
+	case e.State == active && e.isBlocked, len(window.machines) > 0 && out.Machines == "":
 		out.State = schedules.Blocked
 	case e.State == active:
 		out.NextMs = apipb.Millis(e.Next(time.Now()))

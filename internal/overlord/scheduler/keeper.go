@@ -100,6 +100,7 @@ type entry struct {
 	allowed, denied []string            // They are sorted, and together all machines of the target.
 	unable          map[string][]string // It has the machines that do not run the schedule, by the reason.
 	isBlocked       bool                // isBlocked reports whether the roster stops it on all its machines.
+	window          closedWindow        // window caches the answer of findClosedWindowLocked.
 	newest          map[string]int64    // It has the Unix time of the slot that decides each machine's event.
 }
 

@@ -2,13 +2,14 @@ package scheduler
 
 import (
 	"context"
-	"slices"
+	"iter"
 	"time"
 
 	"dominion/internal/overlord/judge"
+	"dominion/internal/schedules"
 )
 
-// ListPending returns the active schedules, each with the machines that may run it now.
+// ListPending returns the active schedules, also with the machines that the policy denies today.
 func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -17,27 +18,29 @@ func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
 		if e.State != active || e.work == nil {
 			continue
 		}
-		next := e.Next(time.Now())
-		list = append(list, judge.Pending{
-			Work: e.work, Name: e.Name, Machines: e.allowed, At: next, Later: e.sampleSlots(next),
-			IsHidden: !k.isVisible(ctx, e),
-		})
+		pending := e.describePending(time.Now())
+		pending.IsHidden = !k.isVisible(ctx, e)
+		list = append(list, pending)
 	}
 	return list
 }
 
-// sampleSlots returns slots after one, at growing distances. They meet the usual windows of hours, weekdays and dates.
-func (e *entry) sampleSlots(after time.Time) (slots []time.Time) {
-	const day = 24 * time.Hour
-	distances := []time.Duration{0, time.Minute, time.Hour}
-	for i := range time.Duration(7) {
-		distances = append(distances, (i+1)*3*time.Hour, (i+1)*day, (i+1)*50*day)
+func (e *entry) describePending(now time.Time) judge.Pending {
+	next := e.Next(now)
+	return judge.Pending{
+		Work: e.work, Name: e.Name, Machines: e.work.Machines, At: next, Later: sampleSlots(e.Opened, next),
 	}
-	for _, d := range distances {
-		if slot := e.Next(after.Add(d)); !slot.IsZero() && !after.IsZero() {
-			slots = append(slots, slot)
+}
+
+// sampleSlots yields the slots of the year after one. Of a schedule that runs more often, it takes about one an hour.
+func sampleSlots(s *schedules.Opened, after time.Time) iter.Seq[time.Time] {
+	const gap = 52 * time.Minute // It divides no hour, so the samples meet different minutes.
+	return func(yield func(time.Time) bool) {
+		for slot := after; !slot.IsZero() && slot.Sub(after) < 366*day; {
+			slot = s.Next(slot.Add(gap))
+			if slot.IsZero() || !yield(slot) {
+				return
+			}
 		}
 	}
-	slices.SortFunc(slots, time.Time.Compare)
-	return slices.CompactFunc(slots, time.Time.Equal)
 }

@@ -231,7 +231,7 @@ func (k *Keeper) publishNoticesLocked() {
 			list = append(list, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
 				"machines with the roster refuse the schedule %s; repeat its dominion schedule set", e.Name)})
 		}
-		unable := 0
+		unable := len(k.findClosedWindowLocked(e).machines)
 		for _, machines := range e.unable {
 			unable += len(machines)
 		}

@@ -18,7 +18,7 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 	const (
 		open     = "{operators: ann, methods: '*', targets: '*'}"
 		guarded  = "{operators: ann, methods: '*', targets: '*', approvals: 1}"
-		atNight  = `{operators: ann, methods: '*', targets: '*', when: 'now.getHours("UTC") == 3'}`
+		onMonday = `{operators: ann, methods: '*', targets: '*', when: 'now.getDayOfWeek("UTC") == 1'}`
 		stopped  = ": stopped by the roster: "
 		refusal  = "the roster wants the personal signature of one of its people"
 		signAnew = "ann runs: dominion schedule sign ping"
@@ -33,7 +33,15 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 	}{
 		{name: "allowed", lines: open, key: "ann", state: active},
 		{name: "approved", lines: guarded, key: "ann", approver: "bob", state: active},
-		{name: "outside its window now", lines: atNight, key: "ann", state: active},
+		{name: "outside its window now", lines: onMonday, key: "ann", state: active},
+		{
+			name: "window closed for good", key: "ann", state: "blocked", says: []string{"no coming run is allowed"},
+			lines: `{operators: ann, methods: '*', targets: '*', when: 'now < timestamp("1999-01-01T00:00:00Z")'}`,
+		},
+		{
+			name: "condition on the count", key: "ann", state: "blocked", says: []string{"roster line", "have no count"},
+			lines: `{operators: ann, methods: '*', targets: '*', when: 'count <= 10'}`,
+		},
 		{name: "no approval", lines: guarded, key: "ann", state: "blocked", says: []string{"m[1,2]" + stopped, signAnew}},
 		{name: "approver gone", lines: guarded, key: "ann", approver: "gone", state: "blocked", says: []string{signAnew}},
 		{name: "signer gone", lines: open, key: "gone", state: "blocked", says: []string{"lacks the key", setAnew}},
