@@ -171,6 +171,45 @@ func TestFleetEditNamesTheScheduleOfARemovedApprover(t *testing.T) {
 	s.alice.do("roster edit --file "+next).tells("stops the schedule backup of alice on db1", "1 approval")
 }
 
+func TestFleetEditNamesAScheduleThatAConditionStops(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, openLine)
+	s.alice.do("schedule set hourly db1 --every 1h -- true")
+	inDays := func(days int) string { return time.Now().AddDate(0, 0, days).UTC().Format(time.RFC3339) }
+	edit := func(when string) *command {
+		draft := s.writeDraft("policy", "[{operators: '*', methods: '*', targets: '*', when: '"+when+"'}]")
+		return s.root.do("roster edit --dry-run --file " + draft)
+	}
+	edit(fmt.Sprintf("now < timestamp(%q) || now > timestamp(%q)", inDays(24), inDays(25))).
+		tells("may stop the schedule hourly")
+	edit("now.getHours() != 12").tells("may stop the schedule hourly")
+	edit("now.getHours() != 25").neverTells("schedule hourly")
+	edit("count <= 10").tells("stops the schedule hourly", "have no count")
+
+	// The overlord's policy may allow it again tomorrow.
+	s.setPolicy("- {operators: alice, methods: 'test.*', targets: '*'}")
+	edit("count <= 10").tells("stops the schedule hourly")
+}
+
+func TestFleetEditNamesTheRequestThatItStarts(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, guardedLines)
+	request := s.alice.do("run db1 --async -o json -- true").readKey("request")
+	s.bob.do("roster edit --dry-run --file " + s.writeDraft("exempt", "other")).neverTells("waiting request")
+	s.bob.do("roster edit --dry-run --file "+s.writeDraft("policy", "["+openLine+"]")).
+		tells("starts the waiting request of alice", "command.run on db1", "dominion reject "+request)
+	s.bob.do("reject " + request)
+}
+
+func TestFleetRightThatCannotBeUsedIsRefused(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, guardedLines)
+	s.setPolicy("- {operators: alice, methods: 'service.*', targets: '*', when: 'args.name == \"a\"'}")
+	s.alice.run("request", "db1", "termnal.open", "--async").exits(2).tells("no method matches")
+	s.alice.run("request", "db1", "terminal.open", "--async").exits(1).tells("policy does not let alice")
+	s.alice.do("request db1 service.restart --async")
+}
+
 func TestFleetOrderThatFallsBackOnAnEmergencyLineRaisesItsEvent(t *testing.T) {
 	t.Parallel()
 	const urgent = "{operators: alice, methods: '*', targets: '*', emergency: true}"

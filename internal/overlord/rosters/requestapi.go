@@ -51,6 +51,11 @@ func (k *Keeper) AskApproval(
 	} else if opened.Author != c.Name {
 		return nil, call.Errorf(call.Denied, "the request of %s was sent by %s", opened.Author, c.Identity)
 	}
+	if opened.Kind == roster.Right {
+		if err := k.checkRightInPolicy(c.Subject(), opened.Evidence); err != nil {
+			return nil, err
+		}
+	}
 	summarize(m, opened)
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()

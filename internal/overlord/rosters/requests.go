@@ -154,6 +154,9 @@ func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.
 	var verdict *roster.Verdict
 	isOfUse := true
 	if opened.Kind == roster.Right {
+		if methods, _ := roster.ExpandRight(opened.Evidence, k.Jobs.Methods.Schemas(), nil); methods == nil {
+			return nil, call.Errorf(call.Invalid, "no method matches %.100q; see: dominion modules", opened.Methods)
+		}
 		verdict, isOfUse = v.DecideRight(opened.Evidence, k.Jobs.Methods.Schemas(), k.listKnown())
 	} else {
 		verdict = v.Decide(opened.Evidence, opened.DescribeWork(k.Access.Versions, k.listKnown()))
