@@ -184,7 +184,8 @@ func narrowColumns(rows [][]string, width int) []int {
 }
 
 // WrapLine breaks a line after spaces and commas, and indents the further lines. A word that has no room there, such
-// as a hash, is indented less, so that it can be copied in one piece.
+// as a hash, is indented less, so that it can be copied in one piece. A suggested command is never broken, because its
+// first line would run without the rest when it is pasted.
 func WrapLine(line string, indent, width int) (lines []string) {
 	if width == 0 || utf8.RuneCountInString(line) <= width {
 		return []string{line}
@@ -194,13 +195,15 @@ func WrapLine(line string, indent, width int) (lines []string) {
 		lines = append(lines, strings.TrimRight(string(current), " "))
 		current = slices.Repeat([]rune{' '}, indent)
 	}
-	for _, piece := range wordWithSpaces().FindAllString(line, -1) {
+	for at := 0; at < len(line); {
+		piece, isCommand := findPiece(line, at)
+		at += len(piece)
 		n := utf8.RuneCountInString(strings.TrimRight(piece, " "))
 		if len(current)+n > width && n <= width && len(current) > 0 {
 			breakLine(min(indent, width-n))
 		}
 		for _, r := range piece {
-			if len(current) >= width && r != ' ' {
+			if len(current) >= width && r != ' ' && !isCommand {
 				breakLine(min(indent, width/2))
 			}
 			current = append(current, r)
@@ -210,9 +213,20 @@ func WrapLine(line string, indent, width int) (lines []string) {
 	return lines
 }
 
+// findPiece returns the word or the suggested command that begins at a position, with the spaces after it.
+func findPiece(line string, at int) (piece string, isCommand bool) {
+	if strings.HasSuffix(line[:at], ": ") || strings.HasSuffix(line[:at], "  ") {
+		if command := commandWithSpaces().FindString(line[at:]); command != "" {
+			return command, true
+		}
+	}
+	return wordWithSpaces().FindString(line[at:]), false
+}
+
 var (
-	wordWithSpaces = lazyregexp.New(`[^ ,]*,* *`)
-	allAnswered    = lazyregexp.New(`^done, (\d+) answered$`)
+	commandWithSpaces = lazyregexp.New(`^(sudo )?dominion [a-z-](\\.|'[^']*'|[^;])*;? *`)
+	wordWithSpaces    = lazyregexp.New(`[^ ,]*,* *`)
+	allAnswered       = lazyregexp.New(`^done, (\d+) answered$`)
 )
 
 // shortenCells writes times, and the ids and states of jobs, in fewer characters.

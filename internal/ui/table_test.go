@@ -59,6 +59,17 @@ func TestFittedTableLosesNothing(t *testing.T) {
 	}
 }
 
+func TestWrappingKeepsASuggestedCommandOnOneLine(t *testing.T) {
+	const command = "dominion copy FILE TARGET:PATH --rerun 0c52a1 --comment 'a; b' --canary 1,10% --dry-run"
+	for _, value := range []string{command, "it has failed; repeat it with: " + command + "; or else wait for a while"} {
+		for width := 20; width < 140; width++ {
+			if got := (Table{{"next", value}}).Wrapped(width); !strings.Contains(got, command) {
+				t.Fatalf("Wrapped(%d) breaks the command:\n%s", width, got)
+			}
+		}
+	}
+}
+
 func TestShortCells(t *testing.T) {
 	now := time.Date(2027, 1, 5, 12, 0, 0, 0, time.UTC)
 	for text, want := range map[string]string{
