@@ -163,6 +163,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err != nil {
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
+	c.reportMisreadTarget(ctx, p)
 	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
 	r.LabelHints = resp.Msg.GetLabelHints()
 	for _, list := range []struct {
@@ -287,6 +288,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if err != nil {
 		return nil, err
 	}
+	reportArgumentMistakes(ctx, method, raw)
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
 	job.Maintenance = r.Maintenance

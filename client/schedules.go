@@ -180,6 +180,7 @@ func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTim
 		return old, call.Errorf(call.Invalid, "%v", err)
 	}
 	doc := schedules.Document{Name: name, Times: times, Serial: max(old.serial+1, uint64(time.Now().UnixMilli()))}
+	reportArgumentMistakes(ctx, MethodSteps, args)
 	plan, err := c.conn.planSteps(ctx, args)
 	if err == nil {
 		err = doc.CheckSteps(plan)
