@@ -46,6 +46,8 @@ type App struct {
 	csv      bool // Output is json, and the document is written as CSV
 	quiet    bool // --quiet: machines that answered are not shown
 
+	hasAgentState bool // hasAgentState says that --state is the directory of an agent, and chooses no overlord.
+
 	sentDryRun bool  // The arguments of a call have asked for a dry run.
 	helpErr    error // --help came with an unknown command. Cobra's help function cannot return that.
 }
@@ -109,7 +111,7 @@ func (a *App) main(ctx context.Context, args []string) int {
 		_, text = Verdict(pasted) // the likelier cause
 	}
 	if text != "" {
-		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd.CommandPath(), ui.EscapeText(text))
+		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd.CommandPath(), ui.EscapeText(a.AddressHints(text)))
 	}
 	return code
 }
@@ -172,16 +174,16 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 		return nil, err
 	}
 	if w := conn.Warning(); w != "" {
-		a.Note("dominion: %s", w)
+		a.Note("dominion: %s", a.AddressHints(w))
 	}
-	conn.OnNotice(func(text string) { fmt.Fprintln(a.Stderr, "dominion:", ui.EscapeLine(text)) })
+	conn.OnNotice(func(text string) { fmt.Fprintln(a.Stderr, "dominion:", ui.EscapeLine(a.AddressHints(text))) })
 	return conn, nil
 }
 
 // Note prints an escaped message on standard error.
 func (a *App) Note(format string, args ...any) {
 	_ = a.Stdout.Flush() // keeps the order on a terminal; the last flush reports any error
-	fmt.Fprintln(a.Stderr, ui.EscapeText(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(a.Stderr, ui.EscapeText(a.formatMessage(format, args...)))
 }
 
 // checkWords makes the checks that all commands share.
@@ -189,5 +191,6 @@ func (a *App) checkWords(cmd *cobra.Command, args []string) error {
 	if err := checkPastedWords(args, cmd.ArgsLenAtDash()); err != nil {
 		return cmd.FlagErrorFunc()(cmd, err)
 	}
+	a.hasAgentState = matchesPath(getCommandWords(cmd), "minion", "setup minion", "funcd") || cmd.Flags().Changed("here")
 	return cmp.Or(a.checkQuiet(cmd), a.checkOutput())
 }

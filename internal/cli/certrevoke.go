@@ -119,7 +119,7 @@ func (a *App) showRevocation(conn *client.Conn, name string, dry bool, m *apipb.
 		return err
 	}
 	serial, _ := conn.ServedRoster()
-	return a.Write([]byte(a.FormatPairs(revocationTable(dry, serial > 0, m))))
+	return a.Write([]byte(a.formatAdvice(revocationTable(dry, serial > 0, m))))
 }
 
 func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {

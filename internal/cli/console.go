@@ -22,7 +22,6 @@ import (
 	"dominion/client"
 	"dominion/internal/await"
 	"dominion/internal/console"
-	"dominion/internal/install"
 	"dominion/internal/phrase"
 )
 
@@ -132,22 +131,6 @@ func (a *App) serveConsole(ctx context.Context, conn *client.Conn, f consoleFlag
 	}
 	a.Note("dominion console: ended, because no page was visible for %s", phrase.Duration(f.idle))
 	return nil
-}
-
-// programWords returns the beginning of a command line that reaches the same overlord.
-func (a *App) programWords() string { return "dominion" + a.endpointFlags() }
-
-// addressJob returns a job's id for a suggested command, with the flags that reach its overlord.
-func (a *App) addressJob(id any) string { return fmt.Sprint(id) + a.endpointFlags() }
-
-// endpointFlags returns the given flags that choose the overlord, each after a space.
-func (a *App) endpointFlags() (words string) {
-	for _, flag := range [][2]string{{"state", a.state}, {"overlord", a.Overlord}, {"context", a.Context}} {
-		if flag[1] != "" {
-			words += " --" + flag[0] + " " + install.Quote(flag[1])
-		}
-	}
-	return words
 }
 
 // printLink prints a new link. With remote it also says how to reach the console from another computer.

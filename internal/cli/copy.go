@@ -73,6 +73,9 @@ func (a *App) copyCmd() *cobra.Command {
 		if err := cmp.Or(c.setDestination(words[1]), own.set(cmd, c)); err != nil {
 			return err
 		}
+		if err := checkCopyPaths(ctx, words[0], words[1]); err != nil {
+			return err
+		}
 		if how.dryRun {
 			c.view.body = dryCopyLines
 		}

@@ -114,7 +114,7 @@ func TestDelegate(t *testing.T) {
 			f := delegating(t)
 			f.delegate = tt.byMap
 			code, out, errs := f.at(t, nil, tt.args...)
-			if code != tt.code || tt.out != "" && out != tt.out || !strings.Contains(errs, tt.says) || tt.says == "" && errs != "" {
+			if code != tt.code || tt.out != "" && out != tt.out || !strings.Contains(errs, f.addState(tt.says)) || tt.says == "" && errs != "" {
 				t.Errorf("exit code %d, output %q, said %q; want %d, %q, %q", code, out, errs, tt.code, tt.out, tt.says)
 			}
 			if sent := len(f.orders) == 1; sent != tt.sent {

@@ -164,7 +164,7 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 				v.a.Note("no events")
 				return nil
 			}
-			return List(v.a, "events", docs, []string{"TIME", "LEVEL", "MACHINE", "RULE", "WHAT"}, eventCells)
+			return List(v.a, "events", docs, []string{"TIME", "LEVEL", "MACHINE", "RULE", "WHAT"}, v.formatCells)
 		}
 		for _, d := range docs {
 			if err := v.show(d); err != nil {
@@ -175,11 +175,18 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 	return v.a.Flush()
 }
 
+// formatCells returns an event's row. Its last cell may suggest a command.
+func (v *eventView) formatCells(d document.Event) []string {
+	cells := eventCells(d)
+	cells[len(cells)-1] = v.a.AddressHints(cells[len(cells)-1])
+	return cells
+}
+
 func (v *eventView) show(d document.Event) error {
 	if v.a.Output != OutText {
 		return v.a.line(d)
 	}
-	cells := eventCells(d)
+	cells := v.formatCells(d)
 	for i := range cells {
 		cells[i] = ui.EscapeLine(cells[i])
 	}

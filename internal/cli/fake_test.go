@@ -323,7 +323,7 @@ func TestBrokenConnection(t *testing.T) {
 				t.Errorf("exit code %d, output %q; want %d, %q\n%s", code, out, tt.code, tt.out, errs)
 			}
 			for _, w := range tt.says {
-				if strings.Count(errs, w) != 1 {
+				if strings.Count(errs, f.addState(w)) != 1 {
 					t.Errorf("it says %q; want once %q", errs, w)
 				}
 			}

@@ -145,6 +145,11 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 					return err
 				}
 			}
+			if mode != apipb.SetGroupRequest_REMOVE {
+				if err := checkGroupMembers(ctx, conn, req.Members); err != nil {
+					return err
+				}
+			}
 			resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(req))
 			if err != nil {
 				return err
@@ -164,6 +169,9 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			}
 			return a.listGroups([]document.Group{document.GroupOf(g)})
 		}),
+	}
+	if mode != apipb.SetGroupRequest_REMOVE {
+		ForceFlag(cmd)
 	}
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")

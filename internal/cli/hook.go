@@ -86,7 +86,7 @@ func (h *hooks) say(d *apipb.Destination, before, after string) error {
 	if h.a.Output != OutText {
 		return h.a.Document(document.HookOf(d))
 	}
-	return h.a.Text("%s %s%s\n", before, document.HookOf(d), after)
+	return h.a.Text("%s %s%s\n", before, document.HookOf(d), h.a.AddressHints(after))
 }
 
 func (h *hooks) list(_ context.Context, p *hookPlace, _ []string) error {

@@ -87,6 +87,12 @@ Write a secret URL, key or header into a file and give @FILE.`,
 		if err = cmp.Or(err, to.Check()); err != nil {
 			return Usagef("%v", err)
 		}
+		if name == "" {
+			reportReplacedHook(ctx, p.listed.GetDestinations(), to.Describe(words[0], ""))
+		}
+		if err := p.refuseMistakes(ctx); err != nil {
+			return err
+		}
 		if name = cmp.Or(name, words[0]); event.CheckName(name) != nil {
 			return Usagef("--name %q: use letters, digits, dots and hyphens", name)
 		}
@@ -102,6 +108,7 @@ Write a secret URL, key or header into a file and give @FILE.`,
 		return h.addFile(p, name, to)
 	})
 	h.addFlags(cmd, &f, "localhost:25")
+	ForceFlag(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&name, "name", "", "`NAME` of the hook (default: its kind)")
 	fl.StringVar(&f.URL, "url", "", "`URL` for pagerduty (default: that of its US region)")

@@ -111,6 +111,6 @@ func (in *Interrupts) Stop() {
 func (a *App) Teller(cmd string, bar *ui.Progress) func(string, ...any) {
 	return func(format string, args ...any) {
 		bar.Clear()
-		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd, ui.EscapeText(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd, ui.EscapeText(a.AddressHints(fmt.Sprintf(format, args...))))
 	}
 }

@@ -154,12 +154,12 @@ func (a *App) jobShowCmd() *cobra.Command {
 			if a.Output != OutText {
 				return a.Document(document.JobDetailOf(&info))
 			}
-			if err := a.Write([]byte(a.FormatPairs(jobTable(cmd, &info)))); err != nil {
+			if err := a.Write([]byte(a.FormatPairs(a.jobTable(cmd, &info)))); err != nil {
 				return err
 			}
 			if names, _ := order.MayStillRun(ctx, conn, &info); len(names) > 0 { // The job itself has been shown.
 				const text = "dominion job show: it may still run on %s; before a rerun, stop it with: dominion job cancel %s"
-				a.Note(text, ui.EscapeLine(phrase.FoldedNames(names)), a.addressJob(info.ID))
+				a.Note(text, ui.EscapeLine(phrase.FoldedNames(names)), info.ID)
 			}
 			return nil
 		}),
@@ -167,7 +167,7 @@ func (a *App) jobShowCmd() *cobra.Command {
 	return cmd
 }
 
-func jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
+func (a *App) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	d := document.JobDetailOf(i)
 	t := ui.Table{{"job", d.Job}}
 	add := func(name, value string) {
@@ -214,6 +214,9 @@ func jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	add("audit record", fmt.Sprint(i.Record))
 	if strings.Contains(d.Next, " rerun ") {
 		d.Next = newRerunHint(cmd, i).String()
+	}
+	if rest, ok := strings.CutPrefix(d.Next, "dominion "); ok && !strings.HasPrefix(rest, "-") {
+		d.Next = a.programWords() + " " + rest
 	}
 	add("next", d.Next)
 	return t

@@ -94,14 +94,14 @@ func (v *JobView) explainBreak(ctx context.Context, job *client.Job, err error) 
 	switch je, ok := errors.AsType[*client.JobError](err); {
 	case ctx.Err() != nil && v.watching:
 		return ExitWith(exitInterrupted,
-			"stopped watching; the job goes on; cancel it with: dominion job cancel "+v.App.addressJob(job.ID))
+			"stopped watching; the job goes on; cancel it with: dominion job cancel "+job.ID.String())
 	case ctx.Err() != nil && !job.Accepted():
 		return InterruptedOr(ctx, &client.JobError{ID: job.ID, What: client.Ordering, Err: err})
 	case ctx.Err() != nil:
 		return ExitWith(exitInterrupted,
-			"interrupted; the job may go on; see it again with: dominion job watch "+v.App.addressJob(job.ID))
+			"interrupted; the job may go on; see it again with: dominion job watch "+job.ID.String())
 	case ok && je.Lost:
-		return fmt.Errorf("%w; see it again with: dominion job watch %s", err, v.App.addressJob(je.ID))
+		return fmt.Errorf("%w; see it again with: dominion job watch %s", err, je.ID)
 	}
 	return err
 }
@@ -121,7 +121,8 @@ func InterruptedOr(ctx context.Context, err error) error {
 // Tell prints a note on standard error.
 func (v *JobView) Tell(format string, args ...any) {
 	v.Bar.Clear()
-	v.App.Note("%s: %s", v.Name, ui.EscapeLine(fmt.Sprintf(format, args...))) // a machine's text must not begin a line
+	text := v.App.AddressHints(fmt.Sprintf(format, args...))
+	v.App.Note("%s: %s", v.Name, ui.EscapeLine(text)) // a machine's text must not begin a line
 }
 
 // ShowStep shows a step of an order's preparation on the progress line.
@@ -348,5 +349,5 @@ func (v *JobView) open(job *client.Job) error {
 		v.Tell("%v", err)
 	}
 	return ExitWith(ExitIncomplete, fmt.Sprintf("the job is open, %d of %s awaited: %s; follow it with: dominion job watch %s",
-		len(awaited), phrase.Plural(job.Targeted(), "machine"), phrase.ReadableNames(awaited), v.App.addressJob(job.ID)))
+		len(awaited), phrase.Plural(job.Targeted(), "machine"), phrase.ReadableNames(awaited), job.ID))
 }

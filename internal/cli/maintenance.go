@@ -162,7 +162,7 @@ func (m *maintaining) begin(ctx context.Context, conn *client.Conn, machines str
 	for _, u := range resp.Msg.GetUnreached() {
 		stopped = append(stopped, []string{"MAY RUN", unreachedLine(u)})
 	}
-	return cmp.Or(m.show(list), m.a.Write([]byte(m.a.FormatPairs(stopped))))
+	return cmp.Or(m.show(list), m.a.Write([]byte(m.a.formatAdvice(stopped))))
 }
 
 // runHere works on the agent of this machine, without an overlord.

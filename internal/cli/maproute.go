@@ -61,7 +61,8 @@ used if the session with the route's first overlord is lost.`,
 				return err
 			}
 			if len(res.Unknown) > 0 {
-				return ExitWith(ExitIncomplete, fmt.Sprintf("the map does not contain %s; rebuild it with: dominion map build", target.Fold(res.Unknown)))
+				const text = "the map does not contain %s; rebuild it with: dominion map build --append"
+				return ExitWith(ExitIncomplete, fmt.Sprintf(text, target.Fold(res.Unknown)))
 			}
 			return nil
 		}),

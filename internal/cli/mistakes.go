@@ -33,10 +33,12 @@ func (a *App) collectMistakes(ctx context.Context, cmd *cobra.Command) context.C
 	if flag == nil { // The options of func come first.
 		flag, howToForce = findForceFlag(cmd.Root()), "add --force before the target"
 	}
-	return mistake.WithCollector(ctx, &mistake.Collector{
-		Warn:       func(text string) { a.Note("%s: likely mistake: %s", cmd.CommandPath(), text) },
+	ctx = mistake.WithCollector(ctx, &mistake.Collector{
+		Warn:       func(text string) { a.Note("%s: likely mistake: %s", cmd.CommandPath(), a.AddressHints(text)) },
 		Note:       func(text string) { a.Note("%s: %s", cmd.CommandPath(), text) },
 		IsForced:   flag == nil || flag.Value.String() == "true",
 		HowToForce: howToForce,
 	})
+	mistake.Report(ctx, a.findEmptyFlags(cmd)...)
+	return ctx
 }

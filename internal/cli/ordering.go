@@ -156,7 +156,7 @@ func (v *JobView) explainClosedPipe(job *client.Job) error {
 		return QuietExit(exitClosedPipe)
 	}
 	const text = "the output was closed, but the job may go on; stop it with: dominion job cancel %s"
-	return ExitWith(exitClosedPipe, fmt.Sprintf(text, v.App.addressJob(job.ID)))
+	return ExitWith(exitClosedPipe, fmt.Sprintf(text, job.ID))
 }
 
 // detach prints the job's id as soon as the overlord has the job.
@@ -181,7 +181,7 @@ func (o *ordering) tellStart(ctx context.Context, job *client.Job) {
 		return
 	}
 	v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
-		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), v.App.addressJob(job.ID))
+		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
 	if len(job.Unknown) > 0 {
 		v.Tell("no machine is named %s", phrase.ReadableNames(job.Unknown))
 	}
@@ -196,7 +196,7 @@ func (o *ordering) tellLimits(job *client.Job) {
 	v, opt := o.view, o.request.Options
 	switch limit := phrase.Duration(job.Timeout); {
 	case job.Timeout == 0:
-		v.Tell("the job has no time limit; stop it with: dominion job cancel %s", v.App.addressJob(job.ID))
+		v.Tell("the job has no time limit; stop it with: dominion job cancel %s", job.ID)
 	case opt.Timeout != 0, o.request.Method == client.MethodSteps:
 		v.Tell("each machine stops the job after %s", limit)
 	default:

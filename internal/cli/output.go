@@ -67,7 +67,7 @@ func (a *App) Flush() error {
 
 // Text prints escaped text on standard output.
 func (a *App) Text(format string, args ...any) error {
-	return a.Write([]byte(ui.EscapeText(fmt.Sprintf(format, args...))))
+	return a.Write([]byte(ui.EscapeText(a.formatMessage(format, args...))))
 }
 
 // Marshal returns JSON with a line end, safe for terminals.

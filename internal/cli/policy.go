@@ -205,7 +205,7 @@ func (a *App) checkPolicy(ctx context.Context, conn *client.Conn, req *apipb.Che
 	for _, note := range check.Notes {
 		rows = append(rows, []string{"note", note})
 	}
-	return cmp.Or(a.Write([]byte(a.FormatPairs(rows))), exit)
+	return cmp.Or(a.Write([]byte(a.formatAdvice(rows))), exit)
 }
 
 // listVerdictRows names the method where a verdict has no machines.

@@ -50,7 +50,7 @@ func (v *JobView) writePreview(d *document.Preview, denied []string) error {
 		}
 	}
 	if len(d.Verdicts) > 0 {
-		if err := v.App.Write([]byte(v.App.FormatPairs(listVerdictRows(d.Verdicts, d.Method)))); err != nil {
+		if err := v.App.Write([]byte(v.App.formatAdvice(listVerdictRows(d.Verdicts, d.Method)))); err != nil {
 			return err
 		}
 	}

@@ -69,7 +69,7 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 		if err != nil {
 			return err
 		}
-		return a.showRecovery(resp.Msg)
+		return a.showRecovery(resp.Msg, a.suggestConfirmation(req.Keep, listFiles, tokenFile))
 	})
 	f := cmd.Flags()
 	f.BoolVar(&req.Confirm, "confirm", false, "end the hold")
@@ -78,6 +78,21 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 	f.StringArrayVar(&listFiles, "revocations", nil, "take revocations from `FILE`, a copy of an agent's file revoked")
 	f.StringVar(&tokenFile, "token-file", "", "on a sub-overlord: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	return cmd
+}
+
+// suggestConfirmation returns the command that does what recover has shown with these flags.
+func (a *App) suggestConfirmation(kept, listFiles []string, tokenFile string) string {
+	words := []string{"recover", "--confirm"}
+	for _, id := range kept {
+		words = append(words, "--keep", id)
+	}
+	for _, file := range listFiles {
+		words = append(words, "--revocations", file)
+	}
+	if tokenFile != "" {
+		words = append(words, "--token-file", tokenFile)
+	}
+	return a.programWords() + " " + strings.Join(quoteWords(words), " ")
 }
 
 func readLists(paths []string) (lists [][]byte, err error) {
@@ -157,7 +172,7 @@ type withdrawnDoc struct {
 	Machines string     `json:"machines"`
 }
 
-func (a *App) showRecovery(m *apipb.RecoverResponse) error {
+func (a *App) showRecovery(m *apipb.RecoverResponse, confirmation string) error {
 	if a.Output != OutText {
 		d := recoveryDoc{
 			Held: m.HeldSinceMs != 0, Since: document.TimeOfMs(m.HeldSinceMs), Why: m.Why, Done: m.Done, Jobs: []heldJobDoc{},
@@ -181,7 +196,7 @@ func (a *App) showRecovery(m *apipb.RecoverResponse) error {
 		t = append(t, []string{"audit log", fmt.Sprintf("goes on from record %d in epoch %d; records known to be lost: %d",
 			l.RestoredSize, l.Epoch, l.AbandonedSize-min(l.RestoredSize, l.AbandonedSize))})
 	}
-	last := "nothing was done; to do it: dominion recover --confirm"
+	last := "nothing was done; to do it: " + ui.EscapeLine(confirmation)
 	if m.Done {
 		last = "recovered"
 	} else if len(t) == 0 {

@@ -231,7 +231,6 @@ func (r *rerun) arguments(s module.Schema) ([]byte, error) {
 	case r.raw != "":
 		return r.app.readArgs(r.raw)
 	case r.command && isRunMethod(s.Name):
-		r.run.warnOfEmptyUser(r.app, r.cmd)
 		f := r.run
 		f.shell = s.Name == "command.shell"
 		_, b, err := f.arguments(r.app.Stdin, r.words)

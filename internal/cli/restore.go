@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/backup"
+	"dominion/internal/install"
 	"dominion/internal/overlord/backups"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/setup"
@@ -194,7 +195,7 @@ func describeRestore(r *backup.Restore) restoreDoc {
 		doc.Next = "dominion status"
 	}
 	if doc.State != settings.DefaultState {
-		doc.Next += " --state " + doc.State
+		doc.Next += " --state " + install.Quote(doc.State)
 	}
 	return doc
 }
@@ -205,7 +206,7 @@ func (a *App) showRestore(doc restoreDoc, managed bool) error {
 	case managed:
 		doc.Start = "systemctl enable --now dominion-overlord " + backups.Timer
 	default:
-		doc.Start = "dominion overlord --config " + doc.Config
+		doc.Start = "dominion overlord --config " + install.Quote(doc.Config)
 	}
 	if p := doc.Backup.AuditProblem; p != "" && !doc.StoreKept {
 		a.Note("warning: the audit log was damaged before the backup: %s", p)

@@ -115,7 +115,7 @@ func stageText(now *rollout.Progress) string {
 // ask prompts for the next stage on a terminal. Elsewhere it prints the command that resumes the job.
 func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progress) {
 	if !v.App.InTerm || !v.App.ErrTerm {
-		v.Tell("continue with: dominion job resume %s", v.App.addressJob(job.ID))
+		v.Tell("continue with: dominion job resume %s", job.ID)
 		return
 	}
 	ctx, v.question = context.WithCancel(ctx)
@@ -123,7 +123,7 @@ func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progres
 	go func() { // ends with ctx, or once the user has answered
 		err := v.answer(ctx, job, now.Stage+1)
 		if err != nil && ctx.Err() == nil {
-			fmt.Fprintf(v.App.Stderr, "%s: %s\n", v.Name, ui.EscapeText(err.Error()))
+			fmt.Fprintf(v.App.Stderr, "%s: %s\n", v.Name, ui.EscapeText(v.App.AddressHints(err.Error())))
 		}
 	}()
 }
@@ -132,7 +132,7 @@ func (v *JobView) answer(ctx context.Context, job *client.Job, stage int) error 
 	for {
 		line, err := ReadTyped(ctx, int(v.App.Stdin.Fd()), MaxTyped)
 		if errors.Is(err, io.EOF) { // a terminal that is gone would answer so for ever
-			return fmt.Errorf("no answer; continue with: dominion job resume %s", v.App.addressJob(job.ID))
+			return fmt.Errorf("no answer; continue with: dominion job resume %s", job.ID)
 		}
 		if err != nil {
 			return err

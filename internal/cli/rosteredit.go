@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -80,8 +81,21 @@ func (p *proposal) editCopy(ctx context.Context) error {
 			"dominion roster edit", now.Serial, f.Name())
 		return err
 	}
-	p.a.Note("your text is kept; go on with: dominion roster edit --file %s", f.Name())
+	p.a.Note("your text is kept; go on with: dominion roster edit %s", p.formatEditFlags(f.Name()))
 	return err
+}
+
+// formatEditFlags returns the flags that repeat an edit with a file. A signature cannot be taken back, so a dry run
+// stays one.
+func (p *proposal) formatEditFlags(file string) string {
+	words := []string{"--file", file}
+	if p.key != "" {
+		words = append(words, "--key", p.key)
+	}
+	if p.isDryRun {
+		words = append(words, "--dry-run")
+	}
+	return strings.Join(quoteWords(words), " ")
 }
 
 func (p *proposal) proposeFile(ctx context.Context, file string) error {

@@ -96,7 +96,7 @@ func (p *proposal) warn(ctx context.Context, v *client.Roster) []string {
 		warnings = slices.Concat(warnings, describeKeyChanges(p.previous, v), listStops(ctx, p.conn, v))
 	}
 	for _, text := range warnings {
-		p.a.Note("warning: %s", ui.EscapeLine(text))
+		p.a.Note("warning: %s", ui.EscapeLine(p.a.AddressHints(text)))
 	}
 	return warnings
 }

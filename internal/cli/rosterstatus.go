@@ -174,5 +174,5 @@ func (a *App) writeRosterStatus(doc document.RosterStatus) error {
 	for _, text := range doc.Limits {
 		head = append(head, []string{"limit", text})
 	}
-	return a.Write([]byte(a.FormatPairs(head)))
+	return a.Write([]byte(a.formatAdvice(head)))
 }

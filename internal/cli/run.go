@@ -141,7 +141,6 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	if err := f.view.check(a, cmd); err != nil {
 		return err
 	}
-	f.warnOfEmptyUser(a, cmd)
 	fold := f.fold || a.quiet || !cmd.Flags().Changed("fold") && (!a.OutTerm || f.view != viewFlags{})
 	switch {
 	case a.Output != OutText && (f.raw || cmd.Flags().Changed("fold")):
@@ -183,13 +182,6 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 		}
 		return o.send(ctx)
 	}))
-}
-
-// warnOfEmptyUser points out a script's variable that is not set. Released programs accept it, so it is no error.
-func (f *runFlags) warnOfEmptyUser(a *App, cmd *cobra.Command) {
-	if f.user == "" && cmd.Flags().Changed("user") {
-		a.Note("%s: warning: --user is empty, so this runs as the agent's user, usually root", cmd.CommandPath())
-	}
 }
 
 // arguments returns the method and its arguments as JSON.

@@ -145,7 +145,7 @@ func (a *App) showSchedule(s client.Schedule) error {
 	add(true, "target", describeTargetOf(d))
 	add(d.State == "active", "machines", cmp.Or(phrase.CountedNames(d.Machines), "none at present"))
 	for _, u := range d.Unable {
-		add(true, "unable", u.Machines+": "+u.Reason)
+		add(true, "unable", u.Machines+": "+a.AddressHints(u.Reason))
 	}
 	add(d.MayRun != "", "MAY RUN", "as it was before on "+d.MayRun+", not reached")
 	add(true, "when", d.When)

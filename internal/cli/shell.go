@@ -146,7 +146,6 @@ func (a *App) terminal(ctx context.Context, cmd *cobra.Command, o streamOrder, f
 	if err != nil {
 		return err
 	}
-	f.warnOfEmptyUser(a, cmd)
 	status, err := a.runTerminal(ctx, cmd, o, args)
 	if err == nil && status != 0 {
 		return QuietExit(status)

@@ -56,7 +56,7 @@ func (a *App) notes(cmd *cobra.Command) func(text string) {
 	return func(text string) {
 		mu.Lock()
 		defer mu.Unlock()
-		fmt.Fprintf(a.Stderr, "%s: %s\n", prefix, ui.EscapeLine(text))
+		fmt.Fprintf(a.Stderr, "%s: %s\n", prefix, ui.EscapeLine(a.AddressHints(text)))
 	}
 }
 

@@ -53,7 +53,8 @@ func TestTablesFitTerminalAndShortIDsWork(t *testing.T) {
 		"minions", "minions --fields name,fingerprint,cert_expires,facts.kernel", "job list", "audit list", "status",
 		"cert list", "token list", "modules", "modules user.add", "job show " + short, "audit show " + short,
 	} {
-		if out := run(onTerminal, line); longestLine(out) > 80 {
+		out := strings.ReplaceAll(run(onTerminal, line), " --state "+f.state, "") // Suggestions are never broken.
+		if longestLine(out) > 80 {
 			t.Errorf("dominion %s is wider than the terminal:\n%s", line, out)
 		}
 	}

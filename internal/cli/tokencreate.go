@@ -56,7 +56,7 @@ default to any name, 100 machines and 24 hours.`,
   dominion token create --role overlord --name dc1 --to token`,
 		Args: Args(0, 0, "flags only"),
 	}
-	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+	cmd.RunE = a.withStrictConn(cmd, func(ctx context.Context, conn *client.Conn, _ []string) error {
 		if err := c.settle(cmd.Flags().Changed); err != nil {
 			return err
 		}

@@ -85,9 +85,11 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 			return err
 		}
 	}
-	_, ok, err := tx.Node(n.Name)
+	old, ok, err := tx.Node(n.Name)
 	if err == nil && ok {
-		err = call.Errorf(call.Conflict, "node %q already exists; add a network card with \"dominion node set %[1]s mac=A,B\", or move it to other hardware with \"dominion node replace\"", n.Name)
+		const text = "node %q already exists; add a network card with: dominion node set %[1]s mac=%s; " +
+			"to move it to other hardware, see: dominion node replace --help"
+		err = call.Errorf(call.Conflict, text, n.Name, strings.Join(append(old.MACs(), n.MACs()...), ","))
 	}
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ type changedDoc struct {
 // clusterChanged prints the outcome of a change.
 func (a *app) clusterChanged(m *apipb.ClusterChanged) error {
 	if n := m.GetNote(); n != "" {
-		a.Note("dominion cluster: %s", n)
+		a.Note("dominion cluster: %s", a.AddressHints(n))
 	}
 	if a.Output != cli.OutText {
 		return a.Document(changedDoc{Serial: m.GetSerial(), Changed: m.GetChanged()})

@@ -130,7 +130,7 @@ func (a *app) showCluster(d clusterDoc) error {
 	}
 	master := d.Master
 	if master == "" {
-		master = "none; set it with: dominion cluster set-master NODE"
+		master = a.AddressHints("none; set it with: dominion cluster set-master NODE")
 	} else if d.Address != "" {
 		master += ", address " + d.Address
 	}

@@ -79,7 +79,7 @@ func (f *initramfsFlags) completeVersion(*cobra.Command, []string, string) ([]st
 
 // buildForAll replaces the kernel and the initramfs that all nodes share.
 func (a *app) buildForAll(ctx context.Context, f *initramfsFlags) error {
-	dir, err := f.statedir.Find(ctx, a.App)
+	dir, err := f.statedir.findForChange(ctx, a.App)
 	if err != nil {
 		return err
 	}

@@ -189,7 +189,7 @@ func (p *powerRun) show(docs []powerDoc) error {
 		names[result] = append(names[result], d.Name)
 	}
 	for _, result := range results {
-		if err := p.Text("%s: %s\n", target.Fold(names[result]), result); err != nil {
+		if err := p.Text("%s: %s\n", target.Fold(names[result]), p.AddressHints(result)); err != nil {
 			return err
 		}
 	}

@@ -114,7 +114,7 @@ If a file of that name has other content, install keeps it and exits with status
 		Args: cli.Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
-		dir, err := f.Find(ctx, a.App)
+		dir, err := f.findForChange(ctx, a.App)
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,8 @@ If a file of that name has other content, install keeps it and exits with status
 			return err
 		}
 		if kept > 0 {
-			return fmt.Errorf("%s of that name and another content; see: dominion nodescript install --replace", phrase.Plural(kept, "file"))
+			const text = "%s of that name and another content; to overwrite them, repeat this with --replace"
+			return fmt.Errorf(text, phrase.Plural(kept, "file"))
 		}
 		return nil
 	})

@@ -208,7 +208,7 @@ func (a *app) nodeListCmd() *cobra.Command {
 		"List shows each node's MAC addresses, its boot mode, and any problem.",
 		func(docs []nodeInfo) error {
 			return cli.List(a.App, "nodes", docs, []string{"NAME", "HWADDR", "BOOT", "NOTE"}, func(d nodeInfo) []string {
-				return []string{d.Name, d.macs(), d.Boot, d.note()}
+				return []string{d.Name, d.macs(), d.Boot, a.AddressHints(d.note())}
 			})
 		})
 }
@@ -223,7 +223,7 @@ its last script. NOTE explains why a node is held or stopped, and what to run.`,
 				if d.Contact != nil {
 					contact = phrase.Stamp(d.Contact.UnixMilli())
 				}
-				return []string{d.Name, d.status(), d.Address, contact, d.result(), d.note()}
+				return []string{d.Name, d.status(), d.Address, contact, d.result(), a.AddressHints(d.note())}
 			})
 		})
 }

@@ -44,6 +44,16 @@ func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 	return filepath.Join(state, "perceus"), nil
 }
 
+// findForChange is Find for a command that writes there. It must not change this host's files in place of those of the
+// overlord that the flags name.
+func (f *StatedirFlag) findForChange(ctx context.Context, a *cli.App) (string, error) {
+	if f.dir == "" && (a.Overlord != "" || a.Context != "") {
+		return "", cli.Usagef("this changes files of this host; run it on the overlord's own host, " +
+			"without --overlord and --context")
+	}
+	return f.Find(ctx, a)
+}
+
 // provisioning returns the local overlord's nodes and settings, or nil unless it runs and provisions.
 func provisioning(ctx context.Context, a *cli.App) *apipb.NodesResponse {
 	conn, err := client.Dial(ctx, client.Endpoint{State: a.StateDir()})

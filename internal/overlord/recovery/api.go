@@ -140,7 +140,7 @@ func (sv *Service) awaitLists(ctx context.Context) {
 func checkListsKnown(state *apipb.RecoverResponse, hasList bool) error {
 	heard, _ := target.Unfold(state.Heard) // describe folded both
 	unheard, _ := target.Unfold(state.Unheard)
-	const otherwise = "or repeat the revocations since the backup, and run: dominion recover --confirm --force"
+	const otherwise = "or repeat the revocations since the backup, and give this command again with --force"
 	switch {
 	case state.Ahead != "":
 		return call.Errorf(call.Conflict, "older agents have revocations that this overlord lacks, and cannot return them: %s; "+

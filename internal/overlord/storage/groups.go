@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/install"
 	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/store"
@@ -103,7 +104,12 @@ type LiveGroup struct {
 
 // ErrLive returns the error for an attempt to edit the members of a live group.
 func ErrLive(g store.Group) error {
-	return call.Errorf(call.Invalid, "group %s is live (%s); change it with: dominion group set %[1]s EXPRESSION --live", g.Name, g.Live)
+	flags := "--live"
+	if g.Where != "" {
+		flags += " --where " + install.Quote(g.Where)
+	}
+	const text = "group %s is live (%s); change its target in: dominion group set %[1]s %[3]s %s"
+	return call.Errorf(call.Invalid, text, g.Name, g.Live, install.Quote(g.Live), flags)
 }
 
 // ByLabels reports whether the group's condition reads labels and no facts, so that only operators choose its members.
