@@ -163,7 +163,6 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err != nil {
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
-	c.reportMisreadTarget(ctx, p)
 	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
 	r.LabelHints = resp.Msg.GetLabelHints()
 	for _, list := range []struct {
@@ -191,6 +190,9 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err := c.leaveOutMaintained(ctx, &r, method, resp.Msg.GetMaintenance()); err != nil {
 		return Resolved{}, err
 	}
+	if err := c.checkTarget(ctx, p); err != nil {
+		return Resolved{}, err
+	}
 	if c.opt.Sample.on() {
 		r.Drawn = len(r.Names)
 		r.Names = c.opt.Sample.Of(r.Names)
@@ -200,9 +202,6 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	}
 	if n := len(r.Names); c.opt.Limit > 0 && n > c.opt.Limit {
 		return Resolved{}, call.Errorf(call.TooMany, "%s names %d machines and the limit is %d", c.asked(), n, c.opt.Limit)
-	}
-	if err := c.checkExclusions(ctx, p); err != nil {
-		return Resolved{}, err
 	}
 	if c.opt.OnResolve != nil {
 		c.opt.OnResolve(r)

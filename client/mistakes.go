@@ -26,12 +26,12 @@ func (c *Conn) refuseMistakes(ctx context.Context, schema module.Schema, args []
 	return refusal
 }
 
-// checkExclusions warns of excluded names that no machine has.
-func (c *Client) checkExclusions(ctx context.Context, p plan) error {
+// checkTarget warns of likely mistakes in a target and its exclusion.
+func (c *Client) checkTarget(ctx context.Context, p plan) error {
 	lookups := mistake.AskFleet(c.conn.Fleet, p.text)
 	if p.live {
 		lookups = mistake.AskTree(c.conn.Fleet, c.conn.Tree)
 	}
-	_, err := mistake.CheckExclusions(ctx, c.target, c.opt.Exclude, lookups...)
+	_, err := mistake.CheckTarget(ctx, c.target, c.opt.Exclude, lookups...)
 	return err
 }

@@ -37,7 +37,7 @@ func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 		}
 		resolve, ping = c.ResolveTree, c.conn.Tree.Ping
 	}
-	if err := c.checkExclusions(ctx, plan{live: c.opt.Delegate}); err != nil {
+	if err := c.checkTarget(ctx, plan{live: c.opt.Delegate}); err != nil {
 		return nil, err
 	}
 	wait := c.opt.Timeout

@@ -26,7 +26,7 @@ func (c *copying) refuseExcludedFiles(ctx context.Context) error {
 	}
 
 	conn := c.sender.Conn
-	idle, err := mistake.CheckExclusions(ctx, c.request.Target, exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
+	idle, err := mistake.CheckTarget(ctx, c.request.Target, exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
 	if err != nil || len(idle) == 0 || mistake.IsForced(ctx) {
 		return err
 	}

@@ -149,6 +149,8 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 				if err := checkGroupMembers(ctx, conn, req.Members); err != nil {
 					return err
 				}
+			} else if err := checkRemovedMembers(ctx, conn, req.Name, req.Members); err != nil {
+				return err
 			}
 			resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(req))
 			if err != nil {

@@ -78,7 +78,7 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 	}
 	expr := cmp.Or(v.target, "*")
 	if !v.narrow {
-		_, err := mistake.CheckExclusions(ctx, expr, v.exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
+		_, err := mistake.CheckTarget(ctx, expr, v.exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
 		return req, err
 	}
 	v.opt.OnResolve = func(r client.Resolved) { order.TellFiltered(tell, &v.opt, r) }

@@ -18,14 +18,31 @@ const maxExplained = 5
 // Lookup resolves a target among the machines that an exclusion may name.
 type Lookup func(ctx context.Context, expr string) (target.Result, error)
 
-// CheckExclusions reports each part of exclude, and each part of expr after a "!", that matches no machine. A name is a
+// CheckTarget reports a target or exclusion that probably means other machines than its author thinks. It needs at
+// least one lookup, and returns the parts of the exclusions that match no machine, unless the same command has checked
+// them before.
+func CheckTarget(ctx context.Context, expr, exclude string, lookups ...Lookup) (idle []string, _ error) {
+	if !IsCollected(ctx) {
+		return nil, nil
+	}
+	find := func(expr string) (names []string) {
+		for _, lookup := range lookups {
+			found, _ := lookup(ctx, expr) // A term without machines is no mistake.
+			names = append(names, found.Names...)
+		}
+		slices.Sort(names)
+		return names
+	}
+	checkGrammar(ctx, find, expr, exclude)
+	return checkExclusions(ctx, expr, exclude, lookups)
+}
+
+// checkExclusions reports each part of exclude, and each part of expr after a "!", that matches no machine. A name is a
 // likely mistake. A pattern only gets a note, because it may be meant for machines that come later.
-//
-// It asks the lookups in turn, until all parts have matched; there is at least one. It returns the parts that have not,
-// except those that the same command has checked before.
-func CheckExclusions(ctx context.Context, expr, exclude string, lookups ...Lookup) (idle []string, _ error) {
+// It asks the lookups in turn, until all parts have matched.
+func checkExclusions(ctx context.Context, expr, exclude string, lookups []Lookup) (idle []string, _ error) {
 	c := findCollector(ctx)
-	if c == nil || exclude == "" && !strings.Contains(expr, "!") {
+	if exclude == "" && !strings.Contains(expr, "!") {
 		return nil, nil
 	}
 	included, excluded := splitTarget(expr)
@@ -56,11 +73,11 @@ func CheckExclusions(ctx context.Context, expr, exclude string, lookups ...Looku
 		found, _ := lookup(ctx, strings.Join(included, ",")) // The command reports what is wrong with its target.
 		terms, candidates = dropMatching(terms, found.Unknown), append(candidates, found.Names...)
 	}
-	c.explainIdle(ctx, terms, candidates, lookups[0])
+	explainIdle(ctx, terms, candidates, lookups[0])
 	return listTexts(terms), nil
 }
 
-// TrustExclusion keeps CheckExclusions from reporting an exclusion that the program has added, and nobody has typed.
+// TrustExclusion keeps CheckTarget from reporting an exclusion that the program has added, and nobody has typed.
 func TrustExclusion(ctx context.Context, exclude string) {
 	if c := findCollector(ctx); c != nil {
 		left, _ := splitTarget(exclude)
@@ -82,7 +99,7 @@ func (c *Collector) takeUnchecked(terms []term) []term {
 }
 
 // explainIdle reports the terms that exclude nothing. candidates are the machines that they may have been meant for.
-func (c *Collector) explainIdle(ctx context.Context, terms []term, candidates []string, lookup Lookup) {
+func explainIdle(ctx context.Context, terms []term, candidates []string, lookup Lookup) {
 	var names, patterns []string
 	for _, t := range terms {
 		if strings.ContainsAny(t.text, "*?") {
@@ -103,8 +120,8 @@ func (c *Collector) explainIdle(ctx context.Context, terms []term, candidates []
 		Report(ctx, fmt.Sprintf("the same is true of %s, such as %q; correct the list",
 			phrase.Plural(more, "more excluded name"), names[maxExplained]))
 	}
-	if len(patterns) > 0 && c.Note != nil {
-		c.Note(fmt.Sprintf("no machine matches %.200q, so that excludes nothing", strings.Join(patterns, ",")))
+	if len(patterns) > 0 {
+		Note(ctx, fmt.Sprintf("no machine matches %.200q, so that excludes nothing", strings.Join(patterns, ",")))
 	}
 }
 

@@ -50,7 +50,7 @@ func TestExclusionThatMatchesNoMachineIsNamed(t *testing.T) {
 		var asked int
 		c := &Collector{Note: func(text string) { note += text }}
 		own, mapped := lookUpAmong(&asked, "db1.example.org", "web1", "web2", "web3"), lookUpAmong(&asked, "below1")
-		if _, err := CheckExclusions(WithCollector(t.Context(), c), tc.expr, tc.exclude, own, mapped); err != nil {
+		if _, err := CheckTarget(WithCollector(t.Context(), c), tc.expr, tc.exclude, own, mapped); err != nil {
 			t.Fatal(err)
 		}
 		for _, pair := range [][2]string{{strings.Join(c.List(), "\n"), tc.mistake}, {note, tc.note}} {
@@ -66,7 +66,7 @@ func TestCorrectExclusionsCostOneQuestionForACommand(t *testing.T) {
 	ctx, lookup := WithCollector(t.Context(), new(Collector)), lookUpAmong(&asked, "web1", "web2")
 	TrustExclusion(ctx, "down[1,2]")
 	for _, exclude := range []string{"", "@db", "web1,web2", "web2;down[1,2]"} {
-		if idle, err := CheckExclusions(ctx, "*", exclude, lookup, lookup); idle != nil || err != nil {
+		if idle, err := CheckTarget(ctx, "*", exclude, lookup, lookup); idle != nil || err != nil {
 			t.Errorf("-x %s gives %v, %v", exclude, idle, err)
 		}
 	}
@@ -79,7 +79,7 @@ func TestExclusionThatCannotBeCheckedStopsTheCommand(t *testing.T) {
 	down := func(context.Context, string) (target.Result, error) {
 		return target.Result{}, call.Errorf(call.Unavailable, "down")
 	}
-	_, err := CheckExclusions(WithCollector(t.Context(), new(Collector)), "*", "wbe2", down)
+	_, err := CheckTarget(WithCollector(t.Context(), new(Collector)), "*", "wbe2", down)
 	if call.CodeOf(err) != call.Unavailable {
 		t.Errorf("the error is %v; want that of the overlord", err)
 	}

@@ -12,22 +12,15 @@ import (
 // maxDoubtedTerms bounds the terms of a target that cost requests to the overlord.
 const maxDoubtedTerms = 16
 
-var (
-	// targetTerm matches a term of a valid target, with the operator before it.
-	targetTerm = lazyregexp.New(`([,;&!]?)((?:\[[^\]]*\]|[^,;&!\[])+)`)
-	// digitClass matches a class of characters that looks like one number.
-	digitClass = lazyregexp.New(`\[(\d{2,})\]`)
-)
+// digitClass matches a class of characters that looks like one number.
+var digitClass = lazyregexp.New(`\[(\d{2,})\]`)
 
-// NameFinder returns the sorted names of the known machines that a target matches.
-type NameFinder func(expr string) []string
+// nameFinder returns the sorted names of the known machines that a target matches.
+type nameFinder func(expr string) []string
 
-// CheckGrammar reports valid targets whose grammar probably means other machines than their author thinks. It calls
+// checkGrammar reports valid targets whose grammar probably means other machines than their author thinks. It calls
 // find only for terms of a doubtful form.
-func CheckGrammar(ctx context.Context, find NameFinder, exprs ...string) {
-	if !IsCollected(ctx) {
-		return
-	}
+func checkGrammar(ctx context.Context, find nameFinder, exprs ...string) {
 	for _, expr := range exprs {
 		Report(ctx, findNumberAsClass(expr, find)...)
 		Report(ctx, findListAfterNot(expr, find)...)
@@ -44,13 +37,13 @@ func containsAll(sorted, names []string) bool {
 }
 
 // findNumberAsClass finds a term such as web[10], which means web0 and web1, in a fleet that has web10.
-func findNumberAsClass(expr string, find NameFinder) (texts []string) {
-	if !digitClass().MatchString(expr) {
+func findNumberAsClass(expr string, find nameFinder) (texts []string) {
+	if !strings.Contains(expr, "[") || !digitClass().MatchString(expr) {
 		return nil
 	}
 
 	doubted := 0
-	for _, match := range targetTerm().FindAllStringSubmatch(expr, -1) {
+	for _, match := range partOfTarget().FindAllStringSubmatch(expr, -1) {
 		term := strings.TrimSpace(match[2])
 		number := digitClass().ReplaceAllString(term, "$1")
 		if number == term || doubted == maxDoubtedTerms {
@@ -73,7 +66,7 @@ func findNumberAsClass(expr string, find NameFinder) (texts []string) {
 
 // findListAfterNot finds a target such as *!db1,db2. Operators apply from left to right, so db2 is added and not left
 // out. A term that adds a machine may be meant so, and is no mistake.
-func findListAfterNot(expr string, find NameFinder) []string {
+func findListAfterNot(expr string, find nameFinder) []string {
 	if !strings.Contains(expr, "!") {
 		return nil
 	}
@@ -81,7 +74,7 @@ func findListAfterNot(expr string, find NameFinder) []string {
 	var kept, before []string
 	fixed := []byte(expr)
 	followsNot := false
-	for _, at := range targetTerm().FindAllStringSubmatchIndex(expr, -1) {
+	for _, at := range partOfTarget().FindAllStringSubmatchIndex(expr, -1) {
 		operator, term := expr[at[2]:at[3]], strings.TrimSpace(expr[at[4]:at[5]])
 		if operator != "," && operator != ";" {
 			followsNot, before = operator == "!", nil

@@ -38,9 +38,9 @@ func TestMisreadTargetGetsItsCorrection(t *testing.T) {
 		"*!db1,later*":   "",
 	} {
 		var c Collector
-		CheckGrammar(WithCollector(t.Context(), &c), find, expr)
+		checkGrammar(WithCollector(t.Context(), &c), find, expr)
 		if got := strings.Join(c.List(), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("CheckGrammar(%q) reports %q; want %q", expr, got, want)
+			t.Errorf("checkGrammar(%q) reports %q; want %q", expr, got, want)
 		}
 	}
 }

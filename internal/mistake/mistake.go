@@ -31,7 +31,7 @@ type Collector struct {
 
 	mu      sync.Mutex
 	found   []string
-	checked map[string]bool // checked has the terms that CheckExclusions has seen.
+	checked map[string]bool // checked has the terms that CheckTarget has seen.
 }
 
 type collectorKey struct{}
@@ -71,6 +71,15 @@ func Report(ctx context.Context, texts ...string) {
 		c.found = append(c.found, text)
 		if c.Warn != nil {
 			c.Warn(text)
+		}
+	}
+}
+
+// Note shows doubts about input that has a common honest use. They never cause a refusal.
+func Note(ctx context.Context, texts ...string) {
+	if c := findCollector(ctx); c != nil && c.Note != nil {
+		for _, text := range texts {
+			c.Note(text)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"dominion/target"
 )
 
-// checkExclusions warns of excluded names that no node has.
-func checkExclusions(ctx context.Context, conn *client.Conn, expr, exclude string) error {
+// checkTarget warns of likely mistakes in a target and its exclusion.
+func checkTarget(ctx context.Context, conn *client.Conn, expr, exclude string) error {
 	lookup := func(ctx context.Context, expr string) (found target.Result, _ error) {
 		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: expr}))
 		if err != nil {
@@ -26,7 +26,7 @@ func checkExclusions(ctx context.Context, conn *client.Conn, expr, exclude strin
 		found.Unknown, err = target.Unfold(resp.Msg.GetUnknown())
 		return found, err
 	}
-	_, err := mistake.CheckExclusions(ctx, expr, exclude, lookup)
+	_, err := mistake.CheckTarget(ctx, expr, exclude, lookup)
 	return err
 }
 
@@ -35,7 +35,7 @@ func (a *app) changeNodes(
 	change func(ctx context.Context, conn *client.Conn, words []string) error,
 ) func(*cobra.Command, []string) error {
 	return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		if err := checkExclusions(ctx, conn, words[0], ""); err != nil {
+		if err := checkTarget(ctx, conn, words[0], ""); err != nil {
 			return err
 		}
 		if err := mistake.Refuse(ctx, conn.Fleet); err != nil {

@@ -95,7 +95,7 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 	if err != nil {
 		return cli.NoNode(err)
 	}
-	if err := checkExclusions(ctx, conn, words[0], p.exclude); err != nil {
+	if err := checkTarget(ctx, conn, words[0], p.exclude); err != nil {
 		return err
 	}
 	names := []string{}
