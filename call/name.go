@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 )
 
 // MaxName is the length of the longest machine or operator name in bytes.
@@ -26,7 +27,8 @@ func ParseName(s string) (string, error) {
 	for i := 0; i <= len(s); i++ {
 		if i < len(s) && s[i] != '.' {
 			if !labelByte(s[i]) {
-				return "", fmt.Errorf("%w: %q holds %q", ErrName, s, s[i:i+1])
+				_, size := utf8.DecodeRuneInString(s[i:])
+				return "", fmt.Errorf("%w: %q holds %q", ErrName, s, s[i:i+size])
 			}
 			continue
 		}
