@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/internal/document"
+	"dominion/internal/input"
 )
 
 // maxCSVColumns limits the columns that machines' answers can create.
@@ -129,7 +130,7 @@ func (s *sheet) fill(row map[string]string, column string, v value) {
 // EscapeCSVCell escapes text so that neither a spreadsheet runs it as a formula nor a terminal acts on it.
 func EscapeCSVCell(text string) string {
 	text = EscapeText(text)
-	if first := strings.TrimSpace(text); first != "" && strings.ContainsRune("=+-@", rune(first[0])) {
+	if input.IsFormula(text) {
 		return "'" + text
 	}
 	return text

@@ -229,8 +229,8 @@ func (r *reader) addRow(line int, columns []Field, pairs map[int]int, cells []st
 			}
 		case c == cardsColumn:
 			own = input.List(strings.ReplaceAll(cell, ";", ","))
-		case c == Description && len(cell) > 1 && cell[0] == '\'' && strings.Contains("=+-@", cell[1:2]):
-			e.fields[c] = cell[1:] // -o csv put the apostrophe there, so that no spreadsheet runs the text
+		case c == Description:
+			e.fields[c] = input.UnescapeCell(cell)
 		default:
 			e.fields[c] = cell
 		}
