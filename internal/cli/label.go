@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -89,7 +88,7 @@ func (a *App) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 			return err
 		}
 		req.Changes[0].Machines = target.Fold(names)
-		return a.changeLabels(ctx, cmd, conn, req)
+		return a.changeLabels(ctx, cmd, conn, req, label.Table{})
 	})
 	cmd.ValidArgsFunction = a.completeLabel
 	which.register(cmd)
@@ -97,51 +96,10 @@ func (a *App) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 	return cmd
 }
 
-func (a *App) labelImportCmd() *cobra.Command {
-	req := new(apipb.SetLabelsRequest)
-	cmd := &cobra.Command{
-		Use: "import FILE", Short: "Set labels from a CSV file",
-		Long: `Import reads a table with a row for each machine; - is standard input. The first
-line names the columns. One is name, and each other one is a key:
-
-  name,rack,env
-  web1,a3,prod
-
-An empty cell changes nothing. After a mistake in any line, no label is set.`,
-		Example: `  # See what a spreadsheet would change
-  dominion label import racks.csv --dry-run`,
-		Args: Args(1, 1, "a file"),
-	}
-	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		text, err := ReadText(cmd.InOrStdin(), words[0], label.MaxTable)
-		if err != nil {
-			return Usagef("%s: %v", words[0], err)
-		}
-		table, err := label.ReadTable(text)
-		if err != nil {
-			return Usagef("%s: %v", words[0], err)
-		}
-		req.Changes = foldLabelRows(table)
-		return a.changeLabels(ctx, cmd, conn, req)
-	})
-	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, labelDryRun)
-	return cmd
-}
-
-// foldLabelRows makes one change, and so one audit record, of the machines that get the same labels.
-func foldLabelRows(table map[string]label.Set) (changes []*apipb.LabelChange) {
-	alike := make(map[string][]string)
-	for name, set := range table {
-		text := set.String()
-		alike[text] = append(alike[text], name)
-	}
-	for _, text := range slices.Sorted(maps.Keys(alike)) {
-		changes = append(changes, &apipb.LabelChange{Machines: target.Fold(alike[text]), Set: table[alike[text][0]]})
-	}
-	return changes
-}
-
-func (a *App) changeLabels(ctx context.Context, cmd *cobra.Command, conn *client.Conn, r *apipb.SetLabelsRequest) error {
+// changeLabels sends a request and shows its outcome. source is the table that it was made of, if any.
+func (a *App) changeLabels(
+	ctx context.Context, cmd *cobra.Command, conn *client.Conn, r *apipb.SetLabelsRequest, source label.Table,
+) error {
 	if err := conn.CanLabel(ctx); err != nil {
 		return err
 	}
@@ -160,8 +118,10 @@ func (a *App) changeLabels(ctx context.Context, cmd *cobra.Command, conn *client
 	count := phrase.Plural(len(changed), "machine")
 	switch {
 	case a.Output != OutText:
+		unknown = append(unknown, source.Unknown...)
 		return a.Document(document.LabelsChanged{
 			DryRun: r.DryRun, Changed: append([]string{}, changed...), Unknown: append([]string{}, unknown...),
+			Skipped: source.Skipped,
 		})
 	case len(changed) == 0:
 		return a.Text("no label changed\n")

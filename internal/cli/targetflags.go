@@ -10,8 +10,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/label"
 	"dominion/internal/where"
-	"dominion/target"
 )
 
 const targetHelp = `TARGET is a name, a glob web*, a range web[01-20] or a @group. For more forms,
@@ -133,9 +133,12 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 	if err != nil {
 		return nil, Usagef("--hosts-from %s: %v", file, err)
 	}
-	names, err := target.ReadList(string(b))
+	names, skipped, err := label.ReadMachines(string(b))
 	if err != nil {
 		return nil, Usagef("--hosts-from %s: %v", file, err)
+	}
+	for _, row := range skipped {
+		cmd.PrintErrf("%s: --hosts-from: %s\n", cmd.CommandPath(), row)
 	}
 	if len(names) == 0 {
 		return nil, ExitWith(ExitNoMatch, "--hosts-from "+file+": it names no machine")

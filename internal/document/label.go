@@ -1,5 +1,7 @@
 package document
 
+import "dominion/internal/label"
+
 // Label is the JSON form of one key and value, with the machines that have it.
 type Label struct {
 	Key      string `json:"key"`
@@ -13,4 +15,6 @@ type LabelsChanged struct {
 	DryRun  bool     `json:"dry_run"`
 	Changed []string `json:"changed"`
 	Unknown []string `json:"unknown"` // These names are neither enrolled nor in the map.
+
+	Skipped []label.SkippedRow `json:"skipped,omitempty"` // Skipped has the rows of a file that name no machine.
 }

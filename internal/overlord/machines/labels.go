@@ -18,8 +18,8 @@ import (
 
 // Limits of one request, for which the store's only writer does nothing else.
 const (
-	maxNamed  = 200_000   // It counts machines.
-	maxLabels = 2_000_000 // It counts each label once for each machine.
+	maxNamed  = label.MaxMachines
+	maxLabels = label.MaxChanges
 )
 
 // Labels implements LabelServiceHandler.
