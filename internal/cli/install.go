@@ -20,6 +20,7 @@ import (
 	"dominion/client"
 	"dominion/internal/install"
 	"dominion/internal/install/ssh"
+	"dominion/internal/mistake"
 	"dominion/internal/order"
 	"dominion/target"
 )
@@ -100,6 +101,7 @@ func (a *App) installCmd() *cobra.Command {
 	fl.DurationVar(&f.connectTimeout, "connect-timeout", 20*time.Second, "give up a login after this `DURATION`")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 10*time.Minute, "give up the installation on a machine after this `DURATION`")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "list the machines with their addresses and groups, and connect to nothing")
+	ForceFlag(cmd)
 	refuseRepeats(fl, "inventory")
 	return cmd
 }
@@ -159,7 +161,7 @@ func (a *App) install(ctx context.Context, f *installFlags, words []string) erro
 	if err := f.check(words); err != nil {
 		return err
 	}
-	hosts, err := a.installHosts(f, words)
+	hosts, err := a.installHosts(ctx, f, words)
 	if err != nil {
 		return err
 	}
@@ -181,6 +183,9 @@ func (a *App) install(ctx context.Context, f *installFlags, words []string) erro
 		return err
 	}
 	defer r.conn.Close()
+	if err := mistake.Refuse(ctx, r.conn.Fleet); err != nil {
+		return err
+	}
 	if err := r.findOverlord(ctx); err != nil {
 		return err
 	}

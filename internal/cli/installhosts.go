@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +21,7 @@ import (
 	"dominion/internal/install/ansible"
 	"dominion/internal/install/ssh"
 	"dominion/internal/lazyregexp"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -27,6 +29,7 @@ import (
 // installHost is one machine of dominion install.
 type installHost struct {
 	ssh.Machine
+	source  *ansible.Host // source is nil without an inventory.
 	groups  []string
 	started bool
 	result  ssh.Result // without a status until the machine is done, or is found unusable
@@ -38,6 +41,9 @@ type hostPool struct {
 	groups  map[string][]string     // the members
 	invalid []*installHost          // their names cannot be machine names
 	project ansible.Project
+
+	caseConflicts map[string][]string // caseConflicts has the inventory's groups that become one, by its name.
+	usedGroups    []string            // usedGroups has those that the command's targets name.
 }
 
 var userInTarget = lazyregexp.New(`^([\w.-]+)@(.+)$`)
@@ -46,7 +52,7 @@ var userInTarget = lazyregexp.New(`^([\w.-]+)@(.+)$`)
 func machineName(host string) (string, error) { return input.Name(strings.ReplaceAll(host, "_", "-")) }
 
 // installHosts returns the machines that the command line names, sorted by name.
-func (a *App) installHosts(f *installFlags, words []string) ([]*installHost, error) {
+func (a *App) installHosts(ctx context.Context, f *installFlags, words []string) ([]*installHost, error) {
 	pool := &hostPool{hosts: map[string]*installHost{}}
 	find, chosen := pool.add, map[string]*installHost{}
 	if f.inventory != "" {
@@ -94,9 +100,45 @@ func (a *App) installHosts(f *installFlags, words []string) ([]*installHost, err
 	}
 	hosts := slices.SortedFunc(maps.Values(chosen), func(x, y *installHost) int { return strings.Compare(x.Name, y.Name) })
 	for _, h := range hosts {
+		h.applyInventory(f.user)
 		h.applyFlags(f, pool.project)
 	}
+	mistake.Report(ctx, pool.findMergedGroups(hosts)...)
 	return hosts, nil
+}
+
+// findMergedGroups returns a likely mistake for each conflict of case in a group that the command reads or writes.
+func (p *hostPool) findMergedGroups(chosen []*installHost) (texts []string) {
+	used := slices.Clone(p.usedGroups)
+	for _, h := range chosen {
+		used = append(used, h.groups...)
+	}
+	slices.Sort(used)
+
+	for _, name := range slices.Compact(used) {
+		if groups := p.caseConflicts[name]; groups != nil {
+			texts = append(texts, fmt.Sprintf("the groups %s differ only in case, so @%s has the machines of each; "+
+				"rename one in the inventory", strings.Join(groups, " and "), name))
+		}
+	}
+	return texts
+}
+
+// applyInventory reads how Ansible reaches the host. A user in the target wins over the inventory's, and flagUser
+// only over a template.
+func (h *installHost) applyInventory(flagUser string) {
+	if h.source == nil {
+		return
+	}
+
+	c, err := h.source.WithUser(cmp.Or(h.User, flagUser)).Connection()
+	h.Machine = ssh.Machine{
+		Name: h.Name, Address: c.Address, User: cmp.Or(h.User, c.User), Port: c.Port, Args: c.Args,
+		SudoPassword: c.SudoPassword, OtherBecome: c.OtherBecome,
+	}
+	if h.result.Status == 0 {
+		h.skipFor(err)
+	}
 }
 
 // applyFlags fills in what the inventory has left open, from the flags or else from Ansible's settings. It checks the
@@ -173,6 +215,7 @@ func (p *hostPool) read(stdin io.Reader, file string, getenv func(string) string
 		return nil, err
 	}
 	p.groups, warnings = map[string][]string{}, slices.Concat(p.project.Warnings, inv.Warnings)
+	p.caseConflicts = inv.FindCaseConflicts()
 	groupNames := map[string]string{}
 	for _, g := range inv.Groups {
 		if name, err := target.GroupName(g); err != nil {
@@ -204,17 +247,13 @@ func (p *hostPool) read(stdin io.Reader, file string, getenv func(string) string
 
 // hostOf converts a host of an inventory. valid reports whether it has a machine name.
 func hostOf(from ansible.Host, groupNames map[string]string) (h *installHost, valid bool) {
-	c, err := from.Connection()
-	h = &installHost{Machine: ssh.Machine{
-		Address: c.Address, User: c.User, Port: c.Port, Args: c.Args,
-		SudoPassword: c.SudoPassword, OtherBecome: c.OtherBecome,
-	}}
-	h.skipFor(err)
+	h = &installHost{source: &from}
 	for _, g := range from.Groups {
 		if name := groupNames[g]; name != "" && !slices.Contains(h.groups, name) {
 			h.groups = append(h.groups, name)
 		}
 	}
+	var err error
 	if h.Name, err = machineName(from.Name); err != nil {
 		h.Name = from.Name
 		h.skipFor(errors.New("this cannot be a machine's name; write it as NAME ansible_host=ADDRESS"))
@@ -234,6 +273,7 @@ func (p *hostPool) match(word string) (target.Result, error) {
 	if err != nil {
 		return target.Result{}, Usagef("%v", err)
 	}
+	p.usedGroups = append(p.usedGroups, e.Groups()...)
 	for _, g := range e.Groups() {
 		if _, ok := p.groups[g]; !ok {
 			return target.Result{}, ExitWith(ExitNoMatch, "the inventory has no group "+g+"; --dry-run lists its hosts and groups")

@@ -3,6 +3,7 @@ package ansible
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -27,6 +28,17 @@ func pluginName(full string) string { return full[strings.LastIndexByte(full, '.
 // unresolved reports whether only Ansible can tell a value: it is a template, or it is encrypted.
 func unresolved(value string) bool {
 	return strings.Contains(value, "{{") || strings.Contains(value, "{%") || strings.HasPrefix(value, vaultHeader)
+}
+
+// WithUser returns the host with a user in place of one that only Ansible can tell.
+func (h Host) WithUser(user string) Host {
+	h.Vars = maps.Clone(h.Vars)
+	for _, key := range []string{"ansible_ssh_user", "ansible_user"} {
+		if user != "" && unresolved(h.Vars[key]) {
+			h.Vars[key] = user
+		}
+	}
+	return h
 }
 
 // Connection reads the host's variables. It fails if the host is not reached by ssh, or if a value that

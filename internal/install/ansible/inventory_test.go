@@ -110,6 +110,8 @@ func FuzzParse(f *testing.F) {
 		f.Add(text)
 	}
 	f.Add([]byte("a ip=1 b={{ip}}{{b}} ansible_host={{ip}}.{{inventory_hostname}} ansible_user={{b}}"))
+	f.Add([]byte(`{"all": {"hosts": {"a": {"b": "\/\ud83d\ude00"}}}}`))
+	f.Add([]byte(`all: {hosts: {a: {b: "\/", c: \/}}}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		inv, err := ansible.Parse("hosts", text, "", ansible.Project{})
 		if err != nil {

@@ -112,7 +112,7 @@ func (f *varFiles) loadFile(v vars, path string) error {
 		return nil
 	}
 	top, err := document(text)
-	if err == nil {
+	if err == nil && !isEmptyList(top) {
 		err = f.b.yamlVars(v, top)
 	}
 	if at, ok := errors.AsType[*lineError](err); ok {

@@ -17,8 +17,8 @@ import (
 // vaultHeader begins a file or a value that ansible-vault has encrypted.
 const vaultHeader = "$ANSIBLE_VAULT"
 
-// document returns the top node of a YAML text, which is empty for an empty text.
-func document(text []byte) (*yaml.Node, error) {
+// parseYAML returns the top node of a YAML text, which is empty for an empty text.
+func parseYAML(text []byte) (*yaml.Node, error) {
 	var doc, second yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	err := dec.Decode(&doc)
@@ -169,7 +169,7 @@ func (b *builder) yamlGroup(file string, g *group, body *yaml.Node, depth int) e
 
 func (b *builder) yamlVars(v vars, n *yaml.Node) error {
 	return b.entries(n, 0, func(key string, value *yaml.Node) error {
-		switch {
+		switch value = unwrapText(value); {
 		case isNull(value):
 			v.set(key, "")
 		case value.Kind == yaml.ScalarNode:
