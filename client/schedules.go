@@ -166,8 +166,17 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 // SetSchedule adds or replaces a schedule for the target, in the whole tree. A pattern also covers machines that join
 // later. With a group or a filter, the schedule names the machines of today.
 func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTimes, s *Steps) (Schedule, error) {
+	cron, err := schedules.NormalizeCron(times.Cron)
+	if err != nil {
+		return Schedule{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	times.Cron = cron
 	s.file.DryRun = s.DryRun
-	return c.setSchedule(ctx, name, times, s.file.Encode())
+	args := s.file.Encode()
+
+	mistake.Report(ctx, schedules.FindCronMistakes(cron)...)
+	mistake.Report(ctx, findLateMistakes(steps.Method, args)...)
+	return c.setSchedule(ctx, name, times, args)
 }
 
 func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTimes, args []byte) (Schedule, error) {

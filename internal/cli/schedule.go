@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -46,7 +47,8 @@ func (a *App) completeSchedule(cmd *cobra.Command, words []string, _ string) ([]
 func (a *App) scheduleListCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the schedules with their next and last runs",
-		Long: "MISSED counts the runs since the last signing that some machine has missed.",
+		Long: `MISSED counts the runs since the last signing that some machine has missed.
+MODE marks the schedules that only report drift, and change nothing.`,
 		Example: `  # List all schedules
   dominion schedule list`,
 		Args: Args(0, 0, "nothing"),
@@ -60,18 +62,31 @@ func (a *App) scheduleListCmd() *cobra.Command {
 				rows[i] = document.ScheduleOf(s)
 			}
 			defer a.noteStoppedSchedules(rows)
-			return List(a, "schedules", rows, []string{"NAME", "STATE", "SIGNER", "TARGET", "NEXT", "MISSED", "LAST RUN"},
-				func(d document.Schedule) []string {
-					last := ""
-					if len(d.Runs) > 0 {
-						last = phrase.StampOf(d.Runs[0].Slot) + ": " + d.DescribeRun(d.Runs[0])
-					}
-					return []string{
-						d.Name, d.State, d.Signer, ShortTarget(describeTargetOf(d)), phrase.StampOf(d.Next), strconv.Itoa(d.Missed), last,
-					}
-				})
+			return a.listSchedules(rows)
 		}),
 	}
+}
+
+// listSchedules adds the column MODE at the end, and only if it says something, because scripts count columns.
+func (a *App) listSchedules(rows []document.Schedule) error {
+	head := []string{"NAME", "STATE", "SIGNER", "TARGET", "NEXT", "MISSED", "LAST RUN"}
+	if slices.ContainsFunc(rows, func(d document.Schedule) bool { return d.DryRun }) {
+		head = append(head, "MODE")
+	}
+
+	return List(a, "schedules", rows, head, func(d document.Schedule) []string {
+		var last, mode string
+		if len(d.Runs) > 0 {
+			last = phrase.StampOf(d.Runs[0].Slot) + ": " + d.DescribeRun(d.Runs[0])
+		}
+		if d.DryRun {
+			mode = "drift only"
+		}
+
+		machines := ShortTarget(describeTargetOf(d))
+		cells := []string{d.Name, d.State, d.Signer, machines, phrase.StampOf(d.Next), strconv.Itoa(d.Missed), last, mode}
+		return cells[:len(head)]
+	})
 }
 
 // noteStoppedSchedules says where the roster has stopped schedules, since the table has no room for that.
@@ -152,8 +167,11 @@ func (a *App) showSchedule(s client.Schedule) error {
 	add(s.Spread > 0, "spread", phrase.Duration(s.Spread))
 	add(s.Within > 0, "within", phrase.Duration(s.Within))
 	add(d.Next != nil, "next", phrase.LocalStamp(s.Next))
+	for _, slot := range d.Then {
+		add(true, "then", phrase.LocalStamp(*slot)+", "+slot.Local().Weekday().String())
+	}
 	add(true, "until", phrase.LocalStamp(s.Until))
-	add(d.DryRun, "dry run", "a machine has an event while a step would change something")
+	add(d.DryRun, "dry run", "drift only: a machine has an event while a step would change something")
 	for i, line := range d.Steps {
 		add(true, fmt.Sprint("step ", i+1), line)
 	}

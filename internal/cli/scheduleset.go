@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/input"
+	"dominion/internal/mistake"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/internal/schedules"
@@ -29,8 +30,8 @@ A time that the clocks skip runs when they have changed, and one that they
 repeat runs once. A machine that was off runs the last time that it missed,
 unless that is longer ago than --within.
 
-With --dry-run the schedule is set too. Its runs change nothing, and raise an
-event when they would.`
+With --drift, the runs change nothing, and raise an event when they would.
+--dry-run is an older name for that, and no preview: it sets the schedule too.`
 
 // scheduleFlags are the flags of schedule set.
 type scheduleFlags struct {
@@ -38,6 +39,7 @@ type scheduleFlags struct {
 	times       client.ScheduleTimes
 	until, file string
 	timeout     time.Duration
+	drift       bool
 	dryRun      bool
 	command     runFlags
 	options     client.Options
@@ -53,7 +55,7 @@ func (a *App) scheduleSetCmd() *cobra.Command {
   # Install security updates each night
   dominion schedule set up '*' --cron @daily package.upgrade security=true
   # Raise an event when machines drift from a file of steps
-  dominion schedule set drift '*' --every 1h --dry-run --steps base.yaml`,
+  dominion schedule set drift '*' --every 1h --drift --steps base.yaml`,
 		Args: Args(2, -1, "a name, a target and what to run"),
 		ValidArgsFunction: func(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 			if len(words) == 0 {
@@ -73,11 +75,17 @@ func (a *App) scheduleSetCmd() *cobra.Command {
 	fl.DurationVar(&f.times.Spread, "spread", 0, "give each machine its own delay below `DURATION` (default: none)")
 	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: run it)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "make each run a dry run, with an event if it would change something")
+	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run, with an event if it would change something")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "the same as --drift; this is no preview")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h; a method's own)")
 	fl.BoolVar(&f.command.shell, "shell", false, "run the command with /bin/sh -c")
 	fl.StringVar(&f.command.user, "user", "", "run the command as `USER` (default: the agent's user)")
+	fl.StringVar(&f.command.dir, "dir", "", "run the command in the working directory `DIR` (default /)")
+	fl.StringArrayVar(&f.command.env, "env", nil,
+		"set the variable `KEY=VALUE`; KEY alone passes your own value; may be repeated")
+	fl.BoolVar(&f.command.login, "login", false, "apply the user's limits and /etc/environment, as cron does")
+	fl.StringVar(&f.command.stdin, "stdin", "", "give each run the present content of `FILE` as standard input")
 	fl.StringVar(&f.options.Comment, "comment", "", "record `TEXT` with each run")
 	fl.BoolVar(&f.options.Private, "private", false, "keep the arguments out of jobs and logs")
 	f.registerSigning(cmd, "1y")
@@ -118,6 +126,9 @@ func (a *App) setSchedule(
 	if err = cmp.Or(err, f.set(cmd, &f.options)); err != nil {
 		return err
 	}
+	if f.drift && f.dryRun {
+		return Usagef("a schedule has no preview, and --dry-run is an older name of --drift; give only --drift to set it")
+	}
 	if f.times.Cron != "" && f.times.Zone == "" {
 		if f.times.Zone = findOwnZone(); f.times.Zone == "" {
 			return Usagef("the name of your time zone is not known; give --zone, such as Europe/Berlin")
@@ -127,7 +138,7 @@ func (a *App) setSchedule(
 	if err != nil {
 		return err
 	}
-	list.DryRun = f.dryRun
+	list.DryRun = f.drift || f.dryRun
 	f.options.OnResolve = func(r client.Resolved) {
 		r.Hints = nil
 		if (&order.Sender{Face: v}).TellMissed(r, &f.options); r.UsesGroups {
@@ -141,13 +152,24 @@ func (a *App) setSchedule(
 	if err != nil {
 		return err
 	}
-	old, _ := conn.Schedule(ctx, words[0]) // Usually there is none.
+	old, err := conn.Schedule(ctx, words[0])
+	if err != nil && call.CodeOf(err) != call.NotFound {
+		return err
+	}
+	if f.dryRun && err == nil && !old.DryRun && old.State != "stopped" && old.State != "ended" {
+		mistake.Report(ctx, "--dry-run is no preview here: it replaces the working schedule "+old.Name+
+			" with one that changes nothing; to report drift beside it, give another name and --drift")
+	}
+
 	s, err := c.SetSchedule(ctx, words[0], f.times, list)
 	if err != nil {
 		return err
 	}
 	if old.State == "active" || old.State == schedules.Blocked {
 		v.Tell("replaced the schedule that %s had signed", old.Signer)
+	}
+	if f.dryRun {
+		v.Tell("the schedule is set, and only reports drift; the newer name of --dry-run is --drift")
 	}
 	s.Runs = nil
 	return a.showSchedule(s)
@@ -161,16 +183,22 @@ func (f *scheduleFlags) readWork(
 	if len(words) == 0 { // Programs put -- before the name.
 		dash = -1
 	}
+	c := &f.command
+	hasCommandFlag := c.shell || c.login || c.user != "" || c.dir != "" || c.stdin != "" || len(c.env) > 0
+
 	switch {
 	case (f.file == "") == (len(words) == 0), dash >= 0 && dash != 2:
 		return nil, Usagef("after the name and one target, give either -- COMMAND, a method, or --steps FILE")
-	case dash < 0 && (f.command.shell || f.command.user != ""):
-		return nil, Usagef("--shell and --user go with a command after --")
+	case dash < 0 && hasCommandFlag:
+		return nil, Usagef("--shell, --user, --dir, --env, --login and --stdin go with a command after --")
 	case cmd.Flags().Changed("timeout") && (f.file != "" || f.timeout <= 0):
 		return nil, Usagef("--timeout: give up to 24h; in a file, each step has its own key timeout")
 	case f.file != "":
 		return a.readSteps(ctx, conn, f.file)
 	case dash == 2:
+		if c.user == "" && cmd.Flags().Changed("user") {
+			mistake.Report(ctx, "--user is empty, so the command runs as the agent's user, usually root; name the user")
+		}
 		method, args, err := f.command.arguments(a.Stdin, words)
 		if err != nil {
 			return nil, err

@@ -38,6 +38,8 @@ type Schedule struct {
 
 	Approvals int      `json:"approvals"`
 	Approvers []string `json:"approvers"` // Approvers is null if the roster cannot be read.
+
+	Then []*time.Time `json:"then"` // Then has up to three times that follow Next.
 }
 
 // Unable says why some machines do not run a schedule.
@@ -65,7 +67,7 @@ func ScheduleOf(s client.Schedule) Schedule {
 		Cron: s.Cron, Zone: s.Zone, Every: s.Every.Seconds(), Spread: s.Spread.Seconds(), Within: s.Within.Seconds(),
 		When: s.When, Next: Time(s.Next), Until: Time(s.Until), LeaseEnd: Time(s.LeaseEnd), DryRun: s.DryRun,
 		Steps: s.Lines, Machines: s.Machines, Unable: []Unable{}, MayRun: s.MayRun, Missed: s.Missed, Runs: []ScheduleRun{},
-		Approvals: s.Approvals, Approvers: s.Approvers,
+		Approvals: s.Approvals, Approvers: s.Approvers, Then: listLaterTimes(s),
 	}
 	for _, why := range slices.Sorted(maps.Keys(s.Unable)) {
 		d.Unable = append(d.Unable, Unable{s.Unable[why], why})
@@ -79,6 +81,20 @@ func ScheduleOf(s client.Schedule) Schedule {
 		d.Runs = append(d.Runs, run)
 	}
 	return d
+}
+
+// listLaterTimes returns enough times after the next one to show a schedule's rhythm.
+func listLaterTimes(s client.Schedule) []*time.Time {
+	times := []*time.Time{}
+	calendar, err := s.Compile()
+	if err != nil || s.Next.IsZero() {
+		return times
+	}
+
+	for slot := calendar.Next(s.Next); !slot.IsZero() && len(times) < 3; slot = calendar.Next(slot) {
+		times = append(times, Time(slot))
+	}
+	return times
 }
 
 // DescribeApprovals returns a text such as "by bob; 1 approval no longer counts", or "" without approvals.

@@ -149,7 +149,8 @@ func (d *Document) CheckSteps(p *steps.Plan) error {
 		return call.Errorf(call.Invalid, "a schedule carries at most %d KiB of scripts and copies; "+
 			"put larger files on the machines with dominion copy", steps.MaxInline>>10)
 	case p.DryRun && !slices.ContainsFunc(p.Methods(), p.HasDryRun):
-		return call.Errorf(call.Invalid, "no step has a dry run, so the schedule would do nothing; leave out --dry-run")
+		return call.Errorf(call.Invalid, "no step has a dry run, so the schedule would do nothing; "+
+			"without --drift or --dry-run, its steps really run")
 	case len(p.Encode()) > MaxArgs:
 		return call.Errorf(call.Invalid, "a schedule has at most %d KiB of steps", MaxArgs>>10)
 	case p.Effect == module.Destroy && !p.DryRun && d.Spread == 0:

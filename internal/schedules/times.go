@@ -63,8 +63,7 @@ func (t Times) Compile() (c *Calendar, err error) {
 	}
 	if t.Cron != "" {
 		if c.spec, err = parseCron(t.Cron); err != nil {
-			return nil, fmt.Errorf("--cron %.80q: %.200v; write minute, hour, day, month and weekday, as in '0 3 * * sun'",
-				t.Cron, err)
+			return nil, fmt.Errorf("--cron %.80q: %.200v; %s", t.Cron, err, cronAdvice)
 		}
 	}
 	if c.Next(t.From).IsZero() {
@@ -73,6 +72,7 @@ func (t Times) Compile() (c *Calendar, err error) {
 	return c, nil
 }
 
+// parseCron defines what signed times mean, so it must stay as released agents have it. NormalizeCron takes more.
 func parseCron(text string) (*cron.SpecSchedule, error) {
 	const notation = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom |
 		cron.DowNth | cron.DowLast | cron.DomL
@@ -84,8 +84,7 @@ func parseCron(text string) (*cron.SpecSchedule, error) {
 	if err != nil || !ok {
 		return nil, cmp.Or(err, errors.New("give an interval with --every"))
 	}
-	// In crontab(5), a field that begins with a star makes day and weekday both count, even in */2.
-	if f := strings.Fields(text); len(f) == 5 && (f[2][0] == '*' || f[4][0] == '*') {
+	if fields := strings.Fields(text); len(fields) == fieldCount && needsDayAndWeekday(fields) {
 		spec.DowOrDom = false
 	}
 	spec.Location = time.UTC

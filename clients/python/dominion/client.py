@@ -147,12 +147,16 @@ class Client:
         until: str | None = None,
         yes_count: int | None = None,
         dry_run: bool = False,
+        drift: bool = False,
     ) -> dict[str, Any]:
-        """Add or replace a schedule, and return it with its "machines" and those that are "unable"."""
+        """Add or replace a schedule, and return it with its "machines" and those that are "unable".
+
+        With drift, its runs only report what they would change. dry_run is an older name for that, and no preview.
+        """
         file, text = _read_steps(steps)
         flags = program.flags(steps=file, cron=cron, zone=zone, until=until, yes_count=yes_count, dry_run=dry_run)
         flags += program.flags(every=_duration(every), spread=_duration(spread), within=_duration(within))
-        flags += program.flags(exclude=exclude, where=where, private=private)
+        flags += program.flags(exclude=exclude, where=where, private=private, drift=drift or None)
         return dict(self._ask(["schedule", "set", *flags], name, target, given=text))
 
     def schedules(self) -> list[dict[str, Any]]:
