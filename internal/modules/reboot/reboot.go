@@ -2,16 +2,19 @@
 // and can cancel the restart.
 //
 // A call that waits ends when the machine is back. No code runs for it in between (module.ErrLater). It
-// saves the boot id in a note, and the restarted agent compares that id with the current one.
+// saves the boot id in a note, and the restarted agent compares that id with the current one. A container may keep
+// its boot id, so the note also has the start time of process 1.
 package reboot
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -86,6 +89,8 @@ type bootNote struct {
 	Boot  string    `json:"boot"`  // the boot id during the call
 	Begun time.Time `json:"begun"` // when the call began
 	At    time.Time `json:"at"`    // when the restart is planned
+	// InitStart is the result of readInitStart during the call.
+	InitStart string `json:"init_start,omitempty"`
 }
 
 func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, error) {
@@ -141,6 +146,7 @@ func (m machine) note(env *module.Env, n bootNote) error {
 	if n.Boot, err = m.boot(); err != nil {
 		return err
 	}
+	n.InitStart = m.readInitStart()
 	b, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -157,6 +163,17 @@ func (m machine) boot() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
+// readInitStart returns when process 1 started, in ticks since the kernel's boot (proc_pid_stat(5)), or "".
+func (m machine) readInitStart() string {
+	const startField = 19                                        // It counts from the field after the program's name, which may contain spaces.
+	stat, _ := os.ReadFile(filepath.Join(m.root, "proc/1/stat")) // If it is hidden, the boot id decides alone.
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if len(fields) <= startField {
+		return ""
+	}
+	return fields[startField]
+}
+
 // resume answers a waiting call after the agent has restarted.
 func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, error) {
 	var n bootNote
@@ -167,7 +184,9 @@ func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, err
 	if err != nil {
 		return nil, err
 	}
-	if boot == n.Boot {
+	initStart := m.readInitStart()
+	hasNewInit := initStart != "" && n.InitStart != "" && initStart != n.InitStart
+	if boot == n.Boot && !hasNewInit {
 		if time.Now().Before(n.At.Add(patience)) {
 			return nil, module.ErrLater // only the agent has restarted; the reboot is still to come
 		}

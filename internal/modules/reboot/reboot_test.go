@@ -68,10 +68,10 @@ func TestResume(t *testing.T) {
 		back bool
 		err  string
 	}{
-		{"restarted", bootNote{"first", time.Now().Add(-time.Minute), time.Now()}, "", true, ""},
-		{"the agent alone", bootNote{"second", time.Now(), time.Now().Add(time.Minute)}, "", false, module.ErrLater.Error()},
-		{"not restarted", bootNote{"second", time.Now(), time.Now().Add(-time.Hour)}, "", false, "failed: the machine has not restarted"},
-		{"clock set back", bootNote{"first", time.Now().Add(time.Hour), time.Now()}, "", true, ""},
+		{"restarted", bootNote{"first", time.Now().Add(-time.Minute), time.Now(), ""}, "", true, ""},
+		{"the agent alone", bootNote{"second", time.Now(), time.Now().Add(time.Minute), ""}, "", false, module.ErrLater.Error()},
+		{"not restarted", bootNote{"second", time.Now(), time.Now().Add(-time.Hour), ""}, "", false, "failed: the machine has not restarted"},
+		{"clock set back", bootNote{"first", time.Now().Add(time.Hour), time.Now(), ""}, "", true, ""},
 		{"garbage", bootNote{}, "x", false, "unknown: the note"},
 		{"empty", bootNote{}, "{}", false, "unknown: the note"},
 	} {
@@ -116,5 +116,30 @@ func TestNote(t *testing.T) {
 	env := &module.Env{Keep: func(b []byte) error { kept = b; return context.Canceled }}
 	if err := m.note(env, bootNote{}); !errors.Is(err, context.Canceled) || !strings.Contains(string(kept), `"boot":"first"`) {
 		t.Errorf("%s, %v", kept, err)
+	}
+}
+
+func TestNewInitCountsAsARestart(t *testing.T) {
+	m := at(t, "same")
+	startInit := func(ticks string) {
+		put(t, m.root+"/proc/1/stat", "1 (my) init) S"+strings.Repeat(" 0", 18)+" "+ticks+" 0 0\n")
+	}
+	var note []byte
+	env := &module.Env{Keep: func(b []byte) error {
+		note = b
+		return nil
+	}}
+
+	startInit("100")
+	if err := m.note(env, bootNote{Begun: time.Now(), At: time.Now()}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.resume(t.Context(), nil, note); !errors.Is(err, module.ErrLater) {
+		t.Errorf("after a restart of the agent alone: %v; want a further wait", err)
+	}
+
+	startInit("900")
+	if got, err := m.resume(t.Context(), nil, note); err != nil || !got.(Planned).Back {
+		t.Errorf("after a restart of the container: %+v, %v", got, err)
 	}
 }
