@@ -15,15 +15,17 @@ import (
 	"dominion/internal/phrase"
 )
 
-const sectionsHelp = `  packages  installed packages and their versions
-  updates   newer versions, by the package lists that the machine has
-  reboot    whether packages want a reboot
-  kernel    the running kernel
-  services  enabled and masked units of systemd
-  ports     listening ports, such as tcp/0.0.0.0:22
-  users     local users, with their groups
-  keys      the fingerprints of their ssh keys
-  files     the files that the method track.add watches
+const sectionsHelp = `  packages    installed packages and their versions
+  sources     their source packages, which security advisories name
+  unfinished  packages that are half-installed or not configured
+  updates     newer versions, by the package lists that the machine has
+  reboot      whether packages want a reboot
+  kernel      the running kernel
+  services    enabled and masked units of systemd
+  ports       listening ports, such as tcp/0.0.0.0:22
+  users       local users, with their groups
+  keys        the fingerprints of their ssh keys
+  files       the files that the method track.add watches
 
 PATTERN chooses names with * and ?; commas separate alternatives. Machines
 without a report are named as unknown, and the exit status is then 3.
@@ -43,7 +45,7 @@ SECTION is one of these; the first is the default:
 		Example: `  # See which versions of OpenSSL the fleet has
   dominion inventory '*' packages 'openssl*'
   # List the machines with an older one
-  dominion minions --where 'pkg("openssl") < version("3.0.15-1")'
+  dominion minions --where 'source("openssl") < version("3.0.15-1")'
   # See what a machine had on Monday
   dominion inventory web1 packages --as-of monday
   # Find a port
@@ -63,6 +65,9 @@ SECTION is one of these; the first is the default:
 				return none, err
 			}
 			doc := document.InventoryOf(words[1], resp.Msg)
+			if doc.Section == inventory.Packages {
+				defer a.noteUnfinished(ctx, conn, r)
+			}
 			return doc.InventoryGaps, a.showInventory(doc)
 		})
 	})
@@ -70,6 +75,24 @@ SECTION is one of these; the first is the default:
 	which.targetFlags.register(cmd)
 	registerTreeFlag(cmd)
 	return cmd
+}
+
+// noteUnfinished names those packages of a request that dpkg has not finished installing.
+func (a *App) noteUnfinished(ctx context.Context, conn *client.Conn, r *apipb.InventoryRequest) {
+	const maxNotes = 10
+	r.Sections = []string{inventory.Unfinished}
+	resp, err := conn.Inventory.Inventory(ctx, connect.NewRequest(r))
+	if err != nil { // An overlord of release 0.3.0 lacks the section.
+		return
+	}
+
+	items := document.InventoryOf(inventory.Unfinished, resp.Msg).Items
+	for _, item := range items[:min(len(items), maxNotes)] {
+		a.Note("dominion inventory: %s is %s on %s", item.Name, item.Value, phrase.FoldedNames(item.Machines))
+	}
+	if len(items) > maxNotes {
+		a.Note("dominion inventory: the section unfinished has %d more", len(items)-maxNotes)
+	}
 }
 
 func (a *App) showInventory(doc document.Inventory) error {
@@ -80,7 +103,7 @@ func (a *App) showInventory(doc document.Inventory) error {
 		return a.Document(doc)
 	}
 	head := []string{"NAME", "VALUE", "COUNT", "MACHINES"}
-	if doc.Section == inventory.Packages || doc.Section == inventory.Updates {
+	if inventory.HasVersions(doc.Section) {
 		head[1] = "VERSION"
 	}
 	return List(a, "", doc.Items, head, func(i document.InventoryItem) []string {
@@ -98,7 +121,7 @@ func (a *App) changesCmd() *cobra.Command {
 		Long: `Changes lists the differences that the agents have found. They look every 10
 minutes, and around each order that changes something. Each difference names the
 jobs that ran since the look before, or says "outside Dominion". Without SECTION
-it lists all of these but updates:
+it lists all of these but updates, sources and unfinished:
 
 ` + sectionsHelp,
 		Example: `  # See what has changed since yesterday

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/inventory"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -173,6 +174,10 @@ func ChangesOf(r *apipb.InventoryResponse) Changes {
 
 // Describe returns the name and what has become of it.
 func (c Change) Describe() string {
+	if inventory.HasVersions(c.Section) { // A machine keeps several kernels, and most of them stay.
+		c.From, c.To = subtractVersions(c.From, c.To), subtractVersions(c.To, c.From)
+	}
+
 	switch {
 	case c.From == "":
 		return c.Name + " added: " + c.To
@@ -180,6 +185,12 @@ func (c Change) Describe() string {
 		return c.Name + " removed: " + c.From
 	}
 	return c.Name + " " + c.From + " -> " + c.To
+}
+
+func subtractVersions(all, some string) string {
+	dropped := strings.Fields(some)
+	rest := slices.DeleteFunc(strings.Fields(all), func(v string) bool { return slices.Contains(dropped, v) })
+	return strings.Join(rest, " ")
 }
 
 // DescribeCause says "during", because a job that ran meanwhile need not have made the change.

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
+	"dominion/internal/inventory"
 	"dominion/internal/store/pgtest"
 )
 
@@ -75,7 +76,7 @@ func measureInventories(t *testing.T, top *fleettest.TreeNode, engine string, db
 	}
 	wait.Within(t, 5*time.Minute, "all have reported", func() bool {
 		order(0)
-		return count("SELECT count(*) FROM inventory_sections") >= 9*machines
+		return count("SELECT count(*) FROM inventory_sections") >= len(inventory.Sections())*machines
 	})
 	what := fmt.Sprintf("first inventories of %s with 900 packages, %s (once)", formatMachines(machines), engine)
 	budget.Overlord.Time(t, what, time.Since(began), 2*time.Minute)

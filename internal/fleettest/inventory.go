@@ -15,7 +15,7 @@ import (
 func newSimulatedInventory(machine int) *observer.Observer {
 	sizes := map[string]int{
 		inventory.Packages: 900, inventory.Updates: 20, inventory.Kernel: 1, inventory.Services: 30,
-		inventory.Ports: 8, inventory.Users: 25, inventory.Keys: 5,
+		inventory.Ports: 8, inventory.Users: 25, inventory.Keys: 5, inventory.Sources: 500,
 	}
 	opt := observer.Options{
 		Scheme: func() inventory.Scheme { return inventory.Deb }, Save: func([]byte) error { return nil },

@@ -21,11 +21,22 @@ const (
 	Users    = "users"
 	Keys     = "keys"
 	Files    = "files"
+
+	Sources    = "sources"
+	Unfinished = "unfinished"
 )
 
 // Sections lists all sections.
 func Sections() []string {
-	return []string{Packages, Updates, Reboot, Kernel, Services, Ports, Users, Keys, Files}
+	return []string{Packages, Updates, Reboot, Kernel, Services, Ports, Users, Keys, Files, Sources, Unfinished}
+}
+
+// IsPackageDetail reports whether a section says more about the items of Packages. Release 0.3.0 lacks these sections.
+func IsPackageDetail(section string) bool { return section == Sources || section == Unfinished }
+
+// HasVersions reports whether each value of a section is a list of versions.
+func HasVersions(section string) bool {
+	return section == Packages || section == Updates || section == Sources
 }
 
 // CheckSections returns an error that lists the sections if one of names is none.

@@ -26,6 +26,14 @@ func (s Scheme) Compare(a, b string) int {
 	return cmp.Or(epochs, compareRPM(upstreamA, upstreamB), hasRelease, compareRPM(releaseA, releaseB))
 }
 
+// CompareToWanted is Compare for a question. As in dnf, a wanted version without a release matches every release.
+func (s Scheme) CompareToWanted(installed, wanted string) int {
+	if _, _, release := SplitVersion(installed); release != "" && !strings.Contains(wanted, "-") {
+		wanted += "-" + release
+	}
+	return s.Compare(installed, wanted)
+}
+
 // SplitVersion takes [EPOCH:]UPSTREAM[-RELEASE] apart.
 func SplitVersion(version string) (epoch, upstream, release string) {
 	if digits, rest := cutRun(version, isDigit); strings.HasPrefix(rest, ":") {

@@ -185,8 +185,9 @@ func New(opt Options) (*Agent, error) {
 		a.states.id = make([]byte, 16)
 		rand.Read(a.states.id) // never fails (crypto/rand since Go 1.24)
 	}
+	a.features = []string{session.FeatureStrings}
 	if a.inventory = opt.Inventory; a.inventory != nil {
-		a.features = []string{session.FeatureInventory}
+		a.features = append(a.features, session.FeatureInventory, session.FeatureSources)
 	}
 	a.version = cmp.Or(a.version, "devel")
 	if a.now == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,9 @@ func (s *settings) setInventory(c Config) error {
 	s.inventory, s.inventorySkip = c.Inventory == nil || *c.Inventory, c.InventorySkip
 	if err := inventory.CheckSections(c.InventorySkip...); err != nil {
 		return fmt.Errorf("inventory_skip: %w", err)
+	}
+	if slices.Contains(c.InventorySkip, inventory.Packages) {
+		s.inventorySkip = slices.Concat(c.InventorySkip, []string{inventory.Sources, inventory.Unfinished})
 	}
 	return nil
 }

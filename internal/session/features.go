@@ -10,6 +10,8 @@ const (
 
 	FeatureConditions = "conditions" // its own policy may have teams and conditions
 	FeatureRoster     = "roster"     // it can have a roster, and passes evidence on
+	FeatureStrings    = "strings"    // its conditions have the string functions and version()
+	FeatureSources    = "sources"    // its inventory has the sections sources and unfinished
 )
 
 // PeerHas reports whether the peer's HELLO named a feature.

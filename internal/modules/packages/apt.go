@@ -25,6 +25,12 @@ func (a *aptManager) list(ctx context.Context) ([]Package, error) {
 	return parseDpkg(out), nil
 }
 
+func (a *aptManager) listSources(ctx context.Context) ([]Package, error) {
+	const format = `${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Architecture}\n`
+	out, err := a.output(ctx, a.query, "--show", "--showformat="+format)
+	return parseDpkg(out), err
+}
+
 // parseDpkg parses the output of list's dpkg-query call. Each line has the desired action and status ("ii
 // ", "rc "; see dpkg-query(1)), the name, the version and the architecture.
 func parseDpkg(out string) []Package {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/process"
 )
 
@@ -74,6 +75,26 @@ func (d *dnfManager) list(ctx context.Context) ([]Package, error) {
 		return nil, err
 	}
 	return parseRPM(out), nil
+}
+
+func (d *dnfManager) listSources(ctx context.Context) ([]Package, error) {
+	const format = `%{SOURCERPM}\t%|EPOCH?{%{EPOCH}:}:{}|\t%{ARCH}\n`
+	out, err := d.output(ctx, d.rpm, slices.Concat(d.m.rpm, []string{"-qa", "--qf", format})...)
+	return parseSourceRPMs(out), err
+}
+
+var sourceRPM = lazyregexp.New(`^(.+)-([^-]+-[^-]+)\.(?:no)?src\.rpm$`)
+
+// parseSourceRPMs parses the output of listSources' rpm call. A source's file name lacks the epoch, so the source gets
+// that of the package.
+func parseSourceRPMs(out string) (all []Package) {
+	for _, p := range parseRPM(out) {
+		file, epoch := p.Name, p.Version
+		if m := sourceRPM().FindStringSubmatch(file); m != nil {
+			all = append(all, Package{Name: m[1], Version: epoch + m[2], Arch: p.Arch})
+		}
+	}
+	return all
 }
 
 // parseRPM parses the output of list's rpm call: name, version and architecture. It skips signing keys,

@@ -3,6 +3,7 @@ package packages
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,10 +26,12 @@ func StampDatabase() string {
 		"/usr/lib/sysimage/rpm/rpmdb.sqlite", "/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages")
 }
 
-// Sources returns the inventory's sections of packages and of updates.
+// Sources returns the inventory's sections about packages.
 func Sources() []sections.Source {
 	return []sections.Source{
 		{Section: sections.Packages, Stamp: StampDatabase, Read: here.readVersions},
+		{Section: sections.Sources, Stamp: StampDatabase, Read: here.readSources},
+		{Section: sections.Unfinished, Stamp: StampDatabase, Read: here.readUnfinished},
 		{Section: sections.Updates, Stamp: stampLists, Read: here.readUpdates, Slow: true},
 	}
 }
@@ -45,19 +48,53 @@ func addVersion(versions map[string]string, name, version string) {
 	versions[name] = strings.Join(slices.Compact(all), " ")
 }
 
-func (m machine) readVersions(ctx context.Context) (map[string]string, error) {
-	mgr, all, err := m.known(ctx, nil)
+// listSettled returns the packages of one of the manager's lists, unless an order is still changing them.
+func (m machine) listSettled(
+	ctx context.Context, list func(manager, context.Context) ([]Package, error),
+) (inventory, error) {
+	mgr, err := m.manager(nil)
 	if err != nil {
 		return nil, err
+	}
+	all, err := list(mgr, ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list packages: %w", err)
 	}
 	if mgr.holder(ctx).own { // The transaction may have outlived its call.
 		return nil, sections.ErrUnsettled
 	}
-	versions := make(map[string]string, len(all))
-	for _, p := range all.where(Package.present) {
+	return all, nil
+}
+
+func (v inventory) collectVersions() map[string]string {
+	versions := make(map[string]string, len(v))
+	for _, p := range v.where(Package.present) {
 		addVersion(versions, p.Name, p.Version)
 	}
-	return versions, nil
+	return versions
+}
+
+func (m machine) readVersions(ctx context.Context) (map[string]string, error) {
+	all, err := m.listSettled(ctx, manager.list)
+	return all.collectVersions(), err
+}
+
+func (m machine) readSources(ctx context.Context) (map[string]string, error) {
+	all, err := m.listSettled(ctx, manager.listSources)
+	return all.collectVersions(), err
+}
+
+func (m machine) readUnfinished(ctx context.Context) (map[string]string, error) {
+	states := make(map[string]string)
+	if mgr, err := m.manager(nil); err == nil && mgr.name() == "dnf" { // rpm has no such states.
+		return states, nil
+	}
+
+	all, err := m.listSettled(ctx, manager.list)
+	for _, p := range all.where(Package.unfinished) {
+		states[p.Name] = p.State
+	}
+	return states, err
 }
 
 // readUpdates uses the lists that the machine has, and never fetches any.

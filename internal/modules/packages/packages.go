@@ -169,6 +169,8 @@ type manager interface {
 	name() string
 	// list returns, in any order, the packages that are at least partly on the machine.
 	list(ctx context.Context) ([]Package, error)
+	// listSources is list with the name and version of each package's source package.
+	listSources(ctx context.Context) ([]Package, error)
 	// verify returns the output of rpm --verify or dpkg --verify for a package.
 	verify(ctx context.Context, p Package) (string, error)
 

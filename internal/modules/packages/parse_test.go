@@ -3,6 +3,7 @@ package packages
 import (
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -225,7 +226,7 @@ func FuzzParse(f *testing.F) {
 				t.Errorf("%+v", r)
 			}
 		}
-		for _, p := range append(parseDpkg(out), parseRPM(out)...) {
+		for _, p := range slices.Concat(parseDpkg(out), parseRPM(out), parseSourceRPMs(out)) {
 			if p.Name == "" {
 				t.Errorf("%+v", p)
 			}
@@ -265,5 +266,13 @@ func TestParseVerify(t *testing.T) {
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("-want +got:\n%s", d)
+	}
+}
+
+func TestSourceRPMGetsTheEpochOfItsPackage(t *testing.T) {
+	got := parseSourceRPMs("util-linux-2.37-1.el9.src.rpm\t\tx86_64\n(none)\t\t(none)\nopenssl-3.0-2.src.rpm\t1:\ti686\n")
+	want := map[string]string{"util-linux": "2.37-1.el9", "openssl": "1:3.0-2"}
+	if d := cmp.Diff(want, inventory(got).collectVersions()); d != "" {
+		t.Error(d)
 	}
 }

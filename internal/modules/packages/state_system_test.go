@@ -103,3 +103,27 @@ func TestFleetHeld(t *testing.T) {
 	r.says(t, "remove", names("one"), advice)
 	r.says(t, "installed", names("one"), `"installed":true,"version":"1","held":true`)
 }
+
+func TestFleetInventoryHasSourcesAndUnfinishedPackages(t *testing.T) {
+	t.Parallel()
+	r := twoInstalled(t)
+	r.setStatus(t, "one", "install reinstreq half-installed\nSource: numbers (0.9-1)")
+
+	if got, err := r.readSources(t.Context()); err != nil || fmt.Sprint(got) != "map[numbers:0.9-1 two:1]" {
+		t.Errorf("readSources() = %v, %v", got, err)
+	}
+	if got, err := r.readUnfinished(t.Context()); err != nil || fmt.Sprint(got) != "map[one:half-installed]" {
+		t.Errorf("readUnfinished() = %v, %v", got, err)
+	}
+}
+
+func TestFleetInventoryHasSourcesOfRPMs(t *testing.T) {
+	t.Parallel()
+	r := dnfRepo(t)
+	r.add(t, pkg{"two-words", "1", ""})
+	r.says(t, "install", names("two-words"), succeeds)
+
+	if got, err := r.readSources(t.Context()); err != nil || fmt.Sprint(got) != "map[two-words:1-1]" {
+		t.Errorf("readSources() = %v, %v", got, err)
+	}
+}

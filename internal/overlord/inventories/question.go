@@ -40,7 +40,7 @@ type Question struct {
 func NewQuestion(r *apipb.InventoryRequest, forChanges bool) (*Question, error) {
 	q := &Question{Request: r, ForChanges: forChanges, limit: int(cmp.Or(r.Limit, defaultChanges))}
 	q.sections = slices.DeleteFunc(inventory.Sections(), func(s string) bool {
-		return !slices.Contains(r.Sections, s) && (len(r.Sections) > 0 || s == inventory.Updates)
+		return !slices.Contains(r.Sections, s) && (len(r.Sections) > 0 || s == inventory.Updates || inventory.IsPackageDetail(s))
 	})
 	switch err := inventory.CheckSections(r.Sections...); {
 	case err != nil:
@@ -78,7 +78,7 @@ func (k *Keeper) Ask(ctx context.Context, a *Answer, machines []string) error {
 	for machine, s := range states {
 		k.noteState(a, machine, s)
 		for name, value := range s.Items.All() {
-			if section != inventory.Packages && section != inventory.Updates {
+			if !inventory.HasVersions(section) {
 				a.addItem(name, value, machine)
 				continue
 			}

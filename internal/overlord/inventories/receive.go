@@ -8,6 +8,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/inventory"
+	"dominion/internal/session"
 	"dominion/internal/store"
 )
 
@@ -31,6 +32,12 @@ func (k *Keeper) Receive(
 	if err != nil {
 		return inventory.Receipt{}, false, call.Errorf(call.Invalid, "%v", err)
 	}
+	if link := k.Fleet.Session(machine); link != nil && !link.PeerHas(session.FeatureSources) && report.States != nil {
+		// After a downgrade, the stored sections would otherwise count as current.
+		tooOld := inventory.State{Problem: "the agent is too old for this section"}
+		report.States[inventory.Sources], report.States[inventory.Unfinished] = tooOld, tooOld
+	}
+
 	var in *intake
 	nowMs := time.Now().UnixMilli()
 	err = k.db().Update(ctx, func(tx *store.Tx) error {
@@ -43,7 +50,8 @@ func (k *Keeper) Receive(
 	if err != nil {
 		return inventory.Receipt{}, false, err
 	}
-	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, in.sections[inventory.Packages].loaded, nil
+	repackaged = in.sections[inventory.Packages].loaded || in.sections[inventory.Sources].loaded
+	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, repackaged, nil
 }
 
 // intake is the transaction of one report.
