@@ -123,7 +123,7 @@ type Resolved struct {
 
 	// Hints are readable notes on what unknown names may mean, and on what the target leaves out.
 	Hints []string
-	// LabelHints name the labels and packages in Options.Where that no machine has.
+	// LabelHints name the labels and packages in Options.Where that no machine has, and its likely mistakes.
 	LabelHints []string
 	// Maintenance has the machines that ResolveFor has left out of Names.
 	Maintenance []Maintenance
@@ -164,7 +164,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
 	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
-	r.LabelHints = resp.Msg.GetLabelHints()
+	r.LabelHints = c.checkWhere(ctx, resp.Msg)
 	for _, list := range []struct {
 		folded string
 		to     *[]string
@@ -298,6 +298,9 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 		return job, nil
 	}
 	if err := c.opt.checkSupported(ctx, c.conn); err != nil {
+		return nil, err
+	}
+	if err := c.checkStepConditions(ctx, method, raw, r.Names); err != nil {
 		return nil, err
 	}
 	return c.startJob(ctx, job, schema, raw, r)

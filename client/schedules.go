@@ -240,6 +240,9 @@ func (c *Client) chooseMachines(ctx context.Context, doc *schedules.Document, pl
 	if err != nil && (!isPattern || call.CodeOf(err) != call.NoMatch) {
 		return nil, err
 	}
+	if err := c.WithDelegate(true).checkStepConditions(ctx, MethodSteps, plan.Encode(), r.Names); err != nil {
+		return nil, err
+	}
 	names := slices.Sorted(slices.Values(slices.Concat(r.Names, r.Unknown)))
 	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {
 		doc.Target, doc.Exclude = target.Fold(names), ""

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/mistake"
 	"dominion/internal/steps"
 	"dominion/module"
 )
@@ -54,6 +55,7 @@ func (c *Conn) ParseSteps(ctx context.Context, path string, text io.Reader) (*St
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
+	mistake.Report(ctx, f.Mistakes...)
 	return &Steps{file: f}, nil
 }
 

@@ -1058,11 +1058,12 @@ type ResolveResponse struct {
 	Silent        string                 `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`       // folded; with delegate: sub-overlords that did not say which machines are in their groups, or fit the condition
 	Unjudged      string                 `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`  // folded; with where: machines that the target names and that could not be judged, mostly for want of facts
 	UnjudgedCount uint64                 `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
-	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`                             // for people: what unknown names may mean, and what the target leaves out
-	Modules       *ModulesResponse       `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`                         // for ResolveRequest.method; missing if there is no such method
-	Delegate      bool                   `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"`                      // with modules: as StatusResponse.delegate
-	LabelHints    []string               `protobuf:"bytes,15,rep,name=label_hints,json=labelHints,proto3" json:"label_hints,omitempty"` // for people: labels of the condition that no machine has
-	Maintenance   []*Maintenance         `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`                 // of machines in names; leave them out of an order that changes something
+	WhereMistakes []string               `protobuf:"bytes,20,rep,name=where_mistakes,json=whereMistakes,proto3" json:"where_mistakes,omitempty"` // those of label_hints that are likely mistakes
+	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`                                      // for people: what unknown names may mean, and what the target leaves out
+	Modules       *ModulesResponse       `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`                                  // for ResolveRequest.method; missing if there is no such method
+	Delegate      bool                   `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"`                               // with modules: as StatusResponse.delegate
+	LabelHints    []string               `protobuf:"bytes,15,rep,name=label_hints,json=labelHints,proto3" json:"label_hints,omitempty"`          // for people: labels of the condition that no machine has
+	Maintenance   []*Maintenance         `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`                          // of machines in names; leave them out of an order that changes something
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1172,6 +1173,13 @@ func (x *ResolveResponse) GetUnjudgedCount() uint64 {
 		return x.UnjudgedCount
 	}
 	return 0
+}
+
+func (x *ResolveResponse) GetWhereMistakes() []string {
+	if x != nil {
+		return x.WhereMistakes
+	}
+	return nil
 }
 
 func (x *ResolveResponse) GetHints() []string {
@@ -1439,26 +1447,27 @@ func (x *MinionsResponse) GetUnjudged() string {
 }
 
 type Minion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Connected     bool                   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
-	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // of the session, or when it was lost
-	LastSeenMs    int64                  `protobuf:"varint,4,opt,name=last_seen_ms,json=lastSeenMs,proto3" json:"last_seen_ms,omitempty"`
-	AgentVersion  string                 `protobuf:"bytes,5,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
-	Address       string                 `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`         // the peer's address, or the one we dial
-	Fingerprint   string                 `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of its key
-	CertExpiresMs int64                  `protobuf:"varint,8,opt,name=cert_expires_ms,json=certExpiresMs,proto3" json:"cert_expires_ms,omitempty"`
-	DialAddress   string                 `protobuf:"bytes,9,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"` // set with SetMinion; empty: the minion dials
-	Facts         []byte                 `protobuf:"bytes,10,opt,name=facts,proto3" json:"facts,omitempty"`                               // JSON
-	FactsAtMs     int64                  `protobuf:"varint,11,opt,name=facts_at_ms,json=factsAtMs,proto3" json:"facts_at_ms,omitempty"`
-	Problem       string                 `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`    // why it has no session, or why it refuses every order; empty: not known, or nothing
-	Chain         [][]byte               `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`        // DER: its certificate and the issuing CA's; only while connected, and when asked for
-	Overlord      bool                   `protobuf:"varint,14,opt,name=overlord,proto3" json:"overlord,omitempty"` // the agent of a sub-overlord, with machines of its own behind it
-	Cloned        bool                   `protobuf:"varint,15,opt,name=cloned,proto3" json:"cloned,omitempty"`     // several machines use its key
-	Labels        map[string]string      `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Maintenance   *Maintenance           `protobuf:"bytes,17,opt,name=maintenance,proto3" json:"maintenance,omitempty"` // at the overlord that was asked, or else at the machine's own
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Name               string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Connected          bool                   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	SinceMs            int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // of the session, or when it was lost
+	LastSeenMs         int64                  `protobuf:"varint,4,opt,name=last_seen_ms,json=lastSeenMs,proto3" json:"last_seen_ms,omitempty"`
+	AgentVersion       string                 `protobuf:"bytes,5,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
+	Address            string                 `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`         // the peer's address, or the one we dial
+	Fingerprint        string                 `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of its key
+	CertExpiresMs      int64                  `protobuf:"varint,8,opt,name=cert_expires_ms,json=certExpiresMs,proto3" json:"cert_expires_ms,omitempty"`
+	DialAddress        string                 `protobuf:"bytes,9,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"` // set with SetMinion; empty: the minion dials
+	Facts              []byte                 `protobuf:"bytes,10,opt,name=facts,proto3" json:"facts,omitempty"`                               // JSON
+	FactsAtMs          int64                  `protobuf:"varint,11,opt,name=facts_at_ms,json=factsAtMs,proto3" json:"facts_at_ms,omitempty"`
+	Problem            string                 `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`    // why it has no session, or why it refuses every order; empty: not known, or nothing
+	Chain              [][]byte               `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`        // DER: its certificate and the issuing CA's; only while connected, and when asked for
+	Overlord           bool                   `protobuf:"varint,14,opt,name=overlord,proto3" json:"overlord,omitempty"` // the agent of a sub-overlord, with machines of its own behind it
+	Cloned             bool                   `protobuf:"varint,15,opt,name=cloned,proto3" json:"cloned,omitempty"`     // several machines use its key
+	Labels             map[string]string      `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Maintenance        *Maintenance           `protobuf:"bytes,17,opt,name=maintenance,proto3" json:"maintenance,omitempty"`                                            // at the overlord that was asked, or else at the machine's own
+	HasStringFunctions bool                   `protobuf:"varint,18,opt,name=has_string_functions,json=hasStringFunctions,proto3" json:"has_string_functions,omitempty"` // its agent is known to have trim(), split() and the like in conditions
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Minion) Reset() {
@@ -1608,6 +1617,13 @@ func (x *Minion) GetMaintenance() *Maintenance {
 		return x.Maintenance
 	}
 	return nil
+}
+
+func (x *Minion) GetHasStringFunctions() bool {
+	if x != nil {
+		return x.HasStringFunctions
+	}
+	return false
 }
 
 type SetMinionRequest struct {
@@ -8424,7 +8440,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05where\x18\x06 \x01(\tR\x05where\x12\x16\n" +
 	"\x06narrow\x18\a \x01(\bR\x06narrow\x12\x14\n" +
 	"\x05among\x18\b \x01(\tR\x05among\x12\x16\n" +
-	"\x06method\x18\t \x01(\tR\x06method\"\x8c\x04\n" +
+	"\x06method\x18\t \x01(\tR\x06method\"\xb3\x04\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -8438,7 +8454,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06silent\x18\t \x01(\tR\x06silent\x12\x1a\n" +
 	"\bunjudged\x18\n" +
 	" \x01(\tR\bunjudged\x12%\n" +
-	"\x0eunjudged_count\x18\v \x01(\x04R\runjudgedCount\x12\x14\n" +
+	"\x0eunjudged_count\x18\v \x01(\x04R\runjudgedCount\x12%\n" +
+	"\x0ewhere_mistakes\x18\x14 \x03(\tR\rwhereMistakes\x12\x14\n" +
 	"\x05hints\x18\f \x03(\tR\x05hints\x126\n" +
 	"\amodules\x18\r \x01(\v2\x1c.dominion.v1.ModulesResponseR\amodules\x12\x1a\n" +
 	"\bdelegate\x18\x0e \x01(\bR\bdelegate\x12\x1f\n" +
@@ -8462,7 +8479,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0fMinionsResponse\x12-\n" +
 	"\aminions\x18\x01 \x03(\v2\x13.dominion.v1.MinionR\aminions\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x1a\n" +
-	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\xed\x04\n" +
+	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\x9f\x05\n" +
 	"\x06Minion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x19\n" +
@@ -8482,7 +8499,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boverlord\x18\x0e \x01(\bR\boverlord\x12\x16\n" +
 	"\x06cloned\x18\x0f \x01(\bR\x06cloned\x127\n" +
 	"\x06labels\x18\x10 \x03(\v2\x1f.dominion.v1.Minion.LabelsEntryR\x06labels\x12:\n" +
-	"\vmaintenance\x18\x11 \x01(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x1a9\n" +
+	"\vmaintenance\x18\x11 \x01(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x120\n" +
+	"\x14has_string_functions\x18\x12 \x01(\bR\x12hasStringFunctions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"I\n" +

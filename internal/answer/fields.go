@@ -64,6 +64,8 @@ func declareFields() map[string]fields {
 			"unjudged":    folded,
 			"hints":       text,
 			"label_hints": text,
+
+			"where_mistakes": text,
 		},
 
 		// Machines. An agent chooses its own version, and must not be able to hide by it.

@@ -144,6 +144,9 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 				if err := conn.Needs(ctx, "--live"); err != nil {
 					return err
 				}
+				if err := checkGroupCondition(ctx, conn, req); err != nil {
+					return err
+				}
 			}
 			if mode != apipb.SetGroupRequest_REMOVE {
 				if err := checkGroupMembers(ctx, conn, req.Members); err != nil {
@@ -178,6 +181,7 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
 		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts or labels meet `CONDITION`")
+		ForceFlag(cmd)
 	}
 	return cmd
 }

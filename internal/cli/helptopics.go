@@ -30,7 +30,7 @@ Filters remove machines from the target, and you can combine them:
   --where CONDITION  keeps the machines that meet a condition in CEL over
                      facts, labels, groups and name. For the facts, see:
                      dominion modules facts.all
-                     Packages count too: pkg("openssl") < version("3.0.15-1")
+                     Packages count too: pkg("libssl3") < version("3.0.15-1")
   --as-of TIME       takes the packages of that time, such as monday
   --hosts-from FILE  keeps the machines that a file lists
   --rerun JOB        keeps the machines where a closed job failed or did not run

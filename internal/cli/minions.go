@@ -47,7 +47,7 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
   # List the machines at every level
   dominion minions --delegate
   # Find an old package, also on machines that are away
-  dominion minions --where 'pkg("openssl") < version("3.0.15-1")'
+  dominion minions --where 'source("openssl") < version("3.0.15-1")'
   # Export the list
   dominion minions --fields name,groups,facts.os,facts.memory_gb -o csv
   # Remove a machine

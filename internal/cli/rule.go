@@ -168,6 +168,9 @@ of a group, then that of '*'.`,
 			if r.Name = words[1]; r.When+r.Critical == "" {
 				return Usagef("give a condition with --when or --critical")
 			}
+			if err := checkRuleConditions(ctx, conn, words[0], r); err != nil {
+				return err
+			}
 			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error {
 				d.Rules = append(slices.DeleteFunc(d.Rules, func(x rules.Shared) bool { return x.Name == r.Name }), r)
 				return nil
@@ -181,6 +184,7 @@ of a group, then that of '*'.`,
 	fl.DurationVar(&r.For, "for", 0, "raise the event only after the condition has held for `DURATION` (default: at once)")
 	fl.DurationVar(&r.Every, "every", 30*time.Second, "check the rule every `DURATION`")
 	fl.StringVar(&r.Text, "text", "", "`TEXT` of the event")
+	ForceFlag(cmd)
 	return cmd
 }
 

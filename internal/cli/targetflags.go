@@ -99,7 +99,7 @@ func (f *targetFlags) setAsOf(o *client.Options) (err error) {
 		return err
 	case f.asOfTime.After(now) || f.asOfTime.Unix() <= 0:
 		return Usagef("--as-of %s: give a time in the past, after 1970", f.asOf)
-	case strings.Contains(f.where, "pkg"):
+	case strings.Contains(f.where, "pkg"), strings.Contains(f.where, "source"):
 		o.Where = where.AsOf(f.where, f.asOfTime)
 	case !f.showsPast:
 		return Usagef(`--as-of needs a condition on a package, such as: --where 'pkg("openssl") < version("3.0.15")'`)

@@ -48,8 +48,8 @@ func (l *machineList) judge(ctx context.Context, condition string) (names []stri
 	if len(l.members) == 0 || slices.ContainsFunc(named, func(g string) bool { return l.groups[g] == nil }) {
 		return nil, target.ErrGroup
 	}
-	if packages, _ := e.Packages(); len(packages) > 0 {
-		return nil, target.ErrGroup
+	if packages, _ := e.Packages(); len(packages) > 0 || where.ExtractFactTests(condition) != "" {
+		return nil, target.ErrGroup // The overlord also explains an own fact of the wrong type.
 	}
 	uses, _ := e.Labels()
 	if slices.ContainsFunc(uses, func(u where.LabelUse) bool { return !slices.Contains(l.labels, label.Prefix+u.Key) }) {

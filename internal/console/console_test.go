@@ -421,4 +421,5 @@ func TestSearchByConditionAgreesWithTheOverlord(t *testing.T) {
 			t.Errorf("%s finds %q; the overlord %q, %v", condition, got, want, err)
 		}
 	}
+	v.await("/machines?q="+url.QueryEscape(`facts.version > "9"`), "Likely mistake: facts.version")
 }

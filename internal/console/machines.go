@@ -17,8 +17,10 @@ import (
 	"dominion/call"
 	"dominion/internal/label"
 	"dominion/internal/machinelist"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
+	"dominion/internal/where"
 	"dominion/target"
 )
 
@@ -35,6 +37,8 @@ type machinesPage struct {
 	Target, Where string
 	Groups        []string
 	Command       string
+	// Mistakes are the likely mistakes in Where.
+	Mistakes []string
 }
 
 type column struct {
@@ -61,7 +65,8 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 		return v, err
 	}
 	d := &machinesPage{Query: r.query, Fleet: len(l.Machines), Groups: slices.Sorted(maps.Keys(l.groups))}
-	found, err := c.searchMachines(ctx, l, d)
+	mistakes := &mistake.Collector{Warn: func(text string) { d.Mistakes = append(d.Mistakes, text) }}
+	found, err := c.searchMachines(mistake.WithCollector(ctx, mistakes), l, d)
 	if err = cmp.Or(err, machinelist.Sort(found, r.query.Get("sort"))); err != nil {
 		d.Problem = describeError(err)
 	}
@@ -90,7 +95,7 @@ func foldMachines(machines []machinelist.Machine) string {
 }
 
 // readSearch takes what was typed as a condition, as a target, or as parts of names.
-func readSearch(text string) (expr, where string) {
+func readSearch(text string) (expr, condition string) {
 	switch text = strings.TrimSpace(text); {
 	case text == "":
 		return "*", ""
@@ -107,6 +112,7 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 	d.Target, d.Where = readSearch(d.Query.Get("q"))
 	names, err := l.match(d.Target, l.names)
 	if d.Where != "" {
+		mistake.Report(ctx, where.FindTextOrderings(d.Where)...)
 		names, err = l.judge(ctx, d.Where)
 	}
 	if errors.Is(err, target.ErrGroup) {
@@ -124,17 +130,18 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 	return found, err
 }
 
-func (c *Console) resolveInTree(ctx context.Context, l *machineList, expr, where string) ([]string, error) {
+func (c *Console) resolveInTree(ctx context.Context, l *machineList, expr, condition string) ([]string, error) {
 	resolve := c.conn.Fleet.Resolve
 	if l.Tree != nil {
 		resolve = c.conn.Tree.Resolve
 	}
-	resp, err := resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: expr, Where: where}))
+	resp, err := resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: expr, Where: condition}))
 	if call.CodeOf(err) == call.NoMatch {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
+	mistake.Report(ctx, resp.Msg.GetWhereMistakes()...)
 	return target.Unfold(resp.Msg.GetNames())
 }
 

@@ -34,7 +34,8 @@ type fleetAPI struct{ o *Overlord }
 
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
 // and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
-const apiLevel = 3
+// Level 4 adds string functions, and versions that match every release.
+const apiLevel = 4
 
 // Status implements FleetServiceHandler.
 func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
@@ -115,7 +116,7 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
 		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),
 		Unjudged: target.Fold(res.Unjudged), UnjudgedCount: uint64(len(res.Unjudged)),
-		Hints: hints, LabelHints: res.Hints,
+		Hints: hints, LabelHints: res.Advice.List(), WhereMistakes: res.Advice.Mistakes,
 	}, nil
 }
 

@@ -9,7 +9,7 @@ func ConditionData(condition string) string {
 		other = "labels or facts"
 	}
 	switch {
-	case !strings.Contains(condition, "pkg("):
+	case !strings.Contains(condition, "pkg(") && !strings.Contains(condition, "source("):
 		return other
 	case other == "facts" && !strings.Contains(condition, "facts"):
 		return "inventory data"

@@ -55,7 +55,7 @@ func (m *Members) FindGroup(name string, among []string) ([]string, bool) {
 // ParseRoster reads the lines of a roster. Every error wraps ErrPolicy.
 func ParseRoster(lines []*yaml.Node, m *Members) (*Policy, error) {
 	p := &Policy{members: m, live: m.FindGroup, group: func(string) ([]string, bool) { return nil, false }}
-	language := sync.OnceValue(func() *where.Calls { return where.NewCalls(nil) })
+	language := sync.OnceValue(where.NewRosterCalls)
 	for _, n := range lines {
 		l, err := parseLine(n, rosterKeys, language)
 		if err != nil {

@@ -113,7 +113,7 @@ func (p *Policy) warnOfConditions(schemas []module.Schema) (warnings []string) {
 		if slices.ContainsFunc(programs, l.coversMethod) {
 			warn("a condition on a command is no fence, since its environment, input or options can run anything")
 		}
-		for _, text := range l.describeDryRunLeaks() {
+		for _, text := range slices.Concat(l.describeDryRunLeaks(), where.FindTextOrderings(l.when.Text)) {
 			warn(text)
 		}
 	}

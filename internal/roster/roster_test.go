@@ -44,6 +44,8 @@ func TestMistakesAreRefusedWithTheirReason(t *testing.T) {
 		{"'ops,dba'", "opps", "no team"},
 		{"approvals: 2", "approvals: 9", "from 0 to 8"},
 		{"approvals: 2", `when: 'labels.env == "a"'`, "cannot test labels"},
+		{"approvals: 2", `when: 'args.name.trim() == "a"'`, "a roster cannot use trim()"},
+		{"approvals: 2", `when: 'version(args.name) > version("1")'`, "a roster cannot use version()"},
 		{"approvals: 2", `when: 'size(labels) > 0'`, "labels"},
 		{"people:", strings.Repeat("#", roster.MaxText) + "\npeople:", "more than 300 KiB"},
 	} {

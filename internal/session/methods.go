@@ -262,6 +262,18 @@ type MatchResult struct {
 	Labels []string `json:"labels,omitempty"`
 	// Packages has those of the condition that some machine has, and says whether a version has an epoch.
 	Packages map[string]bool `json:"packages,omitempty"`
+	// IgnoresRelease says that a version without a release has matched every release.
+	IgnoresRelease bool `json:"ignores_release,omitempty"`
+	// Doubts name the machines that the condition probably misjudges.
+	Doubts []MatchDoubt `json:"doubts,omitempty"`
+}
+
+// MatchDoubt is a where.Doubt with its machines.
+type MatchDoubt struct {
+	Kind     string `json:"kind"`
+	Subject  string `json:"subject"`
+	Detail   string `json:"detail,omitempty"`
+	Machines string `json:"machines"` // Machines is folded.
 }
 
 // Limits of GroupsArgs and GroupsResult.

@@ -17,6 +17,8 @@ type MapDetail struct {
 
 	Labels      map[string]string `json:"labels,omitempty"`
 	Maintenance *MapMaintenance   `json:"maintenance,omitempty"`
+	// HasStrings says whether the agent has FeatureStrings. An overlord of release 0.3.0 leaves it out.
+	HasStrings *bool `json:"has_strings,omitempty"`
 }
 
 // MapMaintenance is the maintenance of a machine at its own overlord.

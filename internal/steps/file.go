@@ -27,10 +27,13 @@ type File struct {
 	*Plan
 	// Uploads are the files that are too large for the order itself.
 	Uploads []Upload
+	// Mistakes are the likely mistakes, each with its file and line; see package mistake.
+	Mistakes []string
 }
 
 // fileReader reads one file.
 type fileReader struct {
+	path    string
 	dir     string
 	lines   []string
 	methods map[string][]module.Schema
@@ -45,7 +48,7 @@ type mapping map[string]*yaml.Node
 // ReadFile reads steps in YAML. Scripts and copies are relative to path. methods has all versions of all methods.
 // The error is a *config.Error.
 func ReadFile(path string, content io.Reader, methods map[string][]module.Schema) (*File, error) {
-	r := &fileReader{dir: filepath.Dir(path), methods: methods}
+	r := &fileReader{path: path, dir: filepath.Dir(path), methods: methods}
 	f, err := r.read(content)
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		e.Path = path
@@ -82,12 +85,16 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 		}
 	}
 	p := NewPlan(&r.list, func(method string) []module.Schema { return r.methods[method] })
+	f := &File{Plan: p, Uploads: r.uploads}
 	for i, n := range doc.Content {
 		if key, err := p.checkStep(i); err != nil {
 			return nil, entries[i].mistakeAt(n, key, err)
 		}
+		for _, text := range slices.Concat(p.findMistakes(i), entries[i].findSplitArguments()) {
+			f.Mistakes = append(f.Mistakes, fmt.Sprintf("%s:%d: %s", r.path, n.Line, text))
+		}
 	}
-	return &File{p, r.uploads}, nil
+	return f, nil
 }
 
 func readAtMost(r io.Reader, limit int) ([]byte, error) {

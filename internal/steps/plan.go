@@ -100,6 +100,9 @@ func (p *Plan) checkStep(i int) (key string, err error) {
 		return "id", errors.New("use at most 32 lower-case letters, digits and underscores, and begin with a letter")
 	case s.ID != "" && p.indexOf(s.ID) < i:
 		return "id", fmt.Errorf("step %d has the id %s already", p.indexOf(s.ID)+1, s.ID)
+	case s.RetryMs > 0 && strings.HasPrefix(s.Call, "command."):
+		return "retry", errors.New("only a method that reads can be repeated; to wait until a command succeeds, " +
+			"write {run: 'until COMMAND; do sleep 1; done', timeout: 10m}")
 	case s.RetryMs > 0 && c.effect != module.Read:
 		return "retry", fmt.Errorf("only a method that reads can be repeated, and %s may change something", s.Call)
 	case s.Call == methodReboot && string(membersOf(s.With)["wait"]) != "true":

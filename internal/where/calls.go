@@ -41,6 +41,13 @@ func NewCalls(fields map[string]string) *Calls {
 	return &Calls{language: l, compiled: make(map[string]*CallCondition)}
 }
 
+// NewRosterCalls returns the language of a roster's conditions, which is that of a policy in release 0.3.0.
+func NewRosterCalls() *Calls {
+	l := NewCalls(nil)
+	l.language.isForRoster = true
+	return l
+}
+
 // CallCondition is a compiled condition of Calls.
 type CallCondition struct {
 	Text string
@@ -90,7 +97,8 @@ func isTestedInPart(n ast.NavigableExpr) bool {
 	if ok {
 		above, ok = above.Parent()
 	}
-	return ok && slices.Contains([]string{"startsWith", "endsWith", "contains", "matches"}, above.AsCall().FunctionName())
+	partial := append([]string{"startsWith", "endsWith", "contains", "matches"}, addedFunctions...)
+	return ok && slices.Contains(partial, functionOf(above))
 }
 
 // checkZones refuses an unknown time zone, as in now.getHours("Berlin"), which would deny every call.

@@ -16,7 +16,15 @@
 // may be compared with each other. An expression must be boolean.
 //
 // pkg("a") < version("1.2") holds if any installed version of the package does, and pkg("a") alone if it is installed.
-// version(x) < version(y) compares any two texts as dpkg would.
+// source("a") stands for all packages that are built from a source package. version(x) < version(y) compares any two
+// texts as dpkg would. A version that is spelled out without a release is equal to each of its releases.
+//
+// CEL's string functions, such as trim and split, and version() exist everywhere but in a roster.
+//
+// # Likely mistakes
+//
+// FindTextOrderings and FindForgottenNewlines need only a condition's text. Other mistakes show in a machine's data: its
+// overlord calls Expr.FindDoubts, and the operator's overlord calls Expr.Advise.
 //
 // # Unknown and missing facts
 //

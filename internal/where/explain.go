@@ -5,16 +5,21 @@ import (
 	"strings"
 
 	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
 
 	"dominion/internal/input"
 )
 
 // explain describes an expression's first problem and its position in one line. For an unknown fact it
-// suggests similar names.
-func (l *Language) explain(p *provider, text string, issues *cel.Issues) string {
+// suggests similar names. parsed is nil after a syntax error.
+func (l *Language) explain(p *provider, text string, parsed *cel.Ast, issues *cel.Issues) string {
 	errs := issues.Errors()
 	if len(errs) == 0 {
 		return oneLine(issues.Err().Error())
+	}
+	if function := FindAddedFunction(text); function != "" && l.isForRoster {
+		return "a roster cannot use " + function + ", because an agent of release 0.3.0 could not read it; " +
+			"use ==, in, startsWith, endsWith, contains or matches"
 	}
 	if advice := habit(text); advice != "" && len(p.missing) == 0 {
 		return advice
@@ -27,6 +32,17 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 		at = fmt.Sprintf(" (line %d, character %d)", line, col+1)
 	}
 	msg := plainMessage(oneLine(first.Message))
+	if parsed != nil {
+		ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+			if e.ID() != first.ExprID {
+				return
+			}
+			if advice := adviseConversion(e, first.Message); advice != "" {
+				problem, _, _ := strings.Cut(msg, "; ")
+				msg = problem + "; " + advice
+			}
+		}))
+	}
 	if len(msg) > 300 {
 		msg = strings.ToValidUTF8(msg[:300], "") + "…"
 	}

@@ -45,6 +45,7 @@ func habit(text string) string {
 		{`(?i)\bin\s*[({]`, `a list needs square brackets: name in ["a", "b"]`},
 		{`\b(True|False|TRUE|FALSE|IN)\b`, "write true, false and in in lower case"},
 		{`\.(startswith|endswith)\(`, "write startsWith and endsWith with a capital W"},
+		{`\.([lr]?strip|lower|upper|to(Lower|Upper)(Case)?)\(`, "write trim(), lowerAscii() or upperAscii()"},
 		{`\blen\(`, "for len write size"},
 		{`\$`, "a name needs no $; in single quotes the shell fills in no variables"},
 		{`\d\s*(?i:%\s*($|[&|)])|[kmgt]i?b?\b)`, "write numbers without a unit"},

@@ -29,6 +29,8 @@ func (u LabelUse) String() string {
 type labelReads struct {
 	uses []LabelUse // Each key comes before its values.
 	all  bool       // It may also read keys that it does not spell out.
+	// spared has the uses that keep a machine from matching, each as its String.
+	spared []string
 }
 
 // Labels returns the keys and values that the expression spells out. all reports whether it may read other keys too.
@@ -55,8 +57,12 @@ func findLabelReads(tree *cel.Ast) (r labelReads) {
 		access, _ := n.Parent() // findKey has found it.
 		for _, literal := range append([]any{""}, findComparedLiterals(access)...) {
 			value, _ := literal.(string) // has() may be compared with true.
-			if use := (LabelUse{Key: key, Value: value}); !slices.Contains(r.uses, use) {
+			use := LabelUse{Key: key, Value: value}
+			if !slices.Contains(r.uses, use) {
 				r.uses = append(r.uses, use)
+			}
+			if isNegated(access) {
+				r.spared = append(r.spared, use.String())
 			}
 		}
 	}
@@ -64,6 +70,19 @@ func findLabelReads(tree *cel.Ast) (r labelReads) {
 		r.uses[i].Optional = tested[use.Key]
 	}
 	return r
+}
+
+// Spares reports whether the expression leaves out the machines with a label, as labels.env != "prod" does.
+func (e *Expr) Spares(u LabelUse) bool { return slices.Contains(e.labels.spared, u.String()) }
+
+// isNegated reports whether an odd number of ! and != stand above a node.
+func isNegated(n ast.NavigableExpr) (is bool) {
+	for above, ok := n.Parent(); ok; above, ok = above.Parent() {
+		if functionOf(above) == operators.LogicalNot || functionOf(above) == operators.NotEquals {
+			is = !is
+		}
+	}
+	return is
 }
 
 // findKey returns the literal key that is looked up in a map, or "". tests reports whether only its presence counts.

@@ -1,6 +1,7 @@
 package where
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,24 +13,14 @@ import (
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
-	"cel.dev/cel-go/common/types/ref"
 
 	"dominion/internal/inventory"
 	"dominion/internal/lazyregexp"
 )
 
-// CEL's operators cannot ask whether any of several versions is older. So each use of pkg() is taken out of the tree
-// before the check, and becomes a member of this variable. Nobody can type these two names.
-const (
-	testsVariable   = "@packages"
-	compareFunction = "@compare_versions"
-)
-
-// accepted has the results of a comparison that satisfy each operator.
-var accepted = map[string][]int{
-	operators.Less: {-1}, operators.LessEquals: {-1, 0}, operators.Equals: {0},
-	operators.NotEquals: {-1, 1}, operators.GreaterEquals: {0, 1}, operators.Greater: {1},
-}
+// CEL's operators cannot ask whether any of several versions is older. So each use of pkg() and source() is taken out
+// of the tree before the check, and becomes a member of this variable. Nobody can type its name.
+const testsVariable = "@packages"
 
 var (
 	packageShape = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9+._-]{0,200}$`)
@@ -42,31 +33,73 @@ const packageUsage = `write pkg("openssl") < version("3.0.15-1"), or pkg("telnet
 type Packages struct {
 	Versions inventory.Items
 	Scheme   inventory.Scheme
+	// Sources has the versions of source packages. It counts only with KnowsSources.
+	Sources      inventory.Items
+	KnowsSources bool
 }
 
-// packageTest is one use of pkg().
+// packageTest is one use of pkg() or source().
 type packageTest struct {
 	name     string
-	version  string // If it is empty, every version passes.
-	operator string
-	sign     int // It is -1 if the package stands on the right.
+	isSource bool
+	operator string   // operator has the package on its left. If it is empty, every version passes.
+	versions []string // versions has one element, unless the test is written with in.
+}
+
+// mirrored has the operators that change when their operands swap places.
+var mirrored = map[string]string{
+	operators.Less: operators.Greater, operators.LessEquals: operators.GreaterEquals,
+	operators.Greater: operators.Less, operators.GreaterEquals: operators.LessEquals,
+}
+
+// sourcePrefix marks a source package among the names of packages, as Debian does.
+const sourcePrefix = "src:"
+
+// key names the package in SeenPackages and in a Doubt.
+func (t packageTest) key() string {
+	if t.isSource {
+		return sourcePrefix + t.name
+	}
+	return t.name
+}
+
+// String returns the test as a condition.
+func (t packageTest) String() string {
+	text := fmt.Sprintf("pkg(%q)", t.name)
+	if t.isSource {
+		text = fmt.Sprintf("source(%q)", t.name)
+	}
+
+	switch symbol, _ := operators.FindReverse(t.operator); len(t.versions) {
+	case 0:
+		return text
+	case 1:
+		return fmt.Sprintf("%s %s version(%q)", text, symbol, t.versions[0])
+	}
+	return text + ` in ["` + strings.Join(t.versions, `", "`) + `"]`
+}
+
+func (t packageTest) listInstalled(have *Packages) []string {
+	items := have.Versions
+	if t.isSource {
+		items = have.Sources
+	}
+	versions, _ := items.Find(t.name) // A package that is not installed has none.
+	return strings.Fields(versions)
+}
+
+func (t packageTest) passes(have *Packages) bool {
+	return slices.ContainsFunc(t.listInstalled(have), func(installed string) bool {
+		return t.operator == "" || slices.ContainsFunc(t.versions, func(wanted string) bool {
+			return slices.Contains(accepted[t.operator], have.Scheme.CompareToWanted(installed, wanted))
+		})
+	})
 }
 
 // packageReads describes how an expression reads packages.
 type packageReads struct {
 	tests []packageTest
 	asOf  time.Time
-}
-
-func declarePackages() []cel.EnvOption {
-	compare := cel.BinaryBinding(func(a, b ref.Val) ref.Val {
-		return types.Int(inventory.Deb.Compare(fmt.Sprint(a.Value()), fmt.Sprint(b.Value())))
-	})
-	texts := []*cel.Type{cel.StringType, cel.StringType}
-	return []cel.EnvOption{
-		cel.Variable(testsVariable, cel.MapType(cel.StringType, cel.BoolType)),
-		cel.Function(compareFunction, cel.Overload("compare_versions", texts, cel.IntType, compare)),
-	}
 }
 
 // AsOf returns a condition whose pkg() reads the packages of an earlier time. The time is part of the text, so that an
@@ -86,7 +119,7 @@ func argumentOf(e ast.Expr, function string) ast.Expr {
 	return nil
 }
 
-// extract replaces pkg(), version() and as_of() in a parsed tree.
+// extract replaces pkg(), source() and as_of() in a parsed tree.
 func (p *packageReads) extract(tree *cel.Ast) (err error) {
 	ast.PreOrderVisit(tree.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() == ast.CallKind && err == nil {
@@ -99,14 +132,15 @@ func (p *packageReads) extract(tree *cel.Ast) (err error) {
 	return err
 }
 
+func isPackage(e ast.Expr) bool { return argumentOf(e, "pkg") != nil || argumentOf(e, "source") != nil }
+
 func (p *packageReads) rewriteCall(e ast.Expr) (err error) {
 	switch c := e.AsCall(); {
-	case accepted[c.FunctionName()] != nil:
+	case accepted[c.FunctionName()] != nil, c.FunctionName() == operators.In:
 		return p.rewriteComparison(e)
-	case argumentOf(e, "pkg") != nil:
-		return p.addTest(e, c.Args()[0], packageTest{})
-	case c.FunctionName() == "pkg", c.FunctionName() == "version",
-		c.IsMemberFunction() && argumentOf(c.Target(), "pkg") != nil:
+	case isPackage(e):
+		return p.addTest(e, e, packageTest{})
+	case c.FunctionName() == "pkg", c.FunctionName() == "source", c.IsMemberFunction() && isPackage(c.Target()):
 		return errors.New(packageUsage)
 	case argumentOf(e, "as_of") != nil:
 		again := !p.asOf.IsZero()
@@ -119,34 +153,39 @@ func (p *packageReads) rewriteCall(e ast.Expr) (err error) {
 }
 
 func (p *packageReads) rewriteComparison(e ast.Expr) error {
-	operator, sides := e.AsCall().FunctionName(), slices.Clone(e.AsCall().Args())
-	var spare []int64 // These ids of dropped nodes serve the new ones.
-	for i, side := range sides {
-		if inner := argumentOf(side, "version"); inner != nil {
-			sides[i], spare = inner, append(spare, side.ID())
+	t := packageTest{operator: functionOf(e)}
+	subject, other := unwrapVersion(operandsOf(e)[0]), unwrapVersion(operandsOf(e)[1])
+	wanted := []ast.Expr{other}
+	switch {
+	case t.operator == operators.In:
+		t.operator, wanted = operators.Equals, listAlternatives(other)
+		if !slices.ContainsFunc(wanted, isSpelledOut) || other.Kind() != ast.ListKind {
+			return nil
 		}
+	case !isPackage(subject):
+		t.operator = cmp.Or(mirrored[t.operator], t.operator)
+		subject, wanted[0] = other, subject
 	}
-	for i, side := range sides {
-		name, other := argumentOf(side, "pkg"), sides[1-i]
-		if name == nil || other.Kind() == ast.LiteralKind && other.AsLiteral().Type() == types.BoolType {
-			continue
-		}
-		if !versionShape().MatchString(literalText(other)) {
+	if !isPackage(subject) || findConversion(wanted[0]) == "bool" {
+		return nil
+	}
+
+	for _, one := range wanted {
+		version := literalText(unwrapVersion(one))
+		if !versionShape().MatchString(version) {
 			return errors.New("a package is compared with one version in quotes, which begins with a digit; " + packageUsage)
 		}
-		return p.addTest(e, name, packageTest{version: literalText(other), operator: operator, sign: 1 - 2*i})
+		t.versions = append(t.versions, version)
 	}
-	switch f := ast.NewExprFactory(); len(spare) {
-	case 1:
-		return errors.New(`put version() on both sides, as in version(facts.kernel) < version("6.1")`)
-	case 2:
-		order := f.NewCall(spare[0], compareFunction, sides...)
-		e.SetKindCase(f.NewCall(e.ID(), operator, order, f.NewLiteral(spare[1], types.IntZero)))
-	}
-	return nil
+	return p.addTest(e, subject, t)
 }
 
-func (p *packageReads) addTest(e, name ast.Expr, t packageTest) error {
+func isSpelledOut(version ast.Expr) bool { return unwrapVersion(version).Kind() == ast.LiteralKind }
+
+// addTest replaces e, which tests the call of pkg() or source() in subject.
+func (p *packageReads) addTest(e, subject ast.Expr, t packageTest) error {
+	name := operandsOf(subject)[0]
+	t.isSource = functionOf(subject) == "source"
 	if t.name = literalText(name); !packageShape().MatchString(t.name) {
 		return errors.New("pkg() takes one whole name in quotes, without an architecture; " + packageUsage)
 	}
@@ -163,10 +202,9 @@ func (p *packageReads) run(have *Packages) (results map[string]bool) {
 	}
 	results = make(map[string]bool, len(p.tests))
 	for i, t := range p.tests {
-		versions, _ := have.Versions.Find(t.name) // A package that is not installed has none.
-		results[strconv.Itoa(i)] = slices.ContainsFunc(strings.Fields(versions), func(v string) bool {
-			return t.version == "" || slices.Contains(accepted[t.operator], t.sign*have.Scheme.Compare(v, t.version))
-		})
+		if !t.isSource || have.KnowsSources {
+			results[strconv.Itoa(i)] = t.passes(have)
+		}
 	}
 	return results
 }
@@ -190,21 +228,38 @@ func (s SeenPackages) Note(have *Packages) {
 	for name, versions := range have.Versions.All() {
 		s[name] = s[name] || strings.Contains(versions, ":")
 	}
+	for name, versions := range have.Sources.All() {
+		s[sourcePrefix+name] = s[sourcePrefix+name] || strings.Contains(versions, ":")
+	}
 }
 
-// HintAtPackages describes the two mistakes by which a condition finds no affected machine although there are some.
+// HintAtPackages names the packages that no machine has, and the versions that lack an epoch.
 func (e *Expr) HintAtPackages(seen SeenPackages) (hints []string) {
 	for _, t := range e.packages.tests {
-		hasEpoch, installed := seen[t.name]
-		hint := "no machine is known to have the package " + t.name
-		if installed {
-			hint = fmt.Sprintf("version %s lacks the epoch that %s has on some machines, so theirs counts as newer; "+
-				"see: dominion inventory '*' packages %[2]s", t.version, t.name)
-		}
-		lacksEpoch := hasEpoch && t.version != "" && !strings.Contains(t.version, ":")
-		if (!installed || lacksEpoch) && !slices.Contains(hints, hint) {
+		if hint := t.describeMismatch(seen); hint != "" && !slices.Contains(hints, hint) {
 			hints = append(hints, hint)
 		}
 	}
 	return hints
+}
+
+func (t packageTest) describeMismatch(seen SeenPackages) string {
+	noun, section := "package", inventory.Packages
+	if t.isSource {
+		noun, section = "source package", inventory.Sources
+	}
+
+	hasEpoch, isInstalled := seen[t.key()]
+	_, isSource := seen[sourcePrefix+t.name]
+	withoutEpoch := slices.IndexFunc(t.versions, func(v string) bool { return !strings.Contains(v, ":") })
+	switch {
+	case !isInstalled && isSource:
+		return fmt.Sprintf("no machine is known to have the package %s, but source(%[1]q) finds some", t.name)
+	case !isInstalled:
+		return fmt.Sprintf("no machine is known to have the %s %s", noun, t.name)
+	case hasEpoch && withoutEpoch >= 0:
+		return fmt.Sprintf("version %s lacks the epoch that %s has on some machines, so theirs counts as newer; "+
+			"see: dominion inventory '*' %s %[2]s", t.versions[withoutEpoch], t.name, section)
+	}
+	return ""
 }

@@ -41,6 +41,9 @@ type Language struct {
 	// keepsEnv is for Calls, which compiles thousands of expressions on one goroutine and has no objects.
 	keepsEnv bool
 	env      *cel.Env
+
+	// isForRoster keeps the grammar of release 0.3.0. An agent that cannot read a roster is locked out.
+	isForRoster bool
 }
 
 // words is the vocabulary of error messages.
@@ -68,8 +71,8 @@ func New(facts []module.Field) *Language {
 		cel.Variable("name", cel.StringType), cel.Variable("groups", cel.ListType(cel.StringType)),
 		cel.Variable("facts", cel.ObjectType(typeName(factsPath))),
 		cel.Variable("labels", cel.MapType(cel.StringType, cel.StringType)),
+		cel.Variable(testsVariable, cel.MapType(cel.StringType, cel.BoolType)),
 	}
-	l.vars = append(l.vars, declarePackages()...)
 	return l
 }
 
@@ -85,6 +88,7 @@ type Expr struct {
 
 	labels   labelReads
 	site     siteKinds
+	factUses []factUse
 	packages packageReads
 }
 
@@ -99,6 +103,9 @@ func (l *Language) Compile(text string) (*Expr, error) {
 	e.named, e.all = groupsOf(tree)
 	e.labels, e.site = findLabelReads(tree), findSiteKinds(tree)
 	e.reads, e.names = slices.Sorted(maps.Keys(e.facts.fields)), readsName(tree)
+	if slices.Contains(e.reads, "site") {
+		e.factUses = findFactUses(text)
+	}
 	return e, nil
 }
 
@@ -126,11 +133,17 @@ func (l *Language) compile(
 			return nil, nil, refusef("%v", err)
 		}
 	}
+	if issues.Err() == nil && !l.isForRoster {
+		if err := rewriteVersions(tree); err != nil {
+			return nil, nil, refusef("%v", err)
+		}
+	}
+	parsed := tree
 	if issues.Err() == nil {
 		tree, issues = env.Check(tree)
 	}
 	if err := issues.Err(); err != nil {
-		return nil, nil, refusef("%s", l.explain(p, text, issues))
+		return nil, nil, refusef("%s", l.explain(p, text, parsed, issues))
 	}
 	if t := tree.OutputType(); !t.IsExactType(cel.BoolType) && (!l.keepsEnv || !t.IsExactType(cel.DynType)) {
 		return nil, nil, refusef("its value is %s, not true or false; compare it with something", typeWord(t))
@@ -156,12 +169,16 @@ func (l *Language) openEnv() (*cel.Env, *provider, error) {
 		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
 	}
 	p := &provider{Registry: reg, objects: l.objects}
+	declared := l.vars
+	if !l.isForRoster {
+		declared = slices.Concat(declared, declareStrings(), declareVersions())
+	}
 	env, err := cel.NewEnv(append([]cel.EnvOption{
 		cel.CustomTypeAdapter(p.Registry), cel.CustomTypeProvider(p),
 		cel.CrossTypeNumericComparisons(true), cel.DefaultUTCTimeZone(true),
 		cel.ParserExpressionSizeLimit(MaxText), cel.ParserRecursionLimit(maxDepth * 4),
 		cel.ExpressionNodeLimit(maxNodes), cel.ExpressionNestingDepthLimit(maxDepth), cel.RegexProgramSizeLimit(maxRegexp),
-	}, l.vars...)...)
+	}, declared...)...)
 	if err != nil {
 		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
 	}

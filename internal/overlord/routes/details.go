@@ -7,7 +7,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/inventory"
 	"dominion/internal/label"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/session"
 	"dominion/internal/truncate"
 	"dominion/target"
@@ -38,6 +40,7 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 		m.Connected, m.Problem = st.Session != nil, st.Problem(time.Now(), rt.access.Revocations().Number())
 		m.SinceMs, m.LastSeenMs = apipb.Millis(st.Since), apipb.Millis(st.Since)
 		m.Overlord, m.DialAddress = st.Sub, st.DialAddress
+		m.HasStringFunctions = rt.hasStringFunctions(st.Session, m.AgentVersion)
 		if text := rt.Fleet.CloneText(n); text != "" {
 			m.Cloned, m.Problem = true, text
 		}
@@ -53,6 +56,28 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 		}
 	}
 	return out, nil
+}
+
+var releaseNumber = lazyregexp.New(`^v?([0-9]+\.[0-9]+\.[0-9]+)`)
+
+// hasStringFunctions goes by the agent's last version if the machine is offline.
+func (rt *Router) hasStringFunctions(link *session.Session, version string) bool {
+	if link != nil {
+		return link.PeerHas(session.FeatureStrings)
+	}
+	number := releaseNumber().FindStringSubmatch(version)
+	return version == rt.Config.Version || number != nil && inventory.Deb.Compare(number[1], "0.3.0") > 0
+}
+
+// hasStringFunctionsBelow goes by the agent's version if its overlord is too old to tell. m may be nil.
+func (rt *Router) hasStringFunctionsBelow(m *session.MapMachine) bool {
+	switch {
+	case m == nil || m.Detail == nil:
+		return false
+	case m.Detail.HasStrings != nil:
+		return *m.Detail.HasStrings
+	}
+	return rt.hasStringFunctions(nil, m.Detail.Version)
 }
 
 // addDetails gives each of this overlord's machines its Detail.
@@ -72,7 +97,7 @@ func (rt *Router) addDetails(ctx context.Context, machines []session.MapMachine,
 			SinceMs: m.SinceMs, LastSeenMs: m.LastSeenMs, CertExpiresMs: m.CertExpiresMs,
 			Version: m.AgentVersion, Address: m.Address, DialAddress: m.DialAddress,
 			Cloned: m.Cloned, Refusing: m.Connected && !st.Refusal.Since.IsZero(),
-			Facts: m.Facts, FactsAtMs: m.FactsAtMs, Labels: m.Labels,
+			Facts: m.Facts, FactsAtMs: m.FactsAtMs, Labels: m.Labels, HasStrings: &m.HasStringFunctions,
 		}
 		if p := m.Maintenance; p != nil {
 			machines[i].Detail.Maintenance = &session.MapMaintenance{
@@ -88,7 +113,7 @@ func detailSize(d *session.MapDetail) int {
 	if d == nil {
 		return 0
 	}
-	size := len(d.Facts) + len(d.Version) + len(d.Address) + len(d.DialAddress) + 250
+	size := len(d.Facts) + len(d.Version) + len(d.Address) + len(d.DialAddress) + 270
 	for key, value := range d.Labels {
 		size += len(key) + len(value) + 6
 	}

@@ -60,6 +60,9 @@ func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsR
 	}
 	match := rt.matchBelow(ctx, &in)
 	if out.Match = match; match != nil {
+		for _, d := range match.Doubts {
+			size += len(d.Subject) + len(d.Machines)
+		}
 		if size += len(match.Names) + len(match.Unjudged) + len(match.Problem); size > session.MaxGroupsAnswer/2 {
 			return session.GroupsResult{}, call.Errorf(call.TooMany, "the names of machines take more than %d bytes", session.MaxGroupsAnswer/2)
 		}
@@ -192,7 +195,7 @@ type groupsFinder struct {
 	view        *policy.View    // It limits the groups to what the caller may know.
 	labelsBelow map[string]bool // Sub-overlords know these labels of the condition.
 	packages    where.SeenPackages
-	hints       []string // They name labels and packages that may be mistyped.
+	advice      where.Advice
 }
 
 // newGroupsFinder returns a finder for a map. Until gather runs, it knows only the local groups.

@@ -66,7 +66,8 @@ func (rt *Router) respond(m match, g *groupsFinder, limit uint64) (*apipb.Resolv
 	return &apipb.ResolveResponse{
 		Names: m.names, Count: uint64(m.count), Unknown: m.unknown, UnknownCount: uint64(m.unknownCount),
 		UsesGroups: m.usedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(rt.Config.Guard), Conflicts: m.conflicts, Silent: target.Fold(g.silent()),
-		Unjudged: m.unjudged, UnjudgedCount: uint64(m.unjudgedCount), LabelHints: g.hints,
+		Unjudged: m.unjudged, UnjudgedCount: uint64(m.unjudgedCount),
+		LabelHints: g.advice.List(), WhereMistakes: g.advice.Mistakes,
 	}, nil
 }
 
@@ -96,7 +97,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 		if err := targets.CheckFactsReadable(ctx, names); err != nil {
 			return match{}, err
 		}
-		if g.hints, err = g.rt.targets.CheckLabels(ctx, cond.Expr, g.mayKnowLabel); err != nil {
+		if g.advice, err = g.rt.targets.CheckLabels(ctx, cond.Expr, g.mayKnowLabel); err != nil {
 			return match{}, err
 		}
 		if names, unjudged, err = g.judge(ctx, cond, names); err != nil {

@@ -142,6 +142,7 @@ func (a TreeAPI) Minions(
 			row := s.describePlace(p, clashes, r.Msg.Groups)
 			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
 			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
+			row.Minion.HasStringFunctions = a.hasStringFunctionsBelow(p.said)
 			out.Minions = append(out.Minions, row)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"dominion/delegation"
 	"dominion/internal/groupsource"
 	"dominion/internal/overlord/targets"
-	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/internal/where"
 	"dominion/target"
@@ -50,7 +49,7 @@ func (rt *Router) matchBelow(ctx context.Context, in *session.GroupsArgs) *sessi
 	}
 	return &session.MatchResult{
 		Names: target.Fold(v.Fit), Unjudged: target.Fold(v.Unjudged), Labels: rt.listKnownLabels(cond),
-		Packages: v.Packages,
+		Packages: v.Packages, IgnoresRelease: true, Doubts: foldDoubts(v.Doubts),
 	}
 }
 
@@ -130,7 +129,11 @@ func (g *groupsFinder) question(ctx context.Context, names []string, cond *condi
 }
 
 // verdicts are one overlord's results of a condition for its machines.
-type verdicts struct{ fit, unjudged []string } // sorted
+type verdicts struct {
+	fit, unjudged  []string // sorted
+	doubts         where.Doubts
+	ignoresRelease bool
+}
 
 // takeMatch records the verdicts of the overlord at a path of the map on its own machines.
 func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, room *int) error {
@@ -142,7 +145,7 @@ func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, roo
 	case m.Problem != "":
 		return fmt.Errorf("it did not judge by the condition: %.300s", m.Problem)
 	}
-	var v verdicts
+	v := verdicts{ignoresRelease: m.IgnoresRelease}
 	for _, l := range []struct {
 		folded string
 		to     *[]string
@@ -156,6 +159,7 @@ func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, roo
 		}
 		*l.to = names
 	}
+	v.doubts = unfoldDoubts(m.Doubts, room)
 	g.verdicts[at.String()] = v
 	g.notePackages(m.Packages)
 	for _, known := range m.Labels {
@@ -211,9 +215,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 		return nil, nil, err
 	}
 	g.notePackages(here.Packages)
-	if g.view.HasAll(policy.Facts) { // A sub-overlord has looked at all its machines.
-		g.hints = append(g.hints, cond.HintAtPackages(g.packages)...)
-	}
+	g.adviseOnCondition(cond, routing.Paths, here.Doubts)
 	fit, unjudged = slices.Concat(fit, here.Fit), slices.Concat(unjudged, here.Unjudged)
 	slices.Sort(fit)
 	slices.Sort(unjudged)

@@ -22,6 +22,7 @@ type Verdicts struct {
 	Fit      []string // These machines satisfy it. They are sorted.
 	Unjudged []string // It cannot be evaluated for these. They are sorted.
 	Packages where.SeenPackages
+	Doubts   where.Doubts
 }
 
 // Judge evaluates a condition for names, which is sorted. members holds the groups that the condition names.
@@ -42,7 +43,7 @@ func (tr *Resolver) JudgeForParent(
 	if err != nil {
 		return Verdicts{}, err
 	}
-	v := Verdicts{Packages: make(where.SeenPackages)}
+	v := Verdicts{Packages: make(where.SeenPackages), Doubts: make(where.Doubts)}
 	packages, err := tr.readPackages(ctx, cond, names, v.Packages)
 	if err != nil {
 		return Verdicts{}, causeOf(ctx, fmt.Errorf("read the inventory: %w", err))
@@ -60,6 +61,9 @@ func (tr *Resolver) JudgeForParent(
 			v.Unjudged = append(v.Unjudged, m.Name)
 		} else if ok {
 			v.Fit = append(v.Fit, m.Name)
+		}
+		for _, doubt := range cond.FindDoubts(ctx, m, ok, lacks) {
+			v.Doubts.Add(doubt, m.Name)
 		}
 		return err
 	}
@@ -97,13 +101,24 @@ func (tr *Resolver) readPackages(
 	}
 	isNamed := func(name string) bool { return slices.Contains(names, name) }
 	states, err := tr.Inventories.Read(ctx, machines, inventory.Packages, isNamed, apipb.Millis(asOf))
+	if err != nil {
+		return nil, err
+	}
+	sources, err := tr.Inventories.Read(ctx, machines, inventory.Sources, isNamed, apipb.Millis(asOf))
+	if err != nil {
+		return nil, err
+	}
+
 	for machine, s := range states {
 		if s.Unknown == "" {
-			out[machine] = &where.Packages{Versions: s.Items, Scheme: s.Scheme}
+			out[machine] = &where.Packages{
+				Versions: s.Items, Scheme: s.Scheme,
+				Sources: sources[machine].Items, KnowsSources: sources[machine].Unknown == "",
+			}
 			seen.Note(out[machine])
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // readFacts yields the stored facts, or none if the condition needs none.

@@ -18,50 +18,62 @@ const (
 )
 
 // CheckLabels finds the labels in a condition that are probably mistyped. A key that no machine has is an error,
-// unless the condition tests for it. The others are hints, since a condition may ask for what is rare.
+// unless the condition tests for it. The others are hints, since a condition may ask for what is rare. But one that
+// should spare machines, and is near a known label, is a likely mistake.
 // elsewhere reports whether another overlord may know a label, and may be nil.
 func (tr *Resolver) CheckLabels(
 	ctx context.Context, cond *where.Expr, elsewhere func(where.LabelUse) bool,
-) (hints []string, err error) {
+) (advice where.Advice, err error) {
 	if !caller.ViewOf(ctx).HasAll(policy.Facts) { // The answer would tell of the labels of other machines.
-		return nil, nil
+		return advice, nil
 	}
 	own := &tr.Storage.Labels
 	isKnown := func(u where.LabelUse) bool { return own.Has(u.Key, u.Value) || elsewhere != nil && elsewhere(u) }
 	uses, _ := cond.Labels()
 	for _, u := range uses {
-		switch {
-		case isKnown(u):
-		case u.Value == "" && !u.Optional:
-			return nil, call.Errorf(call.Invalid, "--where: %s", describeUnknown(u, u.Key, own.Keys()))
-		case len(hints) == maxLabelHints:
-		case u.Value == "":
-			hints = append(hints, describeUnknown(u, u.Key, own.Keys()))
-		case isKnown(where.LabelUse{Key: u.Key}):
-			hints = append(hints, describeUnknown(u, u.Value, own.Values(u.Key)))
+		isBelowUnknownKey := u.Value != "" && !isKnown(where.LabelUse{Key: u.Key})
+		isRequired := u.Value == "" && !u.Optional
+		isFull := len(advice.Hints) == maxLabelHints
+		if isKnown(u) || isBelowUnknownKey || isFull && !isRequired && !cond.Spares(u) {
+			continue
+		}
+
+		switch text, hasNear := tr.describeUnknown(u); {
+		case isRequired:
+			return where.Advice{}, call.Errorf(call.Invalid, "--where: %s", text)
+		case hasNear && cond.Spares(u):
+			advice.Mistakes = append(advice.Mistakes, "a part of --where excludes nothing, because "+text)
+		case !isFull:
+			advice.Hints = append(advice.Hints, text)
 		}
 	}
-	return hints, nil
+	return advice, nil
 }
 
-func describeUnknown(u where.LabelUse, typed string, known []string) string {
+func (tr *Resolver) describeUnknown(u where.LabelUse) (text string, hasNear bool) {
+	typed, known := u.Key, tr.Storage.Labels.Keys()
+	if u.Value != "" {
+		typed, known = u.Value, tr.Storage.Labels.Values(u.Key)
+	}
+
 	advice := "see: dominion label list"
 	if len(known) <= maxCompared {
 		if near := input.Nearest(typed, known); len(near) > 0 {
-			advice = "near: " + strings.Join(near, ", ")
+			advice, hasNear = "near: "+strings.Join(near, ", "), true
 		}
 	}
-	return fmt.Sprintf("no machine has the label %.320s; %s", u, advice)
+	return fmt.Sprintf("no machine has the label %.320s; %s", u, advice), hasNear
 }
 
 // hintAtLabels is CheckLabels for a group, which may be made before its machines have their labels.
-func (tr *Resolver) hintAtLabels(ctx context.Context, condition string) (hints []string) {
+func (tr *Resolver) hintAtLabels(ctx context.Context, condition string) []string {
+	var advice where.Advice
 	cond, err := tr.Conditions.Compile(condition)
 	if err == nil {
-		hints, err = tr.CheckLabels(ctx, cond, nil)
+		advice, err = tr.CheckLabels(ctx, cond, nil)
 	}
 	if err != nil {
 		return []string{call.DetailOf(err)}
 	}
-	return hints
+	return advice.List()
 }

@@ -130,7 +130,7 @@ func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 type Selection struct {
 	target.Result
 	Unjudged []string // machines for which the condition cannot be evaluated; sorted
-	Hints    []string // They name labels and packages that may be mistyped.
+	Advice   where.Advice
 }
 
 // Select returns the machines that a query matches now.
@@ -157,7 +157,7 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 		if err != nil {
 			return Selection{}, err
 		}
-		if out.Hints, err = tr.CheckLabels(ctx, cond, nil); err != nil {
+		if out.Advice, err = tr.CheckLabels(ctx, cond, nil); err != nil {
 			return Selection{}, err
 		}
 		_, all := cond.Groups()
@@ -166,7 +166,8 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 		if err != nil {
 			return Selection{}, err
 		}
-		out.Names, out.Unjudged, out.Hints = v.Fit, v.Unjudged, append(out.Hints, cond.HintAtPackages(v.Packages)...)
+		out.Names, out.Unjudged = v.Fit, v.Unjudged
+		out.Advice.Add(cond.Advise(v.Doubts, v.Packages))
 	}
 	return out, CheckLimit(limit, len(out.Names))
 }
