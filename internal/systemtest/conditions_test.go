@@ -64,7 +64,8 @@ func TestFleetAgentsWithoutStringFunctionsAreNamedFirst(t *testing.T) {
 	mid.await(2)
 	top.root.do("map build")
 
-	file := top.write("steps.yaml", `[{run: [echo, first], id: a}, {run: [echo, second], if: steps.a.stdout.trim() != ""}]`)
+	file := top.write("steps.yaml",
+		`[{run: [echo, first], id: a}, {run: [echo, second], if: steps.a.stdout.trim() != ""}]`)
 	const named = "mid-old,top-old (2) is too old for trim()"
 	top.root.ends(2, "steps --delegate "+file+" *-*").tells(named)
 	top.root.ends(2, "schedule set x *-* --every 1h --steps "+file).tells(named)

@@ -23,8 +23,8 @@
 //
 // # Likely mistakes
 //
-// FindTextOrderings and FindForgottenNewlines need only a condition's text. Other mistakes show in a machine's data: its
-// overlord calls Expr.FindDoubts, and the operator's overlord calls Expr.Advise.
+// FindTextOrderings and FindForgottenNewlines need only a condition's text. Other mistakes show in a machine's data:
+// its overlord calls Expr.FindDoubts, and the operator's overlord calls Expr.Advise.
 //
 // # Unknown and missing facts
 //

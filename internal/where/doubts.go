@@ -29,6 +29,7 @@ type Doubt struct {
 // These are the values of Doubt.Kind.
 const (
 	doubtEpoch   = "epoch"    // The installed version has an epoch, and the condition has none.
+	doubtNoEpoch = "no-epoch" // The condition has an epoch, and the installed version has none.
 	doubtSuffix  = "suffix"   // The installed version has a suffix such as +dfsg.
 	doubtSource  = "source"   // Other packages are built from a source of that name.
 	doubtText    = "text"     // An own fact is a text.
@@ -65,13 +66,17 @@ func (a *Advice) Add(more Advice) {
 // List returns the mistakes and the hints.
 func (a *Advice) List() []string { return slices.Concat(a.Mistakes, a.Hints) }
 
-// Advise puts doubts into words, and skips those that do not fit the expression. If seen is nil, it gives no hints.
+// Advise puts doubts into words, and skips those that do not fit the expression. seen may be nil.
 func (e *Expr) Advise(doubts Doubts, seen SeenPackages) (advice Advice) {
 	seen = maps.Clone(seen)
 	for doubt, machines := range doubts {
 		names := truncate.Marked(target.Fold(slices.Compact(slices.Sorted(slices.Values(machines)))), maxNames)
 		text := cmp.Or(e.describePackageDoubt(doubt, names), e.describeFactDoubt(doubt, names))
 		if text == "" {
+			continue
+		}
+		if doubt.Kind == doubtNoEpoch { // An update may bring the first epoch, so this may be meant.
+			advice.Hints = append(advice.Hints, text)
 			continue
 		}
 
@@ -81,10 +86,11 @@ func (e *Expr) Advise(doubts Doubts, seen SeenPackages) (advice Advice) {
 		}
 	}
 
+	slices.Sort(advice.Hints)
 	slices.Sort(advice.Mistakes)
 	advice.Mistakes = slices.Compact(advice.Mistakes)
 	if seen != nil {
-		advice.Hints = e.HintAtPackages(seen)
+		advice.Hints = append(advice.Hints, e.HintAtPackages(seen)...)
 	}
 	return advice
 }

@@ -27,6 +27,8 @@ const (
 	wantsPresence = "presence"
 )
 
+var listFunctions = []string{operators.Index, "all", "exists", "exists_one", "filter", "map", "join"}
+
 func findFactUses(condition string) (uses []factUse) {
 	for _, n := range listNodes(condition) {
 		path := pathOf(n)
@@ -45,7 +47,7 @@ func findFactUses(condition string) (uses []factUse) {
 func classifyFactUse(whole, fact ast.Expr) factUse {
 	function, name := functionOf(whole), formatNode(fact)
 	isFirst := function != "" && operandsOf(whole)[0].ID() == fact.ID()
-	takesList := slices.Contains([]string{operators.Index, "all", "exists", "exists_one", "filter", "map", "join"}, function)
+	takesList := slices.Contains(listFunctions, function)
 	isLogical := slices.Contains([]string{operators.LogicalAnd, operators.LogicalOr, operators.LogicalNot}, function)
 	conversion := findConversion(findOtherOperand(whole, fact))
 

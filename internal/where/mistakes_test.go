@@ -158,6 +158,24 @@ func TestCorrectWhereIsNoMistake(t *testing.T) {
 	}
 }
 
+func TestMachineWithoutTheEpochGetsOnlyANote(t *testing.T) {
+	e, _ := New(facts.Schema()).Compile(`pkg("a") < "1:2"`)
+	doubts := make(Doubts)
+	for _, doubt := range e.FindDoubts(t.Context(), Machine{Packages: &Packages{Versions: "a\t3-1\n"}}, true, nil) {
+		doubts.Add(doubt, "web1")
+	}
+	if got := e.Advise(doubts, nil); got.Mistakes != nil || !strings.Contains(fmt.Sprint(got), "no epoch on web1") {
+		t.Errorf("the advice is %q", got)
+	}
+}
+
+func TestUnknownSourcesDecideNothing(t *testing.T) {
+	e, _ := New(facts.Schema()).Compile(`!source("a")`)
+	if matches, lacks, _ := e.Judge(t.Context(), Machine{Packages: new(Packages)}); matches || lacks == nil {
+		t.Errorf("Judge = %t, %v; want a lack", matches, lacks)
+	}
+}
+
 func TestOwnFactThatIsOneTextIsNamed(t *testing.T) {
 	for _, text := range []string{
 		`"a" in facts.site.tags`, `facts.site.tags[0] == "a"`, `facts.site.tags.exists(t, t == "a")`,

@@ -103,7 +103,6 @@ func endsBeforeNewline(pattern string) bool {
 		return false
 	}
 
-	takesNewline := func(in syntax.Inst) bool { return in.Op == syntax.InstMatch || len(in.Rune) > 0 && in.MatchRune('\n') }
 	return slices.ContainsFunc(prog.Inst, func(in syntax.Inst) bool {
 		if len(in.Rune) == 0 || takesNewline(in) {
 			return false
@@ -111,6 +110,10 @@ func endsBeforeNewline(pattern string) bool {
 		next := listNextTests(prog, in.Out, make(map[uint32]bool))
 		return slices.ContainsFunc(next, isEndOfText) && !slices.ContainsFunc(next, takesNewline)
 	})
+}
+
+func takesNewline(in syntax.Inst) bool {
+	return in.Op == syntax.InstMatch || len(in.Rune) > 0 && in.MatchRune('\n')
 }
 
 func isEndOfText(in syntax.Inst) bool {

@@ -56,6 +56,8 @@ func (t packageTest) listSuspicions(have *Packages) (doubts []Doubt) {
 		epoch, upstream, _ := inventory.SplitVersion(version)
 		if epochShape().MatchString(epoch) {
 			doubts = append(doubts, Doubt{doubtEpoch, t.key(), epoch})
+		} else if slices.ContainsFunc(t.versions, func(v string) bool { return strings.Contains(v, ":") }) {
+			doubts = append(doubts, Doubt{Kind: doubtNoEpoch, Subject: t.key()})
 		}
 		if suffix := repackSuffix().FindString(upstream); suffix != "" {
 			doubts = append(doubts, Doubt{doubtSuffix, t.key(), suffix})
@@ -84,6 +86,8 @@ func (t packageTest) correct(d Doubt) packageTest {
 		switch {
 		case d.Kind == doubtEpoch && epoch == "" && epochShape().MatchString(d.Detail):
 			t.versions[i] = d.Detail + ":" + version
+		case d.Kind == doubtNoEpoch:
+			t.versions[i] = strings.TrimPrefix(version, epoch+":")
 		case d.Kind == doubtSuffix && isPlain:
 			t.versions[i] = version + repackSuffix().FindString(d.Detail)
 		}
@@ -109,6 +113,9 @@ func (e *Expr) describePackageDoubt(d Doubt, machines string) string {
 	case d.Kind == doubtEpoch:
 		return fmt.Sprintf("%s has an epoch on %s, so it counts as newer than any version without one; "+
 			"for these machines write %s", d.Subject, machines, fix)
+	case d.Kind == doubtNoEpoch:
+		return fmt.Sprintf("%s has no epoch on %s, so it counts as older than any version with one; "+
+			"if they run another distribution, also test facts.os", d.Subject, machines)
 	default:
 		return fmt.Sprintf("the version of %s has a suffix on %s, so it differs from the upstream version; "+
 			"for these machines write %s", d.Subject, machines, fix)

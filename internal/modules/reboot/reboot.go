@@ -165,7 +165,8 @@ func (m machine) boot() (string, error) {
 
 // readInitStart returns when process 1 started, in ticks since the kernel's boot (proc_pid_stat(5)), or "".
 func (m machine) readInitStart() string {
-	const startField = 19                                        // It counts from the field after the program's name, which may contain spaces.
+	const startField = 19 // It counts from the field after the program's name, which may contain spaces.
+
 	stat, _ := os.ReadFile(filepath.Join(m.root, "proc/1/stat")) // If it is hidden, the boot id decides alone.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) <= startField {

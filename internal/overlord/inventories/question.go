@@ -40,7 +40,8 @@ type Question struct {
 func NewQuestion(r *apipb.InventoryRequest, forChanges bool) (*Question, error) {
 	q := &Question{Request: r, ForChanges: forChanges, limit: int(cmp.Or(r.Limit, defaultChanges))}
 	q.sections = slices.DeleteFunc(inventory.Sections(), func(s string) bool {
-		return !slices.Contains(r.Sections, s) && (len(r.Sections) > 0 || s == inventory.Updates || inventory.IsPackageDetail(s))
+		isOnlyByName := s == inventory.Updates || inventory.IsPackageDetail(s)
+		return !slices.Contains(r.Sections, s) && (len(r.Sections) > 0 || isOnlyByName)
 	})
 	switch err := inventory.CheckSections(r.Sections...); {
 	case err != nil:
