@@ -32,10 +32,10 @@ func TestFleetMistakesInConditionsComeFromEveryLevel(t *testing.T) {
 	config := "inventory_skip: [ports, updates]\nfacts_dir: " + filepath.Dir(top.write("facts.d/bays", "12"))
 	for name, s := range map[string]*site{"top-1": top, "mid-1": mid} {
 		s.minion(name, "--config", s.write(name+".yaml", config))
-		s.root.sees("call "+name+" agent.inventory", "stored: true")
 		s.root.sees("minions --fields name,facts.site.bays -o csv", name+",12")
 	}
 	top.root.do("map build")
+	top.root.do("call --delegate *-1 agent.inventory")
 
 	const list = "minions --delegate *-1 --where "
 	top.root.ends(4, list+`pkg("glibc")>"2"`).
