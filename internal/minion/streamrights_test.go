@@ -30,7 +30,7 @@ func TestMachineEndsTerminalThatLosesItsRight(t *testing.T) {
 		passed                 time.Duration
 		want                   string
 	}{
-		{name: "right for a time", roster: guarded, passed: 2 * time.Hour, want: "wants 1 approval"},
+		{name: "right for a time", roster: guarded, passed: 2 * time.Hour, want: "has expired"},
 		{name: "window in the roster", roster: window, passed: 2 * time.Hour, want: "the roster does not let alice"},
 		{name: "window in its own policy", policy: window, passed: 2 * time.Hour, want: "this machine's policy"},
 		{name: "window in a later version", roster: open, nextRoster: window, passed: 2 * time.Hour, want: "only when now"},
