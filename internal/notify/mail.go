@@ -17,6 +17,8 @@ import (
 
 	"github.com/wneessen/go-mail"
 	"github.com/wneessen/go-mail/smtp"
+
+	"dominion/internal/lazyregexp"
 )
 
 // maxReplies is the number of bytes that a mail server may send in one session.
@@ -29,8 +31,29 @@ type boundedConn struct {
 
 func (c boundedConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 
-// sendMail sends one mail to one recipient. Its header names all recipients, so that each knows who else was told.
+// demandsTLS matches the failures of a server that may want STARTTLS first: the replies of RFC 3207 and RFC 4954,
+// other replies that say so, and a login that is not offered.
+var demandsTLS = lazyregexp.New(`(?i)\b53[08]\b|TLS|encrypt|offers no`)
+
+// sendMail sends one mail to one recipient. By default, a server on this host gets TLS only if it demands that.
 func (h Hook) sendMail(ctx context.Context, site Site, recipient string, alerts []Alert) error {
+	err := h.deliverMail(ctx, site, recipient, alerts, false)
+	f, isFailure := errors.AsType[*Failure](err)
+	if isFailure && ctx.Err() == nil && h.isPlainByDefault() && demandsTLS().MatchString(f.Text) {
+		return h.deliverMail(ctx, site, recipient, alerts, true)
+	}
+	return err
+}
+
+// isPlainByDefault reports whether the server is on this host, and no setting asks for TLS or forbids it.
+func (h Hook) isPlainByDefault() bool {
+	host, port, _ := net.SplitHostPort(h.SMTP) // openSession reports a wrong address.
+	isLocal := host == "localhost" || net.ParseIP(host).IsLoopback()
+	return isLocal && port != "465" && h.TLS == "" && h.CA == ""
+}
+
+// deliverMail makes one attempt. The header names all recipients, so that each knows who else was told.
+func (h Hook) deliverMail(ctx context.Context, site Site, recipient string, alerts []Alert, useLocalTLS bool) error {
 	self, _ := os.Hostname() // The fallback follows.
 	from := cmp.Or(h.From, "dominion@"+cmp.Or(self, "localhost"))
 	msg := mail.NewMsg(mail.WithNoDefaultUserAgent())
@@ -47,7 +70,7 @@ func (h Hook) sendMail(ctx context.Context, site Site, recipient string, alerts 
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	c, err := h.openSession(ctx, boundedConn{conn, io.LimitReader(conn, maxReplies)}, self)
+	c, err := h.openSession(ctx, boundedConn{conn, io.LimitReader(conn, maxReplies)}, self, useLocalTLS)
 	if err != nil {
 		return h.explainGreeting(ctx, err)
 	}
@@ -73,23 +96,25 @@ func (h Hook) sendMail(ctx context.Context, site Site, recipient string, alerts 
 
 // openSession greets the server, begins TLS and logs in. The library sends a plain password only over TLS or to this
 // host.
-func (h Hook) openSession(ctx context.Context, conn net.Conn, self string) (*smtp.Client, error) {
+func (h Hook) openSession(ctx context.Context, conn net.Conn, self string, useLocalTLS bool) (*smtp.Client, error) {
 	host, port, err := net.SplitHostPort(h.SMTP)
 	if err != nil {
 		return nil, err
 	}
-	policy := mail.TLSOpportunistic
-	switch here := host == "localhost" || net.ParseIP(host).IsLoopback(); {
+	policy, config := mail.TLSOpportunistic, h.tlsConfig(host)
+	switch {
+	case useLocalTLS: // Its certificate seldom names localhost, and this server would have got the mail without TLS.
+		config.InsecureSkipVerify = true
 	case h.TLS == ImplicitTLS || h.TLS == "" && port == "465":
-		conn, policy = tls.Client(conn, h.tlsConfig(host)), mail.NoTLS
+		conn, policy = tls.Client(conn, config), mail.NoTLS
 	case h.TLS == StartTLS:
 		policy = mail.TLSMandatory
-	case h.TLS == None || here && h.CA == "":
+	case h.TLS == None || h.isPlainByDefault():
 		policy = mail.NoTLS
 	}
 	options := []mail.Option{
 		mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }),
-		mail.WithTLSPolicy(policy), mail.WithTLSConfig(h.tlsConfig(host)),
+		mail.WithTLSPolicy(policy), mail.WithTLSConfig(config),
 		mail.WithHELO(cmp.Or(h.EHLO, ehloName(self, conn.LocalAddr()))),
 		mail.WithTimeout(24 * time.Hour), // The context ends the connection.
 	}

@@ -51,6 +51,14 @@ func TestMailServers(t *testing.T) {
 			Hook{TLS: ImplicitTLS, CA: ca, User: "ops", Password: "swordfish"},
 			"", false,
 		},
+		"local server demands TLS": {&inbox.Mail{Cert: cert, NeedsTLS: true}, Hook{}, "", false},
+		"local server offers TLS":  {&inbox.Mail{Cert: cert}, Hook{}, "", false},
+		"TLS is forbidden":         {&inbox.Mail{Cert: cert, NeedsTLS: true}, Hook{TLS: None}, "530", true},
+		"local login demands TLS": {
+			&inbox.Mail{Cert: cert, NeedsTLS: true, Auth: "PLAIN"},
+			Hook{User: "ops", Password: "swordfish"},
+			"", false,
+		},
 		"no implicit TLS": {&inbox.Mail{}, Hook{TLS: ImplicitTLS}, "--tls starttls", true},
 		"no greeting":     {&inbox.Mail{Silent: true}, Hook{Timeout: time.Second}, "within 1s; a slow", false},
 		"name refused":    {&inbox.Mail{Refuse: onlyName}, Hook{}, "--ehlo", true},
@@ -71,7 +79,7 @@ func TestMailServers(t *testing.T) {
 				return
 			}
 			if err != nil || len(got) != 1 || got[0].Subject != "[dominion] critical: a[3,4]: away" ||
-				got[0].Encrypted != (h.CA != "") {
+				got[0].Encrypted != (h.CA != "" || tt.server.NeedsTLS) {
 				t.Errorf("Send = %v, and the server has %+v", err, got)
 			}
 		})

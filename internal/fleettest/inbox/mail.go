@@ -26,6 +26,7 @@ type Mail struct {
 	Cert     *tls.Certificate // With it the server offers STARTTLS.
 	Implicit bool             // The server speaks TLS from the first byte.
 	Auth     string           // The server demands this login, PLAIN or LOGIN, as ops with the password swordfish.
+	NeedsTLS bool             // NeedsTLS makes the server offer no login and take no mail before STARTTLS.
 	Silent   bool             // The server never greets.
 	// Refuse returns the reply to a command that it refuses, or "". It may be nil.
 	Refuse func(command string) string
@@ -113,12 +114,14 @@ func (s *session) answer(line string) string {
 		if s.Cert != nil && !s.encrypted {
 			reply += "250-STARTTLS\r\n"
 		}
-		if s.Auth != "" {
+		if s.Auth != "" && (s.encrypted || !s.NeedsTLS) {
 			reply += "250-AUTH " + s.Auth + "\r\n"
 		}
 		return reply + "250 8BITMIME"
 	case verb == "STARTTLS":
 		return "220 go on"
+	case verb == "MAIL" && s.NeedsTLS && !s.encrypted:
+		return "530 5.7.0 STARTTLS first"
 	case verb == "AUTH":
 		return s.logIn(rest)
 	case verb == "MAIL" && s.Auth != "" && !s.loggedIn:
