@@ -34,9 +34,10 @@ type forwarding struct {
 	Machine string `json:"machine"`
 	Port    int    `json:"port"`
 
-	listener net.Listener
-	dialer   *streamDialer
-	args     map[string]any
+	isLocalhost bool // isLocalhost reports whether both loopback addresses are meant.
+	listeners   []net.Listener
+	dialer      *streamDialer
+	args        map[string]any
 }
 
 func (a *App) forwardCmd() *cobra.Command {
@@ -46,8 +47,8 @@ func (a *App) forwardCmd() *cobra.Command {
 		Long: `Forward listens on the port LOCAL, and joins each connection to PORT of MACHINE, as
 ssh -L does. It runs until Ctrl-C. The overlord cannot read the bytes.
 
-It listens on 127.0.0.1 unless you give an ADDRESS. Everybody who can connect there
-uses your rights. With LOCAL 0 the kernel chooses a port.
+It listens on 127.0.0.1 and ::1 unless you give an ADDRESS. Everybody who can
+connect there uses your rights. With LOCAL 0 the kernel chooses a port.
 
 Each connection is an order of the method tunnel.connect, and is on the audit log.`,
 		Example: `  # The database of db1 on localhost:15432
@@ -83,7 +84,8 @@ func parseForwarding(word string) (*forwarding, error) {
 		return nil, err
 	}
 	f, host := new(forwarding), strings.Join(parts[:n-3], ":")
-	if host == "" { // never all addresses by accident
+	f.isLocalhost = host == "" || strings.EqualFold(host, "localhost")
+	if f.isLocalhost { // never all addresses by accident
 		host = "127.0.0.1"
 	}
 	if f.Listen, err = input.Listen(host+":"+strconv.Itoa(local), ""); err != nil {
@@ -109,7 +111,9 @@ func (a *App) forward(ctx context.Context, cmd *cobra.Command, flags *tunnelFlag
 		if err != nil {
 			return err
 		}
-		defer f.listener.Close()
+		for _, ln := range f.listeners {
+			defer ln.Close()
+		}
 	}
 	err = List(a, "forwards", all, []string{"LISTEN", "MACHINE", "PORT"}, func(f *forwarding) []string {
 		return []string{f.Listen, f.Machine, strconv.Itoa(f.Port)}
@@ -122,7 +126,9 @@ func (a *App) forward(ctx context.Context, cmd *cobra.Command, flags *tunnelFlag
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	for _, f := range all {
-		g.Go(func() error { return f.serve(ctx) })
+		for _, ln := range f.listeners {
+			g.Go(func() error { return f.serve(ctx, ln) })
+		}
 	}
 	return g.Wait()
 }
@@ -139,22 +145,40 @@ func (f *forwarding) listen(ctx context.Context, conn *client.Conn, o streamOrde
 	if len(r.Names) == 0 {
 		return call.Errorf(call.NoMatch, "no machine is called %q", f.Machine)
 	}
-	if f.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", f.Listen); err != nil {
+
+	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", f.Listen)
+	if err != nil {
 		return err
 	}
-	f.Listen = f.listener.Addr().String()
+	f.listeners = []net.Listener{ln}
+	f.Listen = ln.Addr().String()
+	if f.isLocalhost {
+		f.listenOnIPv6(ctx, ln.Addr().(*net.TCPAddr).Port, note)
+	}
 	return nil
 }
 
+// listenOnIPv6 adds ::1, where many programs look for localhost first. A computer may lack that address.
+func (f *forwarding) listenOnIPv6(ctx context.Context, port int, note func(string)) {
+	address := net.JoinHostPort("::1", strconv.Itoa(port))
+	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+	switch {
+	case err == nil:
+		f.listeners = append(f.listeners, ln)
+	case errors.Is(err, syscall.EADDRINUSE):
+		note(fmt.Sprintf("another program listens on %s, so localhost may lead there; use %s", address, f.Listen))
+	}
+}
+
 // serve forwards connections until ctx ends. It reports a connection that fails, and goes on.
-func (f *forwarding) serve(ctx context.Context) error {
+func (f *forwarding) serve(ctx context.Context, ln net.Listener) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { f.listener.Close() })
+	context.AfterFunc(ctx, func() { ln.Close() })
 	for {
-		local, err := f.listener.Accept()
+		local, err := ln.Accept()
 		if err != nil {
 			return err
 		}

@@ -126,6 +126,7 @@ func testConnectAndForward(t *testing.T, binary string) {
 	alice.run("connect", "m01:"+tcpServer(t, func(c *net.TCPConn) { io.ReadAll(c); c.SetLinger(0) })).exits(1).tells("has reset the connection")
 
 	forward, local := alice.forward("m01:" + echo)
+	wantEchoOnIPv6(t, local)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -155,6 +156,24 @@ func testConnectAndForward(t *testing.T, binary string) {
 	cut.signal(syscall.SIGKILL)
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the server of a killed tunnel reads %v; want a reset", err)
+	}
+}
+
+// wantEchoOnIPv6 checks that a forwarded port of 127.0.0.1 is also on ::1, if this computer has that address.
+func wantEchoOnIPv6(t *testing.T, local string) {
+	probe, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Logf("SKIPPED forward on ::1: %v", err)
+		return
+	}
+	probe.Close()
+
+	c, err := net.Dial("tcp", strings.Replace(local, "127.0.0.1", "[::1]", 1))
+	noError(t, err)
+	defer c.Close()
+	noError(t, c.(*net.TCPConn).CloseWrite())
+	if got, err := io.ReadAll(c); err != nil || string(got) != "hello\n" {
+		t.Errorf("::1 answers %q, %v; want hello", got, err)
 	}
 }
 
