@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -103,7 +104,7 @@ func (m machine) journalctl(ctx context.Context, env *module.Env, in JournalIn, 
 	case ctx.Err() == nil && in.Grep != "" && r.Exit == 1 && r.Words() == "": // no match
 		return nil
 	}
-	return fmt.Errorf("journalctl: %w%s", err, r.Words())
+	return fmt.Errorf("journalctl: %w%s", err, strings.Replace(r.Words(), skipSearches, "", 1))
 }
 
 // checkJournalExists returns an error if an empty result means that there is no journal. journalctl succeeds without
@@ -130,7 +131,7 @@ func (in JournalIn) filters() []string {
 	}
 	option("--unit", in.Unit)
 	option("--identifier", in.Identifier)
-	option("--grep", in.Grep)
+	args = append(args, in.searchArguments()...)
 	if in.Boot {
 		args = append(args, "--boot")
 	}

@@ -33,7 +33,7 @@ type JournalIn struct {
 	Identifier string        `json:"identifier" doc:"only entries with this identifier, such as sshd or sudo" max:"255" pattern:"[^\\n]*"`
 	Priority   string        `json:"priority" doc:"only entries of at least this priority" default:"debug" enum:"emerg,alert,crit,err,warning,notice,info,debug"`
 	Since      time.Duration `json:"since" doc:"only entries newer than this; 0s: all" default:"0s" min:"0s" max:"87600h"`
-	Grep       string        `json:"grep" doc:"only messages that match this Perl regular expression" max:"1024"`
+	Grep       string        `json:"grep" doc:"only messages that match this Perl regular expression; without unit or identifier, logged searches are left out" max:"1024"`
 	Boot       bool          `json:"boot" doc:"only entries since boot"`
 	Lines      int           `json:"lines" doc:"number of newest entries; they are shown in order of time" default:"100" min:"0" max:"100000"`
 	Follow     time.Duration `json:"follow" doc:"keep showing new lines for this long" default:"0s" min:"0s" max:"24h"`

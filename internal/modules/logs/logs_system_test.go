@@ -5,6 +5,7 @@ package logs
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os/exec"
 	"strings"
 	"testing"
@@ -47,6 +48,8 @@ func TestFleetJournal(t *testing.T) {
 			}
 		}
 	}
+	wantNoSearchesFound(t, b, m)
+
 	out := make(live, 16)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
@@ -79,5 +82,43 @@ func TestNoJournal(t *testing.T) {
 	got, err := machine{args: []string{"--directory=" + t.TempDir()}}.journal(t.Context(), nil, JournalIn{Priority: "debug", Lines: 5})
 	if call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "keeps no journal") {
 		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+// wantNoSearchesFound logs one real hit, and then searches for it as an agent and sudo log them.
+func wantNoSearchesFound(t *testing.T, b *box.Box, m machine) {
+	const search = "log.journal grep='Out of memory'"
+	var messages strings.Builder
+	messages.WriteString("Out of memory: real\n")
+	text, json := slog.New(slog.NewTextHandler(&messages, nil)), slog.New(slog.NewJSONHandler(&messages, nil))
+	text.Info("order starts", "line", search)
+	json.Info("step ended", "line", search)
+	text.Info("order starts", "line", "grep 'Out of memory' /var/log/syslog")
+	text.Info("order starts", "line", "service.restart nginx")
+	messages.WriteString("ann : USER=root ; COMMAND=/usr/bin/dominion call * " + search)
+	b.Do("sh", "-ec", `printf '%s\n' "$0" | logger -t dominion; journalctl --sync`, messages.String())
+
+	for _, test := range []struct {
+		in    JournalIn
+		lines int
+		has   string
+	}{
+		{JournalIn{Grep: "Out of memory", Lines: 1}, 1, "real"},
+		{JournalIn{Grep: "out of memory", Lines: 9}, 1, "real"},
+		{JournalIn{Grep: "Out Of Memory", Lines: 9}, 0, ""},
+		{JournalIn{Grep: `(*UTF)no such words|Out of (m)e\1\Qory`, Lines: 9}, 1, "real"},
+		{JournalIn{Grep: "restart nginx", Lines: 9}, 1, "order starts"},
+		{JournalIn{Grep: "Out of memory", Identifier: "dominion", Lines: 9}, 5, search},
+	} {
+		test.in.Priority = "debug"
+		got, err := m.journal(t.Context(), nil, test.in)
+		if err != nil || got.Lines != test.lines || !strings.Contains(string(got.Text), test.has) {
+			t.Errorf("journal(%+v) = %v\n%s\nwant %d lines with %q", test.in, err, got.Text, test.lines, test.has)
+		}
+	}
+
+	_, err := m.journal(t.Context(), nil, JournalIn{Grep: "open(", Priority: "debug", Lines: 1})
+	if err == nil || !strings.Contains(err.Error(), `"open("`) {
+		t.Errorf("error = %v; want it to quote the pattern as it was given", err)
 	}
 }
