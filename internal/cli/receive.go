@@ -9,16 +9,15 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"dominion/blob"
 	"dominion/internal/modules/copy"
+	"dominion/internal/modules/place"
 )
 
 // minResume is the size of the smallest file whose transfer can be resumed.
@@ -46,6 +45,8 @@ type receiver struct {
 	left   int64 // bytes of the frame still to come
 	at     int64
 	sum    hash.Hash
+
+	inheritances map[string]place.Inheritance // inheritances has those of the open folders, by their names.
 
 	folders map[string]*os.Root // They stay open until commitReady.
 	ready   []readyFile
@@ -203,7 +204,7 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 	}
 	name := r.name(f.Path)
 	if f.Type == blob.Dir {
-		r.skip(f.Path, r.makeDir(name, modeOf(f)))
+		r.skip(f.Path, r.makeDir(name, f))
 		return nil
 	}
 	r.frame, r.at, r.left, r.sum = f, f.Offset, f.Size-f.Offset, sha256.New()
@@ -215,33 +216,6 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 func (r *receiver) name(p string) string {
 	return path.Join(strings.TrimPrefix(r.path, "/"), p)
 }
-
-func (r *receiver) makeDir(name string, mode fs.FileMode) error {
-	if name == "." || name == "" {
-		return nil
-	}
-	if err := r.root.MkdirAll(name, 0o755); err != nil {
-		return err
-	}
-	return r.root.Chmod(name, mode|0o700)
-}
-
-// modeOf returns the frame's mode less the user's umask. A world-writable directory is made sticky, even
-// if the agent is too old to report that bit.
-func modeOf(f *copy.Frame) fs.FileMode {
-	mode := fs.FileMode(f.Mode) &^ umask
-	if f.Type == blob.Dir && (f.Sticky || mode&0o002 != 0) {
-		mode |= fs.ModeSticky
-	}
-	return mode
-}
-
-// umask is read before anything else runs, since reading it means setting it.
-var umask = func() fs.FileMode {
-	mask := syscall.Umask(0o077)
-	syscall.Umask(mask)
-	return fs.FileMode(mask)
-}()
 
 // partOf returns the temporary name of an incomplete file.
 func partOf(name string) string {

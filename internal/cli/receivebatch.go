@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/fileop"
+	"dominion/internal/modules/place"
 )
 
 // maxWaiting limits the files and folders that stay open to be synced together: those of one machine, and again those
@@ -34,17 +35,25 @@ func (r *receiver) openFolder(name string) (*os.Root, error) {
 	if err != nil {
 		return nil, err
 	}
+	inherited, err := place.ReadInheritance(folder)
+	if err != nil {
+		folder.Close()
+		return nil, err
+	}
+
 	if r.folders == nil {
+		r.inheritances = make(map[string]place.Inheritance)
 		r.folders = make(map[string]*os.Root)
 	}
 	r.folders[name] = folder
+	r.inheritances[name] = inherited
 	return folder, nil
 }
 
 // addReady sets the mode and time of the current file, and lets it wait for commitReady.
 func (r *receiver) addReady() error {
 	t := time.Unix(0, r.frame.Mtime)
-	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), r.folder.Chtimes(r.part, t, t)); err != nil {
+	if err := errors.Join(r.setAccess(), r.folder.Chtimes(r.part, t, t)); err != nil {
 		return err
 	}
 	r.ready, r.file = append(r.ready, readyFile{r.file, r.folder, r.part, r.frame.Path}), nil
@@ -77,6 +86,7 @@ func (r *receiver) commitReady() {
 		if r.file == nil || folder != r.folder {
 			folder.Close()
 			delete(r.folders, name)
+			delete(r.inheritances, name)
 		}
 	}
 }

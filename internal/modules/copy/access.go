@@ -18,8 +18,10 @@ import (
 // ModeOfSource is the PutIn.Mode that gives existing files and directories the manifest's modes.
 const ModeOfSource = "source"
 
-// setID masks the setuid and setgid bits.
-const setID = 0o6000
+const (
+	setID  = 0o6000 // setID masks the setuid and setgid bits.
+	setGID = 0o2000
+)
 
 // access is the mode and the owner of a file.
 type access struct {
@@ -61,6 +63,9 @@ func (a access) sameOwner(b access) bool { return a.uid == b.uid && a.gid == b.g
 // apply sets the owner, mode and mtime of an open file or directory. It skips chown and chmod if old
 // already matches.
 func (a access) apply(f *os.File, old access, mtime int64) error {
+	if a.uid < 0 && a.gid < 0 { // A needless chmod would clear setgid, unless we are root or in the group.
+		a.uid, a.gid = old.uid, old.gid
+	}
 	if !a.sameOwner(old) {
 		if err := f.Chown(a.uid, a.gid); err != nil {
 			return err
@@ -95,9 +100,11 @@ func (p *putter) lookUp() (err error) {
 // wanted decides the mode and owner of an entry. old is the existing file or directory, or
 // nil; replaced reports whether a new file takes its place.
 func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
-	a := access{mode: e.Mode &^ setID, uid: -1, gid: -1}
+	var a access
 	if old != nil {
 		a = accessOf(old)
+	} else {
+		a = inheritAccess(e, p.inheritance())
 	}
 	if e.Owner != nil {
 		known, ok := p.owners[*e.Owner]
@@ -118,12 +125,31 @@ func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
 		a.mode = p.ordered.mode
 	case e.Owner != nil:
 		a.mode = e.Mode
+	case p.in.Mode == ModeOfSource && e.Type == blob.Dir:
+		a.mode = e.Mode&^setID | a.mode&setGID // As after chmod(1), the directory goes on passing its group on.
 	case p.in.Mode == ModeOfSource:
 		a.mode = e.Mode &^ setID
 	case e.Type == blob.File && old != nil && (replaced || !a.sameOwner(accessOf(old))):
 		a.mode &^= setID // the kernel drops these bits on a write or a chown, too
 	}
 	return a
+}
+
+// inheritAccess returns the access of a new entry, if the order names none.
+func inheritAccess(e *blob.Entry, from place.Inheritance) access {
+	a := access{mode: e.Mode &^ setID &^ uint32(from.Denied), uid: -1, gid: -1}
+	if e.Type == blob.Dir && from.Setgid != 0 {
+		a.mode |= setGID
+	}
+	return a
+}
+
+// inheritance returns what the walk's current directory passes on.
+func (p *putter) inheritance() place.Inheritance {
+	if len(p.stack) == 0 {
+		return p.fromParent
+	}
+	return p.stack[len(p.stack)-1].inheritance
 }
 
 // wantedNow decides again when a file's bytes have arrived. Someone may have changed its mode or owner meanwhile.

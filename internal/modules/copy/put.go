@@ -33,6 +33,8 @@ type putter struct {
 
 	source *download.Source
 
+	fromParent place.Inheritance // fromParent is what the directory above top passes on.
+
 	top      string // in.Path, with links resolved
 	ordered  access // in.Mode, in.Owner and in.Group as numbers, where they are given
 	failed   failures
@@ -52,6 +54,8 @@ type level struct {
 	set     *access  // applied with the mtime after its last entry; nil: no change
 	pending *change  // recorded when set has been applied
 	failed  bool     // its entries are skipped
+
+	inheritance place.Inheritance // inheritance is what the directory passes on.
 }
 
 func put(ctx context.Context, env *module.Env, in PutIn) (PutOut, error) {
@@ -78,6 +82,9 @@ func (p *putter) put() (err error) {
 	}
 	defer at.Close()
 	p.top = at.Path()
+	if p.fromParent, err = place.ReadInheritance(at.Dir); err != nil {
+		return fmt.Errorf("read the default ACL for %s: %w", p.top, err)
+	}
 	if m.Entries[0].Type != blob.Dir && !p.in.DryRun {
 		download.RemoveLeftovers(at.Dir)
 	}
@@ -167,7 +174,7 @@ func (p *putter) missing(e *blob.Entry) error {
 	case blob.File:
 		return p.replace(nil, change{entry: e, content: true})
 	case blob.Dir:
-		p.stack = append(p.stack, &level{entry: e})
+		p.stack = append(p.stack, &level{entry: e, inheritance: p.inheritance()})
 	}
 	p.record(change{entry: e, to: p.wanted(e, nil, false)})
 	return nil
@@ -222,12 +229,18 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	if err != nil {
 		return err
 	}
-	l := &level{entry: e}
+	l := &level{entry: e, inheritance: p.inheritance()}
 	if l.root, err = at.Directory(); err != nil {
 		if old == nil { // The next copy would keep the mode of an existing directory.
 			_ = at.Dir.Remove(at.Base)
 		}
 		return err
+	}
+	if old != nil {
+		if l.inheritance, err = place.ReadInheritance(l.root); err != nil {
+			l.root.Close()
+			return fmt.Errorf("read the default ACL of %s: %w", p.pathOf(e), err)
+		}
 	}
 	if old != nil && !p.in.DryRun {
 		download.RemoveLeftovers(l.root)

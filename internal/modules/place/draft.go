@@ -28,7 +28,7 @@ type Draft struct {
 
 // As sets the metadata of a committed draft. A nil field keeps the value of the replaced file, whose
 // extended attributes (access control lists, labels, user attributes) are copied too. A new file defaults
-// to mode 0644 and the agent's user and group.
+// to the agent's user, and to mode 0644 within its directory's default ACL.
 type As struct {
 	Mode     *fs.FileMode // permissions, ModeSetuid, ModeSetgid, ModeSticky; nil never keeps setuid and setgid
 	UID, GID *int
@@ -192,24 +192,8 @@ func (p *Place) Sync() error {
 // setuid bit.
 func (d *Draft) setMetadata(as As) error {
 	p := d.place
-	mode, uid, gid := fs.FileMode(0o644), -1, -1
-	if !as.Fresh && !as.New {
-		old, info, err := p.File(os.O_RDONLY)
-		switch {
-		case err == nil:
-			defer old.Close()
-			st := info.Sys().(*syscall.Stat_t)
-			mode, uid, gid = info.Mode().Perm()|info.Mode()&fs.ModeSticky, int(st.Uid), int(st.Gid)
-		case !errors.Is(err, fs.ErrNotExist):
-			return err
-		}
-		if err := d.own(as, uid, gid); err != nil {
-			return err
-		}
-		if old != nil {
-			copyAttributes(old, d.File)
-		}
-	} else if err := d.own(as, uid, gid); err != nil {
+	mode, err := d.inheritAccess(as)
+	if err != nil {
 		return err
 	}
 	if as.Mode != nil {
@@ -224,6 +208,43 @@ func (d *Draft) setMetadata(as As) error {
 		}
 	}
 	return nil
+}
+
+// inheritAccess sets the draft's owner and attributes, and returns the mode that it gets unless as names one.
+func (d *Draft) inheritAccess(as As) (fs.FileMode, error) {
+	if as.Fresh || as.New {
+		return d.inheritFromDirectory(as)
+	}
+	old, info, err := d.place.File(os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) {
+		return d.inheritFromDirectory(as)
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer old.Close()
+
+	st := info.Sys().(*syscall.Stat_t)
+	if err := d.own(as, int(st.Uid), int(st.Gid)); err != nil {
+		return 0, err
+	}
+	copyAttributes(old, d.File)
+	if err := CopyACL(old, d.File); err != nil {
+		return 0, d.place.fault("keep the ACL of", err)
+	}
+	return info.Mode() & (fs.ModePerm | fs.ModeSticky), nil
+}
+
+// inheritFromDirectory is inheritAccess for a new file. The kernel has given it the directory's group and ACL.
+func (d *Draft) inheritFromDirectory(as As) (fs.FileMode, error) {
+	if err := d.own(as, -1, -1); err != nil || as.Mode != nil {
+		return 0, err
+	}
+	inherited, err := ReadInheritance(d.place.Dir)
+	if err != nil {
+		return 0, d.place.fault("read the default ACL for", err)
+	}
+	return 0o644 &^ inherited.Denied, nil
 }
 
 func (d *Draft) own(as As, uid, gid int) error {

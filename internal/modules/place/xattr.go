@@ -12,7 +12,7 @@ const maxAttributes = 64 << 10
 
 // copyAttributes copies extended attributes and ignores errors, because the file system or the user's
 // rights may not allow them. It skips capabilities, which the kernel drops on a write, and signatures,
-// which would not match the new content.
+// which would not match the new content. The ACL must not be lost, so it is left to CopyACL.
 func copyAttributes(from, to *os.File) {
 	if n, err := unix.Flistxattr(int(from.Fd()), nil); n == 0 || err != nil { // Most files have none.
 		return
@@ -25,7 +25,7 @@ func copyAttributes(from, to *os.File) {
 	value := make([]byte, maxAttributes)
 	for name := range strings.SplitSeq(string(names[:n]), "\x00") {
 		switch name {
-		case "", "security.capability", "security.ima", "security.evm":
+		case "", accessACL, "security.capability", "security.ima", "security.evm":
 			continue
 		}
 		if n, err := unix.Fgetxattr(int(from.Fd()), name, value); err == nil {
