@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -170,6 +171,14 @@ func (d *Dir) WriteFile(name string, data []byte) error {
 		}
 		dir = path.Dir(dir)
 	}
+}
+
+// UpdateFile is WriteFile, unless the file has that content already. In that case it works on a full disk.
+func (d *Dir) UpdateFile(name string, data []byte) error {
+	if old, err := d.ReadFile(name); err == nil && bytes.Equal(old, data) {
+		return nil
+	}
+	return d.WriteFile(name, data)
 }
 
 // ReplaceFile is WriteFile without syncing the directory, which must exist. After a power cut the file is

@@ -5,9 +5,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"dominion/internal/diskfree"
@@ -20,11 +20,42 @@ const (
 	reservePiece  = 64 << 10
 )
 
-type urgentKey struct{}
+// urgency says how much of the reserve a write may use.
+type urgency int
+
+const (
+	ordinary  urgency = iota // An ordinary write uses none.
+	important                // An important write leaves half, for urgent ones.
+	urgent                   // An urgent write leaves an eighth, for the next start.
+)
+
+// bytesToLeave returns how much of a reserve of this size a write must leave.
+func (u urgency) bytesToLeave(size int64) int64 {
+	switch u {
+	case urgent:
+		return size / 8
+	case important:
+		return size / 2
+	}
+	return math.MaxInt64
+}
+
+type urgencyKey struct{}
+
+func urgencyOf(ctx context.Context) urgency {
+	u, _ := ctx.Value(urgencyKey{}).(urgency)
+	return u
+}
+
+// Important is like Urgent, for everyday writes that can also stop something, such as a change of a group. A script
+// may repeat them without end, so they get only half of the reserve. An urgent context stays urgent.
+func Important(ctx context.Context) context.Context {
+	return context.WithValue(ctx, urgencyKey{}, max(important, urgencyOf(ctx)))
+}
 
 // Urgent returns a context for writes that stop something. They may use the reserve (see Options.Reserve), and they
 // succeed while the audit log has a problem (see AppendOwed).
-func Urgent(ctx context.Context) context.Context { return context.WithValue(ctx, urgentKey{}, true) }
+func Urgent(ctx context.Context) context.Context { return context.WithValue(ctx, urgencyKey{}, urgent) }
 
 // reservePath returns the file of the reserve; empty: there is none.
 func (w *writer) reservePath() string {
@@ -56,6 +87,9 @@ func MakeRoomToStart(place string) bool {
 	return os.Truncate(path, info.Size()-min(startRoom-free, info.Size()/2)) == nil
 }
 
+// reserveSize returns the size of the full reserve on a disk of so many bytes.
+func (w *writer) reserveSize(disk int64) int64 { return min(w.db.opt.Reserve, disk/16) }
+
 // fillReserve refills the reserve if twice its size is free on the disk.
 func (w *writer) fillReserve() {
 	path := w.reservePath()
@@ -63,7 +97,7 @@ func (w *writer) fillReserve() {
 		return
 	}
 	free, total, ok := diskfree.Of(filepath.Dir(path))
-	size := min(w.db.opt.Reserve, total/16)
+	size := w.reserveSize(total)
 	if !ok || free < 2*size {
 		return
 	}
@@ -86,25 +120,30 @@ func allocate(path string, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// spendReserve frees a piece of the reserve, and reports whether there was one.
-func (w *writer) spendReserve() bool {
+// retryUrgent frees a piece of the reserve for a group that hit a full disk. It retries the writes that may use that
+// piece, and refuses the others. It reports whether it did so.
+func (w *writer) retryUrgent(ctx context.Context, ops []*op, full error) bool {
 	path := w.reservePath()
 	info, err := os.Stat(path)
-	if err != nil || info.Size() == 0 {
+	if err != nil {
 		return false
 	}
-	w.reserved = false
-	return os.Truncate(path, max(info.Size()-reservePiece, 0)) == nil
-}
+	_, total, _ := diskfree.Of(filepath.Dir(path)) // If the size is unknown, nothing is held back.
 
-// retryUrgent retries the urgent writes of a group that hit a full disk, and refuses the others. It
-// reports whether it did so.
-func (w *writer) retryUrgent(ctx context.Context, ops []*op, err error) bool {
-	urgent := slices.DeleteFunc(slices.Clone(ops), func(o *op) bool { return !o.urgent })
-	if len(urgent) == 0 || !w.spendReserve() {
+	var retried, refused []*op
+	for _, o := range ops {
+		if info.Size() > o.urgency.bytesToLeave(w.reserveSize(total)) {
+			retried = append(retried, o)
+		} else {
+			refused = append(refused, o)
+		}
+	}
+	if len(retried) == 0 || os.Truncate(path, max(info.Size()-reservePiece, 0)) != nil {
 		return false
 	}
-	refuse(slices.DeleteFunc(slices.Clone(ops), func(o *op) bool { return o.urgent }), w.failed(ctx, err))
-	w.carryOut(ctx, urgent)
+
+	w.reserved = false
+	refuse(refused, w.failed(ctx, full))
+	w.carryOut(ctx, retried)
 	return true
 }

@@ -22,7 +22,7 @@ type op struct {
 	fn      func(*Tx) error
 	claimed atomic.Bool // by the writer, or by a caller that gave up
 	recover bool        // may append although the log has a problem
-	urgent  bool        // see Urgent
+	urgency urgency     // see Urgent and Important
 	lost    int         // how often the connection was lost during this op
 	err     error
 	done    chan struct{}
@@ -36,7 +36,7 @@ type op struct {
 // goroutine, so it must wait for nothing but its Tx, and must not keep the Tx. A retried transaction runs
 // fn again, so the side effects of fn must not depend on those of an earlier run.
 func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
-	return db.update(ctx, &op{fn: fn, urgent: ctx.Value(urgentKey{}) != nil, done: make(chan struct{})})
+	return db.update(ctx, &op{fn: fn, urgency: urgencyOf(ctx), done: make(chan struct{})})
 }
 
 func (db *DB) update(ctx context.Context, o *op) error {
@@ -288,7 +288,7 @@ func (w *writer) transact(ctx context.Context, ops []*op, again bool) (*Tx, []by
 	}
 	tx := w.newTx()
 	for _, o := range ops {
-		tx.refused, tx.mayOwe = damaged, o.urgent
+		tx.refused, tx.mayOwe = damaged, o.urgency != ordinary
 		if o.recover {
 			tx.refused = ""
 		}

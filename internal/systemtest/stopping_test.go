@@ -80,6 +80,34 @@ func TestFleetStoppingOnFullDisk(t *testing.T) {
 	s.root.do("audit verify")
 }
 
+// Another program takes all space that becomes free, while a script goes on setting groups.
+func TestFleetEverydayChangesLeaveReserveForRevoking(t *testing.T) {
+	t.Parallel()
+	s, disk := onSmallDisk(t, "")
+	s.login("bob")
+	timed := s.orderTonight(s.root, "m01")
+	fills := 0
+	fill := func() {
+		fills++
+		fillDisk(t, filepath.Join(disk, fmt.Sprint("fill", fills)))
+	}
+
+	s.until("group set is refused", func() bool {
+		fill()
+		return strings.Contains(s.root.run("group", "set", fmt.Sprint("g", fills), "m01").err.String(), "is full")
+	})
+	fill()
+	s.root.do("operator remove bob")
+
+	s.overlord.kill()
+	fill()
+	s.up()
+	s.await(1)
+	fill()
+	s.root.do("job cancel " + timed)
+	s.awaitDrop("m01", timed)
+}
+
 func TestFleetRemovingNeedsNoEarlierStep(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)

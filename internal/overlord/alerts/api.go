@@ -198,7 +198,7 @@ func (s *Service) RemoveDestination(ctx context.Context, r *connect.Request[apip
 	if out.File != "" {
 		out = stored.Hook.Describe(name, "")
 	}
-	err = s.db().Update(store.Urgent(ctx), func(tx *store.Tx) error {
+	err = s.db().Update(store.Important(ctx), func(tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{
 			Actor: c.Actor(), Action: policy.AlertsSet.Name, Subject: name,
 			Detail: truncate.Marked("removed "+out.Does, 1000),

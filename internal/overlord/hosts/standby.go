@@ -168,7 +168,7 @@ func (r *standbyServer) open() {
 	r.over.Go(func() error { r.closeExpiring(ctx); return nil })
 	r.hs.Background.Go(func() { _ = split.Run(ctx) }) // returns when the last session that began here has ended
 	r.over.Go(func() error { _ = api.Serve(split.HTTP()); return nil })
-	if err := r.hs.Dir.WriteFile(statedir.Address, []byte(r.port.Addr().String()+"\n")); err != nil {
+	if err := r.hs.Dir.UpdateFile(statedir.Address, []byte(r.port.Addr().String()+"\n")); err != nil {
 		r.hs.Log.Warn("standing by without publishing the address", "error", err)
 	}
 	if sock, err := r.hs.ListenSocket(); err == nil {

@@ -64,7 +64,7 @@ func (s *Service) SetLabels(
 		return nil, err
 	}
 	// Changing a label is a way to stop work, so it may use the store's reserve.
-	changed, err := s.Storage.ChangeLabels(store.Urgent(ctx), c.Actor(), changes, r.Msg.DryRun)
+	changed, err := s.Storage.ChangeLabels(store.Important(ctx), c.Actor(), changes, r.Msg.DryRun)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func (ns *Service) ListenLegacy() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for the old protocol of nodes: %w", err)
 	}
-	if err := ns.Dir.WriteFile(fileLegacyAddress, []byte(ln.Addr().String()+"\n")); err != nil {
+	if err := ns.Dir.UpdateFile(fileLegacyAddress, []byte(ln.Addr().String()+"\n")); err != nil {
 		ln.Close()
 		return nil, err
 	}

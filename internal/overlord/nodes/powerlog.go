@@ -115,7 +115,7 @@ func (l powerLog) record(ctx context.Context, results []provision.PowerResult) {
 			l.ns.Log.Error("a power cycle may have left a machine off", "node", r.Node, "error", r.Err)
 		}
 		if r.LeftOff || r.Begun { // A mark that stayed would raise a false event at the next start.
-			ctx = store.Urgent(ctx)
+			ctx = store.Important(ctx)
 		}
 		if !needed && r.State == bmc.On {
 			mark, _ := readPowerMark(ctx, l.ns.db(), r.Node) // After an error the event stays open.

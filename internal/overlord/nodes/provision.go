@@ -159,7 +159,7 @@ func (ns *Service) ListenBoot(main net.Listener) (net.Listener, error) {
 		ln.Close()
 		return nil, err
 	}
-	if err := ns.Dir.WriteFile(fileBootAddress, []byte(ns.prov.boot+"\n")); err != nil {
+	if err := ns.Dir.UpdateFile(fileBootAddress, []byte(ns.prov.boot+"\n")); err != nil {
 		ln.Close()
 		return nil, err
 	}

@@ -93,7 +93,7 @@ func (k *Storage) loadMaintenance(ctx context.Context) error {
 func (k *Storage) BeginMaintenance(ctx context.Context, actor string, machines []string, p maintenance.Period) error {
 	k.maintenance.changing.Lock()
 	defer k.maintenance.changing.Unlock()
-	ctx = store.Urgent(context.WithoutCancel(ctx)) // It stops work, and the cache must learn the outcome.
+	ctx = store.Important(context.WithoutCancel(ctx)) // It stops work, and the cache must learn the outcome.
 	next := maps.Clone(k.Maintenance().periods)
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		for _, name := range machines {
@@ -121,7 +121,7 @@ func (k *Storage) EndMaintenance(
 	if len(machines) == 0 {
 		return nil
 	}
-	ctx = store.Urgent(context.WithoutCancel(ctx))
+	ctx = store.Important(context.WithoutCancel(ctx))
 	next := maps.Clone(now.periods)
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		for _, name := range machines {

@@ -101,7 +101,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	if err != nil {
 		return nil, err
 	}
-	ctx = store.Urgent(ctx) // Narrowing a group is a way to stop work.
+	ctx = store.Important(ctx) // Narrowing a group is a way to stop work.
 	var members []string
 	switch m := r.Msg; {
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
@@ -128,7 +128,7 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *connect.Request[apipb.De
 	if err != nil {
 		return nil, err
 	}
-	if err := tr.Storage.DeleteGroup(store.Urgent(ctx), c, r.Msg.Name); err != nil {
+	if err := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Msg.Name); err != nil {
 		return nil, err
 	}
 	tr.OnGroupChange()
