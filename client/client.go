@@ -14,6 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/mistake"
 	"dominion/internal/pki"
 	"dominion/internal/roster"
 	"dominion/module"
@@ -309,6 +310,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 // startJob has an order confirmed, signed and approved, and sends it.
 func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, raw []byte, r Resolved) (*Job, error) {
 	c.reportTimedMistakes(ctx, schema.Name, raw)
+	mistake.Report(ctx, findUncheckedRestart(schema.Name, raw)...)
 	if err := c.conn.refuseMistakes(ctx, schema, raw); err != nil {
 		return nil, err
 	}

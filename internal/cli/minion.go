@@ -149,6 +149,7 @@ func (a *App) runMinion(ctx context.Context, cfg minion.Config, reread func() (m
 		}
 		return again, err
 	}
+	cfg.Load = reread
 	cfg.Status = func(text string) { setup.Notify(a.Getenv("NOTIFY_SOCKET"), text) }
 	var background sync.WaitGroup
 	defer background.Wait()

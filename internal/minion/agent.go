@@ -126,6 +126,7 @@ type Agent struct {
 	stage     *download.Stage                           // stage is nil if no download can be resumed.
 	ownChain  func(overlord string) []*x509.Certificate // may be nil
 	feedNamed sync.Map                                  // It is the set of overlords that this process has told the id of its feed.
+	changed   chan struct{}                             // changed has room for one signal that files may have changed.
 	features  []string
 	former    string // its name before ResetIdentity
 

@@ -65,6 +65,8 @@ type daemon struct {
 	moved   chan struct{} // It has room for one signal that the addresses have changed.
 	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
 
+	nextSettings atomic.Pointer[settings] // nextSettings are the last valid ones that checkNextStart has read.
+
 	upgrader  upgrader
 	mayRename bool // A command that only enrols refuses another name instead.
 
@@ -241,6 +243,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	d.agent.verifier.roster.changed, d.agent.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)
 	d.checkRosterPin()
 	d.agent.stage = download.NewStage(filepath.Join(d.cfg.state, dirIncoming))
+	d.agent.changed = make(chan struct{}, 1)
 	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
 	if d.spool != nil {
@@ -284,6 +287,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	if err != nil {
 		return err
 	}
+	ctx = d.withStartChecker(ctx)
 	// Sessions and calls outlive ctx, until the running calls have finished.
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(errStop)
@@ -321,6 +325,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	g.Go(func() error { d.reportMaintenance(accept); return nil })
 	g.Go(func() error { d.agent.timetable.run(accept); return nil })
 	g.Go(func() error { d.watchRules(accept); return nil })
+	g.Go(func() error { d.watchNextStart(accept); return nil })
 	g.Go(func() error { d.reloads(accept, reload); return nil })
 	g.Go(func() error {
 		<-accept.Done()

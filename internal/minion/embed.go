@@ -102,6 +102,7 @@ func (m *Embedded) Close() error { return m.d.close() }
 // running ones.
 func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 	d := m.d
+	ctx = d.withStartChecker(ctx)
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(errStop)
 	g, accept := errgroup.WithContext(ctx)

@@ -6,6 +6,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
+	"dominion/module"
 )
 
 // work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
@@ -31,6 +33,9 @@ func (a *Agent) work(ctx context.Context, w *work) {
 		a.label(w)
 		if r = a.perform(ctx, w); r != nil {
 			endChange() // A script may ask the overlord as soon as it has the answer.
+		}
+		if w.verdict.method.Effect() != module.Read {
+			await.Notify(a.changed)
 		}
 	}
 	if r == nil { // the call ends after a restart of the agent

@@ -36,6 +36,7 @@ func (d *daemon) openFace() error {
 	opt := funcd.Options{
 		Machine: d.cfg.name, Version: d.cfg.version, Table: d.agent.verifier.table, Modules: oldmodules.All(d.fleet), ACL: d.acl, Admit: d.agent.admitAny,
 		Record: funcRecorder{d.agent}, Facts: d.agent.funcFacts, Running: d.cfg.running, Now: d.cfg.now, Log: d.log,
+		CallContext: d.withStartChecker,
 	}
 	if d.cfg.funcOverride {
 		opt.Override = d.agent.isOverlord

@@ -44,6 +44,9 @@ func (d *daemon) reload(s os.Signal) reload.Outcome {
 	if reload.IsWithoutPolicy(s) {
 		return reload.Outcome{Refused: []string{"--without-policy is for an overlord; on a machine, remove the file and restart the agent"}}
 	}
+	if d.spool.IsOpen(EventStart) {
+		await.Notify(d.agent.changed)
+	}
 	out := d.reloadPolicy()
 	d.reportFile(EventPolicy, event.Critical, out.Refused)
 	conf := d.reloadConfig()

@@ -186,7 +186,7 @@ func runOnce(ctx context.Context, config *settings.Config, rl *reloads, log *slo
 		legacy, err = o.nodes.ListenLegacy()
 	}
 	if err == nil {
-		err = o.Dir.WriteFile(statedir.Address, []byte(ln.Addr().String()+"\n"))
+		err = o.Dir.UpdateFile(statedir.Address, []byte(ln.Addr().String()+"\n"))
 	}
 	if err != nil {
 		closeAll(ln, sock, boot, legacy)
@@ -227,7 +227,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	g.Go(func() error { o.recovery.WitnessCancellations(life); return nil })
 	o.startPolling(gctx, g)
 	if o.Parent != nil {
-		g.Go(func() error { return o.Parent.Agent.Run(gctx, time.Duration(o.Config.Grace)) })
+		g.Go(func() error { return o.Parent.Agent.Run(o.withStartChecker(gctx), time.Duration(o.Config.Grace)) })
 		g.Go(func() error { return o.tree.KeepRenewed(gctx) })
 		g.Go(func() error { o.tree.KeepEnrolled(gctx); return nil })
 	}

@@ -4,6 +4,7 @@ package systemtest_test
 
 import (
 	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -23,6 +24,7 @@ func TestFleetOwnUnit(t *testing.T) {
 			t.Fatal(err)
 		}
 		start := "ExecStart=/srv/dominion " + role + " --state /var/lib/" + name + " --name " + name + " --pin " + s.pin + " " + flags
+		start += " --config /srv/" + name + ".yaml"
 		return regexp.MustCompile(`ExecStart=.*`).ReplaceAllLiteralString(string(text), start)
 	}
 	b := box.New(t, map[string]string{
@@ -32,7 +34,7 @@ func TestFleetOwnUnit(t *testing.T) {
 	_, token := s.token("mid.sub", "--role", "overlord", "--name", "mid")
 	b.Copy(binary, "dominion")
 	b.Copy(token, "token")
-	b.Do("sh", "-ec", "chmod 600 /srv/token; systemctl start m01 mid")
+	b.Do("sh", "-ec", "chmod 600 /srv/token; touch /srv/m01.yaml /srv/mid.yaml; systemctl start m01 mid")
 	s.await(2)
 	sleeping := func(seconds, want string) {
 		t.Helper()
@@ -49,6 +51,7 @@ func TestFleetOwnUnit(t *testing.T) {
 	cancelled.signal(syscall.SIGINT)
 	sleeping("7772", "0")
 
+	wantNoRestartIntoBrokenFile(s, b)
 	for _, name := range []string{"m01", "mid"} {
 		before := b.Do("systemctl", "show", "-p", "InvocationID", name)
 		s.root.run("call", name, "service.restart", name).exits(0).prints("changed: true", "active: active")
@@ -70,4 +73,41 @@ func TestFleetOwnUnit(t *testing.T) {
 	sleeping("7774", "2")
 	b.Do("systemctl", "stop", "dominion-*.scope")
 	sleeping("7771", "0")
+}
+
+// wantNoRestartIntoBrokenFile breaks the configurations of m01 and mid, tries each way to restart, and fixes them.
+func wantNoRestartIntoBrokenFile(s *site, b *box.Box) {
+	const problem = "would not come back after a restart"
+	before := b.Do("systemctl", "show", "-p", "InvocationID", "m01", "mid")
+	appended := s.root.do("call m01 file.append /srv/m01.yaml", "content=module_push: true")
+	copied := s.root.do("copy", s.write("typo.yaml", "module_push: true"), "mid:/srv/mid.yaml")
+
+	for _, line := range []string{
+		"call m01 service.restart m01 --dry-run",
+		"call m01 service.restart m01",
+		"call mid service.restart mid",
+		"call m01 reboot.now --dry-run",
+		"run m01 -- systemctl try-restart m01",
+	} {
+		s.root.run(strings.Fields(line)...).exits(3).tells(problem, "module_push")
+	}
+	steps := s.write("restart.yaml", "- {call: service.restart, with: {name: m01}}")
+	s.root.run("steps", steps, "m01").exits(3).prints(problem, "module_push")
+	s.root.do("func m01 call service restart m01").prints(": 1")
+	appended.prints(problem, "module_push")
+	copied.prints(problem, "module_push")
+	s.root.sees("status", "the agent of m01 "+problem)
+	s.root.do("call m01 file.write /srv/other content=x").lacks(problem)
+	s.root.do("run m01 --shell -- false && echo >minion.yaml && systemctl restart dominion-minion; true").
+		tells("likely mistake")
+
+	// After a package upgrade, the installed program decides.
+	b.Do("sh", "-ec", "cp /srv/dominion /srv/next; mv /srv/next /srv/dominion")
+	s.root.run("call", "m01", "service.restart", "m01").exits(3).tells("the installed program refuses")
+	if b.Do("systemctl", "show", "-p", "InvocationID", "m01", "mid") != before {
+		s.t.Error("a unit has restarted")
+	}
+
+	s.root.do("run m01 -- truncate -s0 /srv/m01.yaml /srv/mid.yaml")
+	s.until("the event closes", func() bool { return !strings.Contains(s.root.do("status").out.String(), problem) })
 }

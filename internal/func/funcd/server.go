@@ -56,6 +56,8 @@ type Options struct {
 	Record recorder
 	// Facts returns the machine's facts; nil: there are none.
 	Facts func() []Fact
+	// CallContext adds values to the context of all calls. It may be nil.
+	CallContext func(context.Context) context.Context
 	// Running bounds the calls that run at a time; zero: 64.
 	Running int
 	Now     func() time.Time // nil: time.Now
@@ -102,6 +104,9 @@ func New(opt Options) (*Server, error) {
 	s.slots = make(chan struct{}, opt.Running)
 	s.jobs.now = s.opt.now
 	s.life, s.end = context.WithCancel(context.Background())
+	if opt.CallContext != nil {
+		s.life = opt.CallContext(s.life)
+	}
 	var err error
 	if s.catalogue, err = newCatalogue(append([]Module{s.jobsModule()}, opt.Modules...), opt.Table, opt.Version); err != nil {
 		return nil, fmt.Errorf("make the Func interface: %w", err)

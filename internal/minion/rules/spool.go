@@ -176,3 +176,6 @@ func (s *Spool) Report(name string, level event.Level, text string) {
 		s.Raise(event.Event{Name: name, Level: level, Text: truncate.Line(text, event.MaxText), Time: now, Since: now})
 	}
 }
+
+// IsOpen reports whether the last event of a name was a problem.
+func (s *Spool) IsOpen(name string) bool { return s.level(name) != event.OK }

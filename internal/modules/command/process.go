@@ -7,6 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/login"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/process"
 	"dominion/module"
 )
@@ -19,6 +20,9 @@ type runner struct{ process.Runner }
 func (t runner) run(ctx context.Context, env *module.Env, argv []string, opt Options) (Result, error) {
 	if err := context.Cause(ctx); err != nil { // before any slow lookup
 		return Result{}, process.NotStarted(err)
+	}
+	if err := nextstart.RefuseCommand(ctx, argv); err != nil {
+		return Result{}, err
 	}
 	c, err := prepare(ctx, env, argv, opt)
 	if err != nil {

@@ -8,6 +8,7 @@
 package copy
 
 import (
+	"dominion/internal/modules/nextstart"
 	"dominion/module"
 )
 
@@ -22,7 +23,8 @@ var Module = module.Module{
 	Name: "copy",
 	Doc:  "Copies files and directories of any size to and from a machine. dominion copy and dominion fetch use it.",
 	Methods: []module.Method{
-		module.Func("put", "Writes the files of a manifest that the overlord has.", module.Change, put, module.MethodOptions{Timeout: -1}),
+		module.Func("put", "Writes the files of a manifest that the overlord has.", module.Change,
+			nextstart.WithWarning(put), module.MethodOptions{Timeout: -1}),
 		module.Func("get", "Sends a file, or the files of a directory, as live output.", module.Read, get, module.MethodOptions{Timeout: -1}),
 	},
 }
@@ -55,6 +57,7 @@ type PutOut struct {
 	Diff        string   `json:"diff,omitempty" doc:"unified diff of text files up to 4 MiB; with dry_run or diff only"`
 	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
 	Failed      []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
+	nextstart.Notice
 }
 
 // Progress is one line of live output of put.

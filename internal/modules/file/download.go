@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/place"
 	"dominion/module"
 )
@@ -31,6 +32,7 @@ type Downloaded struct {
 	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
 	Size    int64  `json:"size" doc:"the file's new size in bytes"`
 	SHA256  string `json:"sha256" doc:"digest of the new content, in hexadecimal"`
+	nextstart.Notice
 }
 
 // downloadTime is enough for a file of the default limit at 5 Mbit/s.

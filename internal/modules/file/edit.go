@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"dominion/call"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/place"
 	"dominion/internal/modules/textdiff"
 	"dominion/module"
@@ -26,6 +27,7 @@ type Result struct {
 	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; missing for append with in_place"`
 	Diff    string `json:"diff,omitempty" doc:"unified diff of a text up to 4 MiB; with dry_run or diff only"`
 	DiffCut uint64 `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
+	nextstart.Notice
 }
 
 // Show is the input of methods that can show what they change.

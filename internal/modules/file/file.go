@@ -16,6 +16,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/names"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/place"
 	"dominion/module"
 )
@@ -37,15 +38,23 @@ var Module = module.Module{
 		module.Func("list", "Lists a directory.", module.Read, list, module.MethodOptions{}),
 		module.Func("checksum", "Returns the digest of a regular file.", module.Read, checksum, module.MethodOptions{}),
 		module.Func("read", "Reads a regular file, or a part of it.", module.Read, read, module.MethodOptions{}),
-		module.Func("write", "Writes a file atomically.", module.Change, write, module.MethodOptions{}),
-		module.Func("download", "Downloads a file and writes it atomically. It uses the proxies of the agent's environment (https_proxy, http_proxy, no_proxy).", module.Change, internet.download, downloadTime),
-		module.Func("append", "Appends to a file.", module.Change, appendTo, module.MethodOptions{}),
-		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change, block, module.MethodOptions{}),
-		module.Func("remove", "Removes a file or a directory.", module.Destroy, remove, module.MethodOptions{}),
-		module.Func("mkdir", "Creates a directory.", module.Change, mkdir, module.MethodOptions{}),
-		module.Func("chmod", "Sets the mode of a file or directory.", module.Change, chmod, module.MethodOptions{}),
+		module.Func("write", "Writes a file atomically.", module.Change,
+			nextstart.WithWarning(write), module.MethodOptions{}),
+		module.Func("download", "Downloads a file and writes it atomically. It uses the proxies of the agent's environment (https_proxy, http_proxy, no_proxy).", module.Change,
+			nextstart.WithWarning(internet.download), downloadTime),
+		module.Func("append", "Appends to a file.", module.Change,
+			nextstart.WithWarning(appendTo), module.MethodOptions{}),
+		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change,
+			nextstart.WithWarning(block), module.MethodOptions{}),
+		module.Func("remove", "Removes a file or a directory.", module.Destroy,
+			nextstart.WithWarning(remove), module.MethodOptions{}),
+		module.Func("mkdir", "Creates a directory.", module.Change,
+			nextstart.WithWarning(mkdir), module.MethodOptions{}),
+		module.Func("chmod", "Sets the mode of a file or directory.", module.Change,
+			nextstart.WithWarning(chmod), module.MethodOptions{}),
 		module.Func("chown", "Sets owner and group of a file or directory.", module.Change, chown, module.MethodOptions{}),
-		module.Func("link", "Creates a symbolic or hard link.", module.Change, link, module.MethodOptions{}),
+		module.Func("link", "Creates a symbolic or hard link.", module.Change,
+			nextstart.WithWarning(link), module.MethodOptions{}),
 	},
 }
 

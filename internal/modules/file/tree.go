@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/fileop"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/place"
 	"dominion/module"
 )
@@ -31,6 +32,7 @@ type removeIn struct {
 type Removed struct {
 	Changed bool `json:"changed" doc:"whether anything was removed, or would be"`
 	Removed int  `json:"removed" doc:"number of entries that were removed, or would be"`
+	nextstart.Notice
 }
 
 func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
@@ -186,6 +188,7 @@ type mkdirIn struct {
 // Made is the answer of mkdir, chmod, chown and link.
 type Made struct {
 	Changed bool `json:"changed" doc:"whether anything was changed, or would be"`
+	nextstart.Notice
 }
 
 func mkdir(ctx context.Context, env *module.Env, in mkdirIn) (Made, error) {
@@ -270,7 +273,11 @@ func finishDirectory(p *place.Place, d resolvedAccess) error {
 		return call.Errorf(call.Conflict, "make %s: somebody put something else there at the same time", p.Path())
 	}
 	if d.mode == nil {
-		d.mode = new(0o755 | info.Mode()&fs.ModeSetgid)
+		inherited, err := place.ReadInheritance(p.Dir)
+		if err != nil {
+			return fmt.Errorf("make %s: %w", p.Path(), err)
+		}
+		d.mode = new(0o755&^inherited.Denied | inherited.Setgid)
 	}
 	if err := d.apply(f); err != nil {
 		return fmt.Errorf("make %s: %w", p.Path(), err)

@@ -24,6 +24,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/bus"
+	"dominion/internal/modules/nextstart"
 	"dominion/module"
 )
 
@@ -100,6 +101,9 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 		if out.Changed, out.For, err = m.wanted(ctx, env); err != nil || !out.Changed {
 			return Planned{}, err
 		}
+	}
+	if err := nextstart.Refuse(ctx); err != nil {
+		return Planned{}, err
 	}
 	l, err := m.dial(ctx)
 	if err != nil {

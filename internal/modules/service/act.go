@@ -9,6 +9,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"dominion/call"
+	"dominion/internal/modules/nextstart"
 	"dominion/module"
 )
 
@@ -42,9 +43,16 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	if err := u.allows(a, in.DryRun); err != nil {
 		return Acted{}, err
 	}
+	restartsAgent := a.method == restart.method && u.runsAgent(ctx)
+	if restartsAgent {
+		if err := nextstart.Refuse(ctx); err != nil {
+			return Acted{}, err
+		}
+	}
+
 	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
 	if out.Changed && !in.DryRun {
-		later := a.method == restart.method && u.runsAgent(ctx) && u.leaveNote(env)
+		later := restartsAgent && u.leaveNote(env)
 		if err = u.act(ctx, a); err != nil {
 			out.Changed = false // unless the state has changed; see below
 		} else if later {

@@ -15,6 +15,7 @@ var Module = module.Module{
 	Doc: "Manages systemd units. A name without a suffix means a service: sshd is sshd.service. A method waits until systemd has finished. If the call times out first, systemd continues. " +
 		"If unit files, drop-ins or fstab have changed, start, restart, reload and enable run daemon-reload first. " +
 		"The new agent answers a restart of the agent's own unit. A stop of that unit is answered when systemd has begun it. " +
+		"That restart is refused, also in a dry run, if the agent could not start with its files. " +
 		"A machine without systemd returns an error.",
 	Methods: []module.Method{
 		module.Func("status", "Shows the state of one unit.", module.Read, here.status, module.MethodOptions{}),

@@ -50,16 +50,23 @@ type policyState struct {
 	foreign bool         // The store's last policy was not this host's, and root has not reloaded since.
 }
 
-func (ac *Control) policyPath() string {
-	return cmp.Or(ac.Config.Policy, filepath.Join(ac.Dir.Path(), statedir.Policy))
+func (ac *Control) policyPath() string { return FindPolicy(ac.Config.Policy, ac.Dir.Path()) }
+
+func (ac *Control) readPolicy() (*policy.Policy, error) {
+	return ReadPolicy(ac.Config.Policy, ac.Dir.Path())
 }
 
-// readPolicy returns nil if the default file does not exist.
-func (ac *Control) readPolicy() (*policy.Policy, error) {
-	p, err := minion.LoadPolicy(ac.policyPath())
-	if p == nil && err == nil && ac.Config.Policy != "" {
+// FindPolicy returns the configured path, or else that of the default file in the state directory.
+func FindPolicy(configured, state string) string {
+	return cmp.Or(configured, filepath.Join(state, statedir.Policy))
+}
+
+// ReadPolicy reads the file of FindPolicy. It returns nil if that is the default file, and does not exist.
+func ReadPolicy(configured, state string) (*policy.Policy, error) {
+	p, err := minion.LoadPolicy(FindPolicy(configured, state))
+	if p == nil && err == nil && configured != "" {
 		err = fmt.Errorf("policy %s: there is no such file; to run without one, remove policy: from the configuration",
-			ac.policyPath())
+			configured)
 	}
 	return p, err
 }

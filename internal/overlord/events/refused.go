@@ -22,11 +22,18 @@ const (
 // them has an open event already, so these notices are only for status.
 func (ek *Keeper) NoticesFromBelow(ctx context.Context) (out []*apipb.Notice) {
 	for _, kind := range []struct {
-		subject, what string
-		events        []string
+		subject, format string
+		events          []string
 	}{
-		{"policy", "policy", []string{minion.EventPolicy, noticePrefix + "policy", noticePrefix + SubjectAgent}},
-		{SubjectConfig, "configuration", []string{minion.EventConfig, noticePrefix + SubjectConfig}},
+		{
+			"policy", "the policy file of %s is not in force there",
+			[]string{minion.EventPolicy, noticePrefix + "policy", noticePrefix + SubjectAgent},
+		},
+		{
+			SubjectConfig, "the configuration file of %s is not in force there",
+			[]string{minion.EventConfig, noticePrefix + SubjectConfig},
+		},
+		{SubjectConfig, "the agent of %s would not come back after a restart", []string{minion.EventStart}},
 	} {
 		var machines []string
 		for _, name := range kind.events {
@@ -41,8 +48,8 @@ func (ek *Keeper) NoticesFromBelow(ctx context.Context) (out []*apipb.Notice) {
 		}
 		if len(machines) > 0 {
 			slices.Sort(machines)
-			text := fmt.Sprintf("the %s file of %s is not in force there; see: dominion events",
-				kind.what, truncate.Marked(target.Fold(slices.Compact(machines)), 200))
+			text := fmt.Sprintf(kind.format+"; see: dominion events",
+				truncate.Marked(target.Fold(slices.Compact(machines)), 200))
 			out = append(out, &apipb.Notice{Subject: kind.subject, Level: apipb.NoticeWarning, Text: text})
 		}
 	}

@@ -1,0 +1,162 @@
+package minion
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"time"
+
+	"dominion/internal/event"
+	"dominion/internal/minion/rules"
+	"dominion/internal/modules/nextstart"
+	"dominion/internal/pki"
+	"dominion/internal/upgrade"
+)
+
+// EventStart is open while the agent would not come back after a restart.
+const EventStart = rules.OwnPrefix + "start"
+
+// startCheckEvery is the interval at which the agent notices changes of its files that no order has made.
+const startCheckEvery = time.Minute
+
+// withStartChecker returns a context in which methods can ask about the next start.
+func (d *daemon) withStartChecker(ctx context.Context) context.Context {
+	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
+}
+
+// listStartFiles returns the configuration file, and the files that it named when it was last valid.
+func (d *daemon) listStartFiles() []string {
+	file := d.started.File
+	if d.started.Load != nil {
+		file = cmp.Or(file, DefaultConfig)
+	}
+	next := cmp.Or(d.nextSettings.Load(), &d.cfg)
+	return []string{file, next.policy, next.dialer.Proxy.LoginFile}
+}
+
+// watchNextStart keeps EventStart up to date. ctx comes from withStartChecker.
+func (d *daemon) watchNextStart(ctx context.Context) {
+	tick := time.NewTicker(startCheckEvery)
+	defer tick.Stop()
+
+	checked, problem := nextstart.ReadStamp(ctx), ""
+	for ctx.Err() == nil {
+		if problem == "" {
+			d.spool.Report(EventStart, event.OK, "the agent can start with its files")
+		} else {
+			d.spool.Report(EventStart, event.Warning, problem)
+		}
+
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-d.agent.changed:
+		}
+		stamp := nextstart.ReadStamp(ctx)
+		if problem != "" || !stamp.Equal(checked) {
+			checked, problem = stamp, nextstart.FindProblem(ctx)
+		}
+	}
+}
+
+// checkNextStart reads what a new process would read, and changes nothing.
+func (d *daemon) checkNextStart(ctx context.Context) error {
+	if d.started.Load == nil { // The agent runs inside another program, which has the configuration.
+		_, err := d.readPolicy()
+		return err
+	}
+
+	isReplaced, err := upgrade.CheckInstalled(ctx)
+	if err != nil {
+		return err
+	}
+	next, err := d.loadNextDaemon()
+	if err != nil && isReplaced {
+		return nil //nolint:nilerr // The installed program accepts the files, so it knows more keys than this one.
+	}
+	if err != nil {
+		return err
+	}
+
+	if _, err := next.cfg.dialer.Proxy.Login(); err != nil {
+		return fmt.Errorf("proxy_login_file: %w", err)
+	}
+	if err := cmp.Or(next.checkState(), checkListen(ctx, d.cfg.listen, next.cfg.listen)); err != nil {
+		return err
+	}
+	return d.checkNextOverlords(ctx, next)
+}
+
+// loadNextDaemon returns a daemon that is not open, if the configuration and the policy on the disk are valid.
+func (d *daemon) loadNextDaemon() (*daemon, error) {
+	c, err := d.started.Load()
+	if err != nil {
+		return nil, err
+	}
+	s, err := c.check()
+	if err != nil {
+		return nil, err
+	}
+	d.nextSettings.Store(&s)
+
+	next := &daemon{cfg: s, started: c}
+	_, err = next.readPolicy()
+	return next, err
+}
+
+// checkState reads the key and the root of a daemon that is not open, and sets its trust.
+func (d *daemon) checkState() error {
+	_, err := os.Stat(d.cfg.state)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("state: %s does not exist, so the machine would lose its identity", d.cfg.state)
+	}
+	if d.dir, err = pki.OpenDir(d.cfg.state); err != nil {
+		return err
+	}
+	defer d.dir.Close()
+
+	if _, err := d.dir.LoadKey(FileKey); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return d.loadTrust()
+}
+
+// checkListen tries a new address to listen on.
+func checkListen(ctx context.Context, current, next string) error {
+	if next == "" || next == current {
+		return nil
+	}
+	host, port, _ := net.SplitHostPort(next) // Both addresses have been checked.
+	if _, ours, _ := net.SplitHostPort(current); port == ours {
+		port = "0" // This process still has the port, so only the host can be tried.
+	}
+
+	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, port))
+	if err != nil {
+		return fmt.Errorf("listen: %w", err)
+	}
+	return ln.Close()
+}
+
+// checkNextOverlords fails if the addresses or the proxy have changed, and no overlord answers there.
+func (d *daemon) checkNextOverlords(ctx context.Context, next *daemon) error {
+	if slices.Equal(d.started.Overlords, next.started.Overlords) && d.cfg.dialer.Proxy == next.cfg.dialer.Proxy {
+		return nil
+	}
+
+	var failure error
+	for _, address := range next.cfg.overlords {
+		_, err := next.meet(ctx, address)
+		if err == nil {
+			return nil
+		}
+		failure = fmt.Errorf("overlords: none answers with the new settings: %s: %w", address, err)
+	}
+	return failure
+}
