@@ -29,11 +29,12 @@ const (
 	urgent                   // An urgent write leaves an eighth, for the next start.
 )
 
-// bytesToLeave returns how much of a reserve of this size a write must leave.
-func (u urgency) bytesToLeave(size int64) int64 {
+// bytesToLeave returns how much of the reserve a write must leave. size is that of a full reserve. found is what this
+// process has had of it, which is less after starts on a full disk; those must not keep anybody from revoking.
+func (u urgency) bytesToLeave(size, found int64) int64 {
 	switch u {
 	case urgent:
-		return size / 8
+		return found / 8
 	case important:
 		return size / 2
 	}
@@ -128,11 +129,12 @@ func (w *writer) retryUrgent(ctx context.Context, ops []*op, full error) bool {
 	if err != nil {
 		return false
 	}
-	_, total, _ := diskfree.Of(filepath.Dir(path)) // If the size is unknown, nothing is held back.
+	_, total, _ := diskfree.Of(filepath.Dir(path)) // If the size is unknown, no half is held back.
+	w.reserveFound = max(w.reserveFound, info.Size())
 
 	var retried, refused []*op
 	for _, o := range ops {
-		if info.Size() > o.urgency.bytesToLeave(w.reserveSize(total)) {
+		if info.Size() > o.urgency.bytesToLeave(w.reserveSize(total), w.reserveFound) {
 			retried = append(retried, o)
 		} else {
 			refused = append(refused, o)

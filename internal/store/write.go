@@ -90,6 +90,8 @@ type writer struct {
 	outputBytes int64
 	jobs        map[call.JobID]int64 // cache of the numbers of jobs with recent results
 
+	reserveFound int64 // reserveFound is the most bytes that the reserve has had when the disk was full.
+
 	reserved bool // the reserve is full
 	wiped    bool // no job was closed and no note redacted since wipeLog
 

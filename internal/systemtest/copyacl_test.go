@@ -3,6 +3,8 @@
 package systemtest_test
 
 import (
+	"os"
+	"os/exec"
 	"testing"
 
 	"dominion/internal/fleettest/program"
@@ -60,6 +62,10 @@ diff -U6 theirs.acl ours.acl
 
 func TestFleetWrittenFilesGetTheRightsThatCpGives(t *testing.T) {
 	t.Parallel()
+	if _, err := exec.LookPath("setfacl"); err != nil || os.Geteuid() != 0 {
+		t.Skipf("SKIPPED %s: it needs root and setfacl (Debian: acl)", t.Name())
+	}
+
 	s := startSite(t, program.Today(t), 1)
 	for _, change := range []string{
 		`setfacl -d -m u:4001:rwx "$@"`,

@@ -92,10 +92,14 @@ func TestFleetEverydayChangesLeaveReserveForRevoking(t *testing.T) {
 		fillDisk(t, filepath.Join(disk, fmt.Sprint("fill", fills)))
 	}
 
-	s.until("group set is refused", func() bool {
+	for {
 		fill()
-		return strings.Contains(s.root.run("group", "set", fmt.Sprint("g", fills), "m01").err.String(), "is full")
-	})
+		set := s.root.run("group", "set", fmt.Sprint("g", fills), "m01")
+		if set.cmd.ProcessState.ExitCode() != 0 {
+			set.tells("is full")
+			break
+		}
+	}
 	fill()
 	s.root.do("operator remove bob")
 
