@@ -259,6 +259,33 @@ func TestLoginKeys(t *testing.T) {
 	}
 }
 
+func TestLoginKeepsThatOfAnotherFleet(t *testing.T) {
+	staging, prod := newFake(t), newFake(t)
+	dir := contexts(t)
+	staging.login(t, dir, "lab", "127.0.0.1:1", time.Now())
+	key, err := client.PrepareLogin(dir, "lab")
+	if err != nil {
+		t.Fatal(err)
+	}
+	chain := []*x509.Certificate{prod.sign(t, key, "alice", time.Now()), prod.root.Cert}
+	oc := &client.Context{Name: "LAB", Overlord: "127.0.0.1:1", Pin: pki.Pin(prod.root.Cert), Operator: "alice"}
+
+	if err := client.FinishLogin(dir, oc, chain); call.CodeOf(err) != call.Conflict {
+		t.Errorf("FinishLogin over another fleet = %v; want a conflict", err)
+	}
+	write(t, filepath.Join(dir, "lab", "config.yaml"), []byte("overlrod: x"))
+	if err := client.SaveLogin(dir, oc, key, chain); call.CodeOf(err) != call.Conflict {
+		t.Errorf("SaveLogin over another fleet with a typo in its file = %v; want a conflict", err)
+	}
+
+	if err := client.Logout(dir, "lab"); err != nil {
+		t.Fatal(err)
+	}
+	if err := client.SaveLogin(dir, oc, key, chain); err != nil {
+		t.Errorf("SaveLogin after a logout = %v", err)
+	}
+}
+
 func TestNobodyAnswers(t *testing.T) {
 	empty := t.TempDir()
 	if err := status(t, client.Endpoint{State: empty}); call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "dominion overlord") {

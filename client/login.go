@@ -10,9 +10,43 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"dominion/call"
 	"dominion/internal/dial"
 	"dominion/internal/pki"
 )
+
+// CheckLogin returns an error with the code Conflict if oc.Name is taken by a login at another fleet than that of
+// oc.Pin. Call it before a token is spent.
+func CheckLogin(dir string, oc *Context) error {
+	path, err := contextPath(dir, oc.Name)
+	if err != nil {
+		return err
+	}
+
+	pin, where := readIssuerPin(path), ""
+	if old, err := readContext(dir, oc.Name); err == nil {
+		pin, where = old.Pin, ", at "+old.Overlord
+	}
+	if pin == "" || pin == oc.Pin {
+		return nil
+	}
+	return call.Errorf(call.Conflict, "context %s is a login for another fleet%s, and is not replaced; "+
+		"choose another name with --context, or log out of it first", oc.Name, where)
+}
+
+// readIssuerPin returns the pin of the root in a context's certificate chain, or "". It identifies the fleet of a
+// login whose config.yaml has a mistake.
+func readIssuerPin(path string) string {
+	text, err := readFile(path, certFile)
+	if err != nil {
+		return ""
+	}
+	chain, err := pki.ParseCerts(text)
+	if err != nil || len(chain) < 2 {
+		return ""
+	}
+	return pki.Pin(chain[len(chain)-1])
+}
 
 // PrepareLogin creates a context's directory and the key for its certificate request. An unfinished login
 // keeps its key, so that a request that awaits signing stays usable.
@@ -39,6 +73,8 @@ func PrepareLogin(dir, name string) (*ecdsa.PrivateKey, error) {
 
 // FinishLogin writes the context that PrepareLogin began, and makes it the current one. chain is the chain
 // issued for its key, leaf first and root last. oc's Name, Overlord, Pin and Operator must be set.
+//
+// It refuses what CheckLogin refuses. SaveLogin can then save the same key and chain under another name.
 func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
 	return SaveLogin(dir, oc, nil, chain)
 }
@@ -83,6 +119,9 @@ func SaveLogin(dir string, oc *Context, key crypto.Signer, chain []*x509.Certifi
 	}
 	if err := oc.set(trust, key, chain); err != nil {
 		return wrap(err)
+	}
+	if err := CheckLogin(dir, oc); err != nil {
+		return err
 	}
 	if err := errors.Join(saveProxyLogin(d, proxy), saveKey(d, key)); err != nil {
 		return wrap(err)

@@ -35,7 +35,8 @@ func (a *App) loginCmd() *cobra.Command {
 		Short: "Log in as an operator from this machine",
 		Long: `Login creates a key on this machine and gets the certificate of operator NAME.
 It saves both as a context in ~/.config/dominion. All commands then use that
-context to reach the overlord.
+context to reach the overlord. A login for another fleet is never replaced: if
+one has the operator's name, the new context gets a suffix.
 
 dominion operator add prints the token. Without a token, login waits for
 dominion cert sign; you can interrupt it and run it again.
@@ -178,6 +179,13 @@ func (a *App) login(
 	if err != nil {
 		return err
 	}
+	if f.name == "" {
+		a.avoidOtherFleet(dir, oc)
+	}
+	if err := client.CheckLogin(dir, oc); err != nil {
+		return err
+	}
+
 	token, err := a.readToken(f.tokenFile)
 	if err == nil && key == nil {
 		key, err = client.PrepareLogin(dir, oc.Name)
@@ -195,7 +203,7 @@ func (a *App) login(
 	if oc.Proxy, err = proxy.SecretURL(); err != nil {
 		return err
 	}
-	if err := client.SaveLogin(dir, oc, key, granted.Chain); err != nil {
+	if err := a.saveLogin(dir, oc, key, granted.Chain); err != nil {
 		return err
 	}
 	leaf := granted.Chain[0]

@@ -50,7 +50,7 @@ func (a *App) signOn(ctx context.Context, dir string, f *loginFlags, key crypto.
 	if oc.Proxy, err = proxy.SecretURL(); err != nil {
 		return err
 	}
-	if err := client.SaveLogin(dir, oc, key, granted.Chain); err != nil {
+	if err := a.saveLogin(dir, oc, key, granted.Chain); err != nil {
 		return err
 	}
 	teams, _ := pki.TeamsOf(leaf)
@@ -59,12 +59,12 @@ func (a *App) signOn(ctx context.Context, dir string, f *loginFlags, key crypto.
 	return nil
 }
 
-// chooseContext keeps a login from replacing one for another fleet, or one by a token. A person has the same
-// name in all fleets of her company.
+// chooseContext keeps a login from replacing one for another fleet, or one by a token.
 func (a *App) chooseContext(dir string, oc *client.Context, key crypto.Signer) {
+	a.avoidOtherFleet(dir, oc)
 	old, err := client.FindContext(dir, oc.Name, "")
-	if err == nil && (old.Pin != oc.Pin || !strings.HasPrefix(old.Operator, pki.SignOnPrefix)) {
-		oc.Name += "." + oc.Pin[len(oc.Pin)-6:]
+	if err == nil && !strings.HasPrefix(old.Operator, pki.SignOnPrefix) {
+		oc.Name = nameByFleet(oc)
 		old, err = client.FindContext(dir, oc.Name, "")
 	}
 	if _, inAgent := key.(*sshagent.Key); err == nil && !inAgent {
