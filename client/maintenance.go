@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/maintenance"
@@ -59,14 +61,18 @@ func (c *Conn) CanMaintain(ctx context.Context) error { return c.needsLevel(ctx,
 
 // leaveOutMaintained moves the machines whose maintenance stops a method from r.Names to r.Maintenance.
 func (c *Client) leaveOutMaintained(ctx context.Context, r *Resolved, method string, list []*apipb.Maintenance) error {
-	if len(list) == 0 || method == "" || c.opt.DuringMaintenance {
+	if len(list) == 0 && c.opt.At.IsZero() || method == "" || c.opt.DuringMaintenance {
 		return nil
 	}
 	schema, err := c.conn.Schema(ctx, method)
 	if err != nil || !maintenance.Stops(method, schema.Effect == module.Read) {
 		return err
 	}
-	all, err := MaintenanceOf(list...)
+	planned, err := c.listPlanned(ctx, r.Names)
+	if err != nil {
+		return err
+	}
+	all, err := MaintenanceOf(slices.Concat(list, planned)...)
 	if err != nil {
 		return err
 	}
@@ -77,8 +83,31 @@ func (c *Client) leaveOutMaintained(ctx context.Context, r *Resolved, method str
 		}
 	}
 	slices.Sort(left)
+	left = slices.Compact(left)
 	if r.Names = without(r.Names, left); len(left) > 0 && len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 {
 		return &MaintenanceError{r.Maintenance}
 	}
 	return nil
+}
+
+// listPlanned returns the planned maintenance of some machines that will have begun when a timed order starts.
+func (c *Client) listPlanned(ctx context.Context, names []string) ([]*apipb.Maintenance, error) {
+	if c.opt.At.IsZero() || len(names) == 0 {
+		return nil, nil
+	}
+	status, err := c.conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	if err != nil || status.Msg.GetLevel() < maintenance.TableLevel {
+		return nil, err
+	}
+
+	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true}
+	resp, err := c.conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(ask))
+	if call.CodeOf(err) == call.Denied { // A limited login may not ask. The overlord still spares the machines.
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	isLater := func(m *apipb.Maintenance) bool { return timeOf(m.GetSinceMs()).After(c.opt.At) }
+	return slices.DeleteFunc(resp.Msg.GetPlanned(), isLater), nil
 }

@@ -24,6 +24,7 @@ const (
 type ListMaintenanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded; empty: all
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // from level 4: each maintenance of a machine, not only its longest, and planned ones
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -65,9 +66,17 @@ func (x *ListMaintenanceRequest) GetMachines() string {
 	return ""
 }
 
+func (x *ListMaintenanceRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
 type MaintenanceList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Maintenance   []*Maintenance         `protobuf:"bytes,1,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
+	Planned       []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"` // these have not begun
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,11 +118,19 @@ func (x *MaintenanceList) GetMaintenance() []*Maintenance {
 	return nil
 }
 
+func (x *MaintenanceList) GetPlanned() []*Maintenance {
+	if x != nil {
+		return x.Planned
+	}
+	return nil
+}
+
 type BeginMaintenanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`                  // folded; each is enrolled here, or in the map
 	LengthMs      uint64                 `protobuf:"varint,2,opt,name=length_ms,json=lengthMs,proto3" json:"length_ms,omitempty"` // from 1 s to 90 days
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                      // at most 256 bytes
+	AtMs          int64                  `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`             // from level 4: when it begins; 0: now. It must end within 90 days from now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +184,13 @@ func (x *BeginMaintenanceRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *BeginMaintenanceRequest) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
 }
 
 type BeginMaintenanceResponse struct {
@@ -231,7 +255,9 @@ func (x *BeginMaintenanceResponse) GetUnreached() []*Unreached {
 
 type EndMaintenanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded
+	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`      // folded
+	Planned       bool                   `protobuf:"varint,2,opt,name=planned,proto3" json:"planned,omitempty"`       // from level 4: cancel a planned maintenance instead
+	AtMs          int64                  `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // with planned: only one that begins in this second; 0: any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,25 +299,44 @@ func (x *EndMaintenanceRequest) GetMachines() string {
 	return ""
 }
 
+func (x *EndMaintenanceRequest) GetPlanned() bool {
+	if x != nil {
+		return x.Planned
+	}
+	return false
+}
+
+func (x *EndMaintenanceRequest) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
 var File_apipb_maintenance_proto protoreflect.FileDescriptor
 
 const file_apipb_maintenance_proto_rawDesc = "" +
 	"\n" +
-	"\x17apipb/maintenance.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"4\n" +
+	"\x17apipb/maintenance.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"F\n" +
 	"\x16ListMaintenanceRequest\x12\x1a\n" +
-	"\bmachines\x18\x01 \x01(\tR\bmachines\"M\n" +
+	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\x81\x01\n" +
 	"\x0fMaintenanceList\x12:\n" +
-	"\vmaintenance\x18\x01 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\"j\n" +
+	"\vmaintenance\x18\x01 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x122\n" +
+	"\aplanned\x18\x02 \x03(\v2\x18.dominion.v1.MaintenanceR\aplanned\"\x7f\n" +
 	"\x17BeginMaintenanceRequest\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x1b\n" +
 	"\tlength_ms\x18\x02 \x01(\x04R\blengthMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa0\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x13\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\"\xa0\x01\n" +
 	"\x18BeginMaintenanceResponse\x12:\n" +
 	"\vmaintenance\x18\x01 \x01(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x12\x12\n" +
 	"\x04jobs\x18\x02 \x03(\tR\x04jobs\x124\n" +
-	"\tunreached\x18\x03 \x03(\v2\x16.dominion.v1.UnreachedR\tunreached\"3\n" +
+	"\tunreached\x18\x03 \x03(\v2\x16.dominion.v1.UnreachedR\tunreached\"b\n" +
 	"\x15EndMaintenanceRequest\x12\x1a\n" +
-	"\bmachines\x18\x01 \x01(\tR\bmachines2\xa4\x02\n" +
+	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x18\n" +
+	"\aplanned\x18\x02 \x01(\bR\aplanned\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs2\xa4\x02\n" +
 	"\x12MaintenanceService\x12Y\n" +
 	"\x0fListMaintenance\x12#.dominion.v1.ListMaintenanceRequest\x1a\x1c.dominion.v1.MaintenanceList\"\x03\x90\x02\x01\x12_\n" +
 	"\x10BeginMaintenance\x12$.dominion.v1.BeginMaintenanceRequest\x1a%.dominion.v1.BeginMaintenanceResponse\x12R\n" +
@@ -321,19 +366,20 @@ var file_apipb_maintenance_proto_goTypes = []any{
 }
 var file_apipb_maintenance_proto_depIdxs = []int32{
 	5, // 0: dominion.v1.MaintenanceList.maintenance:type_name -> dominion.v1.Maintenance
-	5, // 1: dominion.v1.BeginMaintenanceResponse.maintenance:type_name -> dominion.v1.Maintenance
-	6, // 2: dominion.v1.BeginMaintenanceResponse.unreached:type_name -> dominion.v1.Unreached
-	0, // 3: dominion.v1.MaintenanceService.ListMaintenance:input_type -> dominion.v1.ListMaintenanceRequest
-	2, // 4: dominion.v1.MaintenanceService.BeginMaintenance:input_type -> dominion.v1.BeginMaintenanceRequest
-	4, // 5: dominion.v1.MaintenanceService.EndMaintenance:input_type -> dominion.v1.EndMaintenanceRequest
-	1, // 6: dominion.v1.MaintenanceService.ListMaintenance:output_type -> dominion.v1.MaintenanceList
-	3, // 7: dominion.v1.MaintenanceService.BeginMaintenance:output_type -> dominion.v1.BeginMaintenanceResponse
-	1, // 8: dominion.v1.MaintenanceService.EndMaintenance:output_type -> dominion.v1.MaintenanceList
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 1: dominion.v1.MaintenanceList.planned:type_name -> dominion.v1.Maintenance
+	5, // 2: dominion.v1.BeginMaintenanceResponse.maintenance:type_name -> dominion.v1.Maintenance
+	6, // 3: dominion.v1.BeginMaintenanceResponse.unreached:type_name -> dominion.v1.Unreached
+	0, // 4: dominion.v1.MaintenanceService.ListMaintenance:input_type -> dominion.v1.ListMaintenanceRequest
+	2, // 5: dominion.v1.MaintenanceService.BeginMaintenance:input_type -> dominion.v1.BeginMaintenanceRequest
+	4, // 6: dominion.v1.MaintenanceService.EndMaintenance:input_type -> dominion.v1.EndMaintenanceRequest
+	1, // 7: dominion.v1.MaintenanceService.ListMaintenance:output_type -> dominion.v1.MaintenanceList
+	3, // 8: dominion.v1.MaintenanceService.BeginMaintenance:output_type -> dominion.v1.BeginMaintenanceResponse
+	1, // 9: dominion.v1.MaintenanceService.EndMaintenance:output_type -> dominion.v1.MaintenanceList
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_apipb_maintenance_proto_init() }

@@ -221,6 +221,7 @@ func declareFields() map[string]fields {
 		},
 		"MaintenanceList": {
 			"maintenance": rows,
+			"planned":     rows,
 		},
 		"Maintenance": {
 			"machines": folded,

@@ -4,28 +4,24 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"dominion/api/apipb"
-	"dominion/client"
-	"dominion/internal/document"
 	"dominion/internal/maintenance"
 	"dominion/internal/minion"
-	"dominion/internal/phrase"
-	"dominion/internal/ui"
-	"dominion/target"
+	"dominion/internal/order"
 )
 
 // maintaining holds the options of dominion maintenance.
 type maintaining struct {
-	a               *App
-	which           selection
-	length          time.Duration
-	until, reason   string
-	end, list, here bool
+	a                       *App
+	which                   selection
+	length                  time.Duration
+	at, until, reason       string
+	start, finish           time.Time // start and finish are the times of --at and --until, or zero.
+	end, cancel, list, here bool
 }
 
 const maintenanceHelp = `Maintenance takes machines out for a time. Orders that change something leave
@@ -34,7 +30,11 @@ wait for them are dropped. Their absence and their rules raise no alert until
 the end. Orders that read, checks, terminals and tunnels go through.
 
 The overlord keeps the record, so the machine may be dead. It needs the right
-overlord.maintenance on the machine. A new maintenance replaces the old one.
+overlord.maintenance on the machine.
+
+A machine can have several maintenances, and is out until the last has ended.
+A new one replaces only your own of the same machines. --end and --cancel prefer
+one that all the machines share, and your own, and name those that stay.
 
 With --here, root on a machine makes its agent refuse the same orders, even with
 --during-maintenance. That raises an event, and quiets nothing. Terminals still
@@ -50,6 +50,8 @@ func (a *App) maintenanceCmd() *cobra.Command {
   dominion maintenance web3 --for 2h --reason 'new disk'
   # Bring it back early
   dominion maintenance web3 --end
+  # Plan one for tonight
+  dominion maintenance 'db*' --at 23:00 --until 01:00 --reason 'new switch'
   # See which machines are out
   dominion maintenance --list
   # Keep changes from the machine that you are logged in to
@@ -67,12 +69,15 @@ func (a *App) maintenanceCmd() *cobra.Command {
 		return m.runAtOverlord(ctx, cmd, words)
 	})
 	m.which.register(cmd)
+	ForceFlag(cmd)
 	f := cmd.Flags()
 	f.DurationVar(&m.length, "for", 0, "begin a maintenance that lasts `DURATION`, at most 90d (default: none)")
 	f.StringVar(&m.until, "until", "", "begin one that ends at `TIME` in your time zone: 18:00, '2027-01-05 04:00'")
+	f.StringVar(&m.at, "at", "", "begin at `TIME` in your time zone: 23:00, '2027-01-05 04:00', +2h (default: now)")
 	f.StringVar(&m.reason, "reason", "", "show `TEXT` to those whose orders leave the machines out")
 	f.BoolVar(&m.end, "end", false, "end the maintenance now")
-	f.BoolVar(&m.list, "list", false, "list the machines in maintenance")
+	f.BoolVar(&m.cancel, "cancel", false, "cancel a planned maintenance; --at picks one of several")
+	f.BoolVar(&m.list, "list", false, "list the machines in maintenance, and planned ones")
 	f.BoolVar(&m.here, "here", false, "in place of TARGET: this machine's own agent, which --state may name")
 	return cmd
 }
@@ -80,28 +85,64 @@ func (a *App) maintenanceCmd() *cobra.Command {
 // settle checks the flags. Without any, the command lists.
 func (m *maintaining) settle(cmd *cobra.Command, words []string) error {
 	given, actions := cmd.Flags().Changed, 0
-	m.list = m.list || len(words) == 0 && !given("for") && !given("until") && !m.end && !given("reason")
-	for _, on := range []bool{given("for"), given("until"), m.end, m.list} {
+	m.list = m.list || len(words) == 0 && !given("for") && !given("until") && !m.end && !m.cancel && !given("reason")
+	for _, on := range []bool{given("for"), given("until"), m.end, m.cancel, m.list} {
 		if on {
 			actions++
 		}
 	}
 	switch {
 	case actions != 1:
-		return Usagef("give one of --for 2h, --until 18:00, --end and --list; a maintenance always has an end")
-	case given("reason") && (m.end || m.list):
+		return Usagef("give one of --for 2h, --until 18:00, --end, --cancel and --list; a maintenance always has an end")
+	case given("reason") && (m.end || m.cancel || m.list):
 		return Usagef("--reason needs --for or --until")
+	case given("at") && (m.end || m.list):
+		return Usagef("--at needs a target, and --for, --until or --cancel")
+	case m.here && (given("at") || m.cancel):
+		return Usagef("only the overlord plans a maintenance; give a target in place of --here")
 	case m.here && (len(words) > 0 || m.filters(cmd)):
 		return Usagef("--here means this machine; leave out the target")
 	case !m.here && !m.list && len(words) == 0:
 		return Usagef("give a target, or --here for the machine that you are on")
-	case given("until"):
-		end, err := parseAt(m.until, time.Now())
-		if m.length = time.Until(end) + time.Millisecond; err != nil { // The API drops parts of a millisecond.
-			return Usagef("--until %s: %v", m.until, err)
+	}
+	return m.readTimes(cmd)
+}
+
+// readTimes reads --at and --until. The end counts from the beginning, so that 01:00 after 23:00 is the next day.
+func (m *maintaining) readTimes(cmd *cobra.Command) (err error) {
+	from := time.Now()
+	if cmd.Flags().Changed("at") {
+		if m.start, err = parseAt(m.at, from); err != nil {
+			return Usagef("--at %s: %v", m.at, err)
+		}
+		if timeOfDay().MatchString(m.until) || strings.HasPrefix(m.until, "+") {
+			from = m.start
 		}
 	}
+	if !cmd.Flags().Changed("until") {
+		return nil
+	}
+
+	end, err := parseAt(m.until, from)
+	switch {
+	case err != nil:
+		return Usagef("--until %s: %v", m.until, err)
+	case !end.After(m.start):
+		return Usagef("--until %s is not after --at %s", m.until, m.at)
+	}
+	m.finish = end
 	return nil
+}
+
+// measureLength returns the length of the new maintenance. Call it just before the request, since time passes.
+func (m *maintaining) measureLength() time.Duration {
+	if m.finish.IsZero() {
+		return m.length
+	}
+	if m.start.IsZero() {
+		return time.Until(m.finish) + time.Millisecond // The API drops parts of a millisecond.
+	}
+	return m.finish.Sub(m.start.Truncate(time.Millisecond))
 }
 
 func (m *maintaining) filters(cmd *cobra.Command) bool {
@@ -118,51 +159,31 @@ func (m *maintaining) runAtOverlord(ctx context.Context, cmd *cobra.Command, wor
 	if err = conn.CanMaintain(ctx); err == nil && (len(words) > 0 || m.filters(cmd)) {
 		names, err = m.a.resolveNames(ctx, cmd, conn, &m.which, append(words, "*")[0])
 	}
-	var resp *connect.Response[apipb.MaintenanceList]
-	switch folded := target.Fold(names); {
-	case err != nil:
-	case m.list:
-		resp, err = conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(&apipb.ListMaintenanceRequest{Machines: folded}))
-	case m.end:
-		resp, err = conn.Maintenance.EndMaintenance(ctx, connect.NewRequest(&apipb.EndMaintenanceRequest{Machines: folded}))
-	default:
-		return m.begin(ctx, conn, folded)
-	}
 	if err != nil {
 		return err
 	}
-	list, err := client.MaintenanceOf(resp.Msg.GetMaintenance()...)
-	if err != nil {
-		return err
+	if m.list {
+		periods, err := order.ListMaintenance(ctx, conn, names)
+		if err != nil {
+			return err
+		}
+		return m.showList(periods)
 	}
-	return m.show(list)
-}
 
-func (m *maintaining) begin(ctx context.Context, conn *client.Conn, machines string) error {
-	resp, err := conn.Maintenance.BeginMaintenance(ctx, connect.NewRequest(&apipb.BeginMaintenanceRequest{
-		Machines: machines, LengthMs: uint64(max(m.length.Milliseconds(), 0)), Reason: m.reason,
-	}))
+	maintainer, err := order.NewMaintainer(ctx, conn)
 	if err != nil {
 		return err
 	}
-	list, err := client.MaintenanceOf(resp.Msg.GetMaintenance())
+	var change order.MaintenanceChange
+	if m.end || m.cancel {
+		change, err = maintainer.End(ctx, maintenance.Ending{Machines: names, IsPlanned: m.cancel, At: m.start})
+	} else {
+		change, err = maintainer.Begin(ctx, names, m.start, m.measureLength(), m.reason)
+	}
 	if err != nil {
 		return err
 	}
-	if m.a.Output != OutText {
-		return m.a.Document(document.MaintenanceBegun{
-			Maintenance: document.MaintenanceOf(list), Jobs: append([]string{}, resp.Msg.GetJobs()...),
-			MayRun: document.UnreachedOf(resp.Msg.GetUnreached()),
-		})
-	}
-	var stopped ui.Table
-	for _, job := range resp.Msg.GetJobs() {
-		stopped = append(stopped, []string{"ended", "waiting calls of job " + job + "; a running one goes on"})
-	}
-	for _, u := range resp.Msg.GetUnreached() {
-		stopped = append(stopped, []string{"MAY RUN", unreachedLine(u)})
-	}
-	return cmp.Or(m.show(list), m.a.Write([]byte(m.a.formatAdvice(stopped))))
+	return m.showChange(change)
 }
 
 // runHere works on the agent of this machine, without an overlord.
@@ -177,45 +198,48 @@ func (m *maintaining) runHere() error {
 		return err
 	}
 	defer own.Close()
-	p, inForce, err := own.Read(time.Now())
+
+	host, _ := os.Hostname() // The name is only shown.
+	name, user := cmp.Or(minion.EnrolledName(state), cfg.Name, host), cmp.Or(m.a.Getenv("SUDO_USER"), "root")
+	var change order.MaintenanceChange
+	old, inForce, err := own.Read(time.Now()) // Only a list fails for a damaged file.
+	if inForce {
+		change.Periods = maintenance.Table{name: {old}}
+	}
 	if m.end {
 		err = own.End()
-	} else if !m.list {
-		if p, err = maintenance.Begin(time.Now(), m.length, cmp.Or(m.a.Getenv("SUDO_USER"), "root"), m.reason); err != nil {
-			return Usagef("%v", err)
+		if old.By != user {
+			change.Notes = order.DescribePeriods("ended", change.Periods)
 		}
-		inForce, err = true, own.Begin(p)
+	} else if !m.list {
+		change, err = m.beginHere(own, name, user, change.Periods)
 	}
 	if err != nil {
 		return err
-	} else if !inForce {
-		return m.show(nil)
 	}
-	if !m.end && !own.IsHeeded() {
+
+	if len(change.Periods) > 0 && !m.end && !own.IsHeeded() {
 		m.a.Note("dominion maintenance: warning: no agent of this release runs here, and an older one still takes changes")
 	}
-	host, _ := os.Hostname() // The name is only shown.
-	names := []string{cmp.Or(minion.EnrolledName(state), cfg.Name, host)}
-	return m.show([]client.Maintenance{{Names: names, Since: p.Since, Until: p.Until, Operator: p.By, Reason: p.Reason}})
+	if m.list {
+		return m.showList(change.Periods)
+	}
+	return m.showChange(change)
 }
 
-// show prints the maintenance that was listed, ended or begun.
-func (m *maintaining) show(list []client.Maintenance) error {
-	switch {
-	case m.a.Output != OutText:
-		return List(m.a, "maintenance", document.MaintenanceOf(list), nil, nil)
-	case m.list:
-		return List(m.a, "", list, []string{"MACHINES", "UNTIL", "BY", "REASON"}, func(p client.Maintenance) []string {
-			return []string{m.a.fold(p.Names), phrase.StampOf(&p.Until), p.Operator, p.Reason}
-		})
-	case len(list) == 0:
-		return m.a.Text("there was no maintenance to end\n")
-	case !m.end:
-		return m.a.Text("%s\n", list[0])
+// beginHere replaces the one period that a machine keeps itself, unless that is another user's and lasts longer.
+func (m *maintaining) beginHere(
+	own minion.OwnMaintenance, name, user string, before maintenance.Table,
+) (order.MaintenanceChange, error) {
+	next, err := maintenance.Begin(time.Now(), m.measureLength(), user, m.reason)
+	if err != nil {
+		return order.MaintenanceChange{}, Usagef("%v", err)
 	}
-	var names []string
-	for _, p := range list {
-		names = append(names, p.Names...)
+	if old, isLonger := before.FindLongest(name, next.Until); isLonger && old.By != user {
+		return order.MaintenanceChange{Periods: before, Notes: order.DescribePeriods("kept", before)}, nil
 	}
-	return m.a.Text("ended the maintenance of %s\n", m.a.fold(names))
+
+	next = next.InheritReason(before)
+	notes := order.DescribePeriods("replaced", before)
+	return order.MaintenanceChange{Periods: maintenance.Table{name: {next}}, Notes: notes}, own.Begin(next)
 }

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
 	"dominion/internal/input"
 	"dominion/internal/label"
+	"dominion/internal/maintenance"
+	"dominion/internal/order"
 	"dominion/target"
 )
 
@@ -44,28 +47,51 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 	}
 	words := appendFlags([]string{"maintenance", machines}, "--for", text, "--reason", reason)
 	q := Question{c.commandLine(words...), "keep changes and alerts from these machines, and drop their waiting orders"}
-	if err := c.confirm(ctx, q); err != nil {
-		return outcome{}, err
-	}
-	ask := &apipb.BeginMaintenanceRequest{
-		Machines: machines, LengthMs: uint64(max(length.Milliseconds(), 0)), Reason: reason,
-	}
-	resp, err := c.conn.Maintenance.BeginMaintenance(ctx, connect.NewRequest(ask))
+	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {
 		return outcome{}, err
 	}
-	if len(resp.Msg.GetUnreached()) > 0 {
-		return q.report("The maintenance has begun, but an order may still run there. The overview names it."), nil
+
+	change, err := maintainer.Begin(ctx, names, time.Time{}, length, reason)
+	if err != nil {
+		return outcome{}, err
 	}
-	return q.report("The maintenance has begun."), nil
+	text = "The maintenance has begun."
+	if len(change.Unreached) > 0 {
+		text = "The maintenance has begun, but an order may still run there. The overview names it."
+	}
+	return q.reportMaintenance(text, change), nil
 }
 
 func (c *Console) endMaintenance(ctx context.Context, r *request) (outcome, error) {
-	ask := &apipb.EndMaintenanceRequest{Machines: readPicked(r.PostForm)}
-	q := Question{c.commandLine("maintenance", ask.Machines, "--end"), "end the maintenance of these machines"}
-	if err := c.confirm(ctx, q); err != nil {
+	machines := readPicked(r.PostForm)
+	q := Question{c.commandLine("maintenance", machines, "--end"), "end the maintenance of these machines"}
+	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
+	if err != nil {
 		return outcome{}, err
 	}
-	_, err := c.conn.Maintenance.EndMaintenance(ctx, connect.NewRequest(ask))
-	return q.report("The maintenance has ended."), err
+
+	change, err := maintainer.End(ctx, maintenance.Ending{Machines: names})
+	return q.reportMaintenance("The maintenance has ended.", change), err
+}
+
+// confirmMaintenance asks the operator, and then prepares a change to the maintenance of some folded machines.
+func (c *Console) confirmMaintenance(
+	ctx context.Context, q Question, machines string,
+) (_ *order.Maintainer, names []string, err error) {
+	if names, err = target.Expand(machines); err != nil {
+		return nil, nil, err
+	}
+	if err := c.confirm(ctx, q); err != nil {
+		return nil, nil, err
+	}
+	maintainer, err := order.NewMaintainer(ctx, c.conn)
+	return maintainer, names, err
+}
+
+func (q Question) reportMaintenance(text string, change order.MaintenanceChange) outcome {
+	if len(change.Notes) == 0 {
+		return q.report("%s", text)
+	}
+	return q.report("%s This %s.", text, strings.Join(change.Notes, "; "))
 }

@@ -179,6 +179,10 @@ func TestMachinePageMarksItAndShowsItsChanges(t *testing.T) {
 	v.post("/maintenance", "target=m01&for=1h&reason=disk")
 	v.await("/machines/m01", "rack=a3")
 	v.await("/machines/m01", "by root (disk)")
+	_, text := v.post("/maintenance", "target=m01&for=5m")
+	if !strings.Contains(text, "replaced the maintenance of m01") {
+		t.Errorf("a second maintenance says %q; want it to name the first", text)
+	}
 	v.post("/maintenance/end", "target=m01")
 	v.await("/machines/m01", "Begin maintenance")
 }

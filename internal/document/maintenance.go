@@ -26,6 +26,23 @@ func MaintenanceOf(list []client.Maintenance) (docs []Maintenance) {
 	return docs
 }
 
+// PeriodsOf returns a document for each period of each machine. It is never nil.
+func PeriodsOf(t maintenance.Table) []Maintenance {
+	docs := []Maintenance{}
+	for _, p := range t.ListPeriods() {
+		for _, name := range p.Machines {
+			docs = append(docs, Maintenance{name, p.Since, p.Until, p.By, p.Reason})
+		}
+	}
+	return docs
+}
+
+// MaintenanceList is the JSON form of all maintenance.
+type MaintenanceList struct {
+	Maintenance []Maintenance `json:"maintenance"`
+	Planned     []Maintenance `json:"planned,omitempty"`
+}
+
 // String returns a note for people.
 func (m Maintenance) String() string {
 	return "in maintenance " + maintenance.Period{Until: m.Until, By: m.Operator, Reason: m.Reason}.String()

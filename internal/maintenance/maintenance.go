@@ -23,6 +23,8 @@ type Period struct {
 	Until  time.Time `json:"until"`
 	By     string    `json:"by"`
 	Reason string    `json:"reason"`
+	// IsPlanned is true until the overlord has begun the period. A begun one stays in force if the clock is set back.
+	IsPlanned bool `json:"planned,omitempty"`
 }
 
 // Begin returns a period that starts now.
@@ -34,12 +36,39 @@ func Begin(now time.Time, length time.Duration, by, reason string) (Period, erro
 		return Period{}, fmt.Errorf("the reason has %d bytes; at most %d are allowed", len(reason), MaxReason)
 	}
 	now = now.UTC().Truncate(time.Millisecond)
-	return Period{now, now.Add(length).Truncate(time.Millisecond), by, truncate.Line(mask.Text(reason), MaxReason)}, nil
+	reason = truncate.Line(mask.Text(reason), MaxReason)
+	return Period{Since: now, Until: now.Add(length).Truncate(time.Millisecond), By: by, Reason: reason}, nil
+}
+
+// Plan returns a period that starts at a time, or now if that is zero.
+func Plan(now, at time.Time, length time.Duration, by, reason string) (Period, error) {
+	if at.IsZero() {
+		return Begin(now, length, by, reason)
+	}
+
+	p, err := Begin(at, length, by, reason)
+	switch {
+	case err != nil:
+		return Period{}, err
+	case !p.Until.After(now) || p.Until.Sub(now) > Longest:
+		return Period{}, errors.New("a planned maintenance must end within the next 90 days")
+	}
+	p.IsPlanned = true
+	return p, nil
+}
+
+// Covers reports whether the period is in force at a time, which is now or later.
+func (p Period) Covers(at time.Time) bool {
+	return p.Until.After(at) && (!p.IsPlanned || !p.Since.After(at))
 }
 
 // String returns the words that follow "in maintenance".
 func (p Period) String() string {
-	text := fmt.Sprintf("until %s, by %s", p.Until.UTC().Format("2006-01-02 15:04:05 UTC"), p.By)
+	const layout = "2006-01-02 15:04:05 UTC"
+	text := fmt.Sprintf("until %s, by %s", p.Until.UTC().Format(layout), p.By)
+	if p.IsPlanned {
+		text = "from " + p.Since.UTC().Format(layout) + " " + text
+	}
 	if p.Reason != "" {
 		text += " (" + p.Reason + ")"
 	}

@@ -34,7 +34,7 @@ type fleetAPI struct{ o *Overlord }
 
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
 // and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
-// Level 4 adds string functions, and versions that match every release.
+// Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
 const apiLevel = 4
 
 // Status implements FleetServiceHandler.
@@ -89,7 +89,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	if err != nil {
 		return nil, err
 	}
-	if periods := a.o.Storage.Maintenance(); len(periods.Machines()) > 0 {
+	if periods := a.o.Storage.Maintenance(); !periods.IsEmpty() {
 		names, _ := target.Unfold(out.Names) // They were just folded.
 		out.Maintenance = periods.Describe(names)
 	}

@@ -273,7 +273,7 @@ func (o *Overlord) startPolling(ctx context.Context, g *errgroup.Group) {
 	})
 	every(time.Second, "note the policy in the store", o.access.SavePolicy)
 	every(time.Second, "read the labels", o.machines.ReloadLabels)
-	every(time.Second, "end maintenance", o.machines.ExpireMaintenance)
+	every(time.Second, "begin and end maintenance", o.machines.AdvanceMaintenance)
 	every(time.Second, "raise events after maintenance", o.events.RaiseHeld)
 	every(time.Second, "finish renames", o.certs.FinishRenames)
 	every(time.Second, "apply conditions on the time", o.jobs.ReviewTime)

@@ -2,6 +2,10 @@ package store
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
 
 	"dominion/internal/maintenance"
 )
@@ -22,17 +26,61 @@ var maintenanceColumns = columnsOf[Maintenance](func(m *Maintenance) []column {
 	}
 })
 
-// PutMaintenance replaces the maintenance of a machine.
-func (tx *Tx) PutMaintenance(ctx context.Context, m Maintenance) error {
-	return tx.upsert(ctx, "maintenance", "machine", maintenanceColumns(&m))
+// metaMaintenance begins the keys of morePeriods. The table maintenance has only the longest begun period of each
+// machine, which is all that an older overlord knows of.
+const metaMaintenance = "maintenance/"
+
+// morePeriods has the shorter and the planned periods of one machine.
+type morePeriods struct {
+	Machine string               `json:"machine"`
+	Periods []maintenance.Period `json:"periods"`
 }
 
-// DeleteMaintenance removes the maintenance of a machine, if it has one.
-func (tx *Tx) DeleteMaintenance(ctx context.Context, machine string) error {
-	return tx.exec(ctx, "DELETE FROM maintenance WHERE machine = $1", machine)
+// PutMaintenance replaces the periods of a machine with those that it has in t, which may be none.
+func (tx *Tx) PutMaintenance(ctx context.Context, machine string, t maintenance.Table) (err error) {
+	longest, hasBegun := t.FindLongest(machine, time.Time{})
+	if hasBegun {
+		err = tx.upsert(ctx, "maintenance", "machine", maintenanceColumns(&Maintenance{machine, longest}))
+	} else {
+		err = tx.exec(ctx, "DELETE FROM maintenance WHERE machine = $1", machine)
+	}
+	if err != nil {
+		return err
+	}
+
+	others := slices.DeleteFunc(slices.Clone(t[machine]), func(p maintenance.Period) bool { return p == longest })
+	if len(others) == 0 {
+		return tx.DeleteMeta(ctx, metaMaintenance+machine)
+	}
+	text, err := json.Marshal(morePeriods{machine, others})
+	if err != nil {
+		return err
+	}
+	return tx.SetMeta(ctx, metaMaintenance+machine, string(text))
 }
 
-// AllMaintenance returns every row, also those whose time is over.
-func (r *reader) AllMaintenance(ctx context.Context) ([]Maintenance, error) {
-	return all(ctx, r.q, maintenanceColumns.scan, maintenanceColumns.selection()+" FROM maintenance")
+// AllMaintenance returns every period, also those whose time is over.
+func (r *reader) AllMaintenance(ctx context.Context) (maintenance.Table, error) {
+	rows, err := all(ctx, r.q, maintenanceColumns.scan, maintenanceColumns.selection()+" FROM maintenance")
+	if err != nil {
+		return nil, err
+	}
+	t := make(maintenance.Table, len(rows))
+	for _, row := range rows {
+		row.Since, row.Until = row.Since.UTC(), row.Until.UTC()
+		t[row.Machine] = []maintenance.Period{row.Period}
+	}
+
+	texts, err := r.MetaBelow(ctx, metaMaintenance)
+	if err != nil {
+		return nil, err
+	}
+	for _, text := range texts {
+		var more morePeriods
+		if err := json.Unmarshal([]byte(text), &more); err != nil {
+			return nil, fmt.Errorf("read %s in the table meta: %w", metaMaintenance, err)
+		}
+		t[more.Machine] = append(t[more.Machine], more.Periods...)
+	}
+	return t, nil
 }

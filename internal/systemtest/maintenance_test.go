@@ -39,6 +39,7 @@ func TestFleetMachineRefusesChangesInItsOwnMaintenance(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	here := "maintenance --here --state " + filepath.Join(s.dir, "m01")
 	s.root.do(here + " --for 1h --reason debugging").tellsNothing()
+	s.root.shell().run("-c", `SUDO_USER=bob "$0" `+here+" --for 1s", s.binary).exits(0).tells("kept", "debugging")
 	s.root.ends(3, "run m01 --during-maintenance -- true").tells("the machine itself refuses changes", "debugging")
 	s.root.do("call m01 test.ping")
 	s.root.sees("events --open", "dominion.maintenance")
@@ -64,6 +65,20 @@ func TestFleetMaintenanceTellsTheTruthAboutOlderAgents(t *testing.T) {
 	s.root.do("maintenance --here --for 1h --state " + filepath.Join(s.dir, "m01")).tells("no agent of this release")
 }
 
+func TestFleetOlderOverlordKeepsLongerMaintenanceAndPlansNone(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Release(t, program.Release030), 2)
+	s.install(program.Today(t))
+	bob := s.login("bob")
+	s.root.do("maintenance m01 --for 7d --reason board")
+
+	bob.do("maintenance * --for 1h").tells("kept the maintenance of m01")
+	bob.do("maintenance * --end").prints("ended the maintenance of m02")
+	bob.ends(1, "maintenance m02 --at +1h --for 1h").tells("too old")
+	bob.ends(1, "maintenance m01 --cancel").tells("too old")
+	bob.do("maintenance --list").prints("board").lacks("m02")
+}
+
 func TestFleetPythonKnowsLabelsAndMaintenance(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 2)
@@ -79,8 +94,9 @@ for during in False, True:
     print(during, list(fleet.call("*", "command.run", {"argv": ["true"]}, during_maintenance=during).results()))
 for target in "*", "m02":
     print(target, func.overlord.client.Client(target).command.run("true")["m02"][0])
+print("planned", fleet.begin_maintenance("m01", 60, at="+1h"), fleet.end_maintenance("*", planned=True))
 print("ended", fleet.end_maintenance("*"))
 `).exits(0).tells("left out m02").prints(
 		"['m01', 'm02'] ['m01'] ['m02']", "[({}, False), ({'env': 'prod'}, True)]", "False ['m01']\nTrue ['m01', 'm02']",
-		"* REMOTE_ERROR\nm02 REMOTE_ERROR", "ended ['m02']")
+		"* REMOTE_ERROR\nm02 REMOTE_ERROR", "planned ['m01'] ['m01']", "ended ['m02']")
 }

@@ -48,9 +48,11 @@ const (
 type MaintenanceServiceClient interface {
 	// ListMaintenance lists the maintenance that is in force at this overlord.
 	ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
-	// BeginMaintenance replaces any earlier one. It needs the right overlord.maintenance on each machine.
+	// BeginMaintenance needs the right overlord.maintenance on each machine. It replaces the caller's own maintenance of
+	// the same machines. Others stay in force beside the new one; before level 4 it replaced them too.
 	BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error)
-	// EndMaintenance needs the same right, and returns what it has ended.
+	// EndMaintenance needs the same right, and returns what it has ended. From level 4 on it prefers a maintenance that
+	// all the machines share, and the caller's own, and then leaves the others.
 	EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
 }
 
@@ -113,9 +115,11 @@ func (c *maintenanceServiceClient) EndMaintenance(ctx context.Context, req *conn
 type MaintenanceServiceHandler interface {
 	// ListMaintenance lists the maintenance that is in force at this overlord.
 	ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
-	// BeginMaintenance replaces any earlier one. It needs the right overlord.maintenance on each machine.
+	// BeginMaintenance needs the right overlord.maintenance on each machine. It replaces the caller's own maintenance of
+	// the same machines. Others stay in force beside the new one; before level 4 it replaced them too.
 	BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error)
-	// EndMaintenance needs the same right, and returns what it has ended.
+	// EndMaintenance needs the same right, and returns what it has ended. From level 4 on it prefers a maintenance that
+	// all the machines share, and the caller's own, and then leaves the others.
 	EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
 }
 

@@ -28,6 +28,7 @@ _WARNINGS = (
     "not enrolled: ",
     "unknown: ",
 )
+_MAINTENANCE_NOTES = ("kept the maintenance ", "replaced the maintenance ", "ended the maintenance ")
 
 
 @dataclass(frozen=True)
@@ -188,14 +189,16 @@ class Client:
         """Take labels from machines, and return the machines that have changed."""
         return list(self._ask(["label", "remove"], target, *keys)["changed"])
 
-    def begin_maintenance(self, target: str, seconds: float, reason: str = "") -> list[str]:
-        """Keep changes and alerts from machines for a time, and return these machines."""
-        begun = self._ask(["maintenance", f"--for={_duration(seconds)}", f"--reason={reason}"], target)
+    def begin_maintenance(self, target: str, seconds: float, reason: str = "", *, at: str | None = None) -> list[str]:
+        """Keep changes and alerts from machines for a time, and return these machines. at plans it, as in "23:00"."""
+        flags = [f"--for={_duration(seconds)}", f"--reason={reason}", *program.flags(at=at)]
+        begun = self._ask(["maintenance", *flags], target)
         return [row["machine"] for row in begun["maintenance"]]
 
-    def end_maintenance(self, target: str) -> list[str]:
-        """End the maintenance of machines, and return those that had one."""
-        return [row["machine"] for row in self._ask(["maintenance", "--end"], target)["maintenance"]]
+    def end_maintenance(self, target: str, *, planned: bool = False) -> list[str]:
+        """End the maintenance of machines, or cancel a planned one, and return those that had one."""
+        ended = self._ask(["maintenance", "--cancel" if planned else "--end"], target)
+        return list(dict.fromkeys(row["machine"] for row in ended["maintenance"]))
 
     def inventory(
         self, target: str = "*", section: str = "packages", pattern: str = "", *, as_of: str | None = None
@@ -224,7 +227,7 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
     if status not in good:
         raise NoMatch(text) if status == program.NO_MATCH else Error(text)
     for line in text.splitlines():
-        if line.partition(": ")[2].startswith(_WARNINGS):
+        if line.partition(": ")[2].startswith(_WARNINGS + _MAINTENANCE_NOTES):
             warnings.warn(line, stacklevel=4)
 
 

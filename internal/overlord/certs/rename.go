@@ -163,8 +163,5 @@ func (cm *Manager) copyMemberships(ctx context.Context, r storage.Rename) error 
 	if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
 		return err
 	}
-	if now := cm.Storage.Maintenance(); now.Of(r.Old).Until.After(now.Of(r.New).Until) {
-		return cm.Storage.BeginMaintenance(ctx, c.Actor(), to, now.Of(r.Old))
-	}
-	return nil
+	return cm.Storage.CopyMaintenance(ctx, c.Actor(), r.Old, r.New)
 }

@@ -27,7 +27,8 @@ func (s *scene) reporter(role pki.Role, name, feed string) func(event.Event) {
 func (s *scene) beginMaintenance(machines ...string) {
 	period, err := maintenance.Begin(time.Now(), time.Hour, "alice", "")
 	s.must(err)
-	s.must(s.Storage.BeginMaintenance(s.t.Context(), "operator/alice", machines, period))
+	_, err = s.Storage.BeginMaintenance(s.t.Context(), "operator/alice", machines, period)
+	s.must(err)
 }
 
 func (s *scene) endMaintenance(machine string) {

@@ -176,10 +176,10 @@ func (j *Judge) hasDenialChanged(w *Work) bool {
 	return old == nil || !slices.Equal(old.machines, d.machines)
 }
 
-// refuseMaintained spares an order that starts only after the maintenance.
+// refuseMaintained spares an order that starts only after the maintenance, or before a planned one.
 func (j *Judge) refuseMaintained(w *Work, machines []string) Refusal {
 	periods := j.Storage.Maintenance()
-	if !w.Yields || len(periods.Machines()) == 0 {
+	if !w.Yields || periods.IsEmpty() {
 		return Refusal{}
 	}
 	at := time.Now()

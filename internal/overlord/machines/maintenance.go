@@ -30,10 +30,14 @@ func (s *Service) ListMaintenance(
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
 	now := s.Storage.Maintenance()
+	open := now.SelectOpen()
 	if r.Msg.Machines == "" {
-		names = now.Machines()
+		names = open.ListMachines()
 	}
 	names = caller.ViewOf(ctx).Select(policy.Names, names)
+	if r.Msg.All {
+		return connect.NewResponse(storage.DescribeTable(open.SelectMachines(names))), nil
+	}
 	return connect.NewResponse(&apipb.MaintenanceList{Maintenance: now.Describe(names)}), nil
 }
 
@@ -42,7 +46,7 @@ func (s *Service) BeginMaintenance(
 	ctx context.Context, r *connect.Request[apipb.BeginMaintenanceRequest],
 ) (*connect.Response[apipb.BeginMaintenanceResponse], error) {
 	c := caller.From(ctx)
-	names, err := s.admitOn(ctx, r.Msg.Machines)
+	names, err := s.admitOn(ctx, r.Msg.Machines, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +55,17 @@ func (s *Service) BeginMaintenance(
 			foldShort(unknown))
 	}
 	length := time.Duration(min(r.Msg.LengthMs, uint64(maintenance.Longest.Milliseconds())+1)) * time.Millisecond
-	period, err := maintenance.Begin(time.Now(), length, c.Name, r.Msg.Reason)
+	period, err := maintenance.Plan(time.Now(), readTime(r.Msg.AtMs), length, c.Name, r.Msg.Reason)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	if err := s.Storage.BeginMaintenance(ctx, c.Actor(), names, period); err != nil {
+	if period.Since.After(time.Now()) { // The policy may grant the right only at some hours.
+		if _, err := s.admitOn(ctx, r.Msg.Machines, period.Since); err != nil {
+			return nil, err
+		}
+	}
+
+	if period, err = s.Storage.BeginMaintenance(ctx, c.Actor(), names, period); err != nil {
 		return nil, err
 	}
 	out := &apipb.BeginMaintenanceResponse{Maintenance: storage.DescribePeriod(period, names)}
@@ -67,36 +77,49 @@ func (s *Service) BeginMaintenance(
 func (s *Service) EndMaintenance(
 	ctx context.Context, r *connect.Request[apipb.EndMaintenanceRequest],
 ) (*connect.Response[apipb.MaintenanceList], error) {
-	names, err := s.admitOn(ctx, r.Msg.Machines)
+	names, err := s.admitOn(ctx, r.Msg.Machines, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	out := &apipb.MaintenanceList{Maintenance: s.Storage.Maintenance().Describe(names)}
-	err = s.Storage.EndMaintenance(ctx, caller.From(ctx).Actor(), "", func(machine string, _ maintenance.Period) bool {
-		_, named := slices.BinarySearch(names, machine)
-		return named
+
+	c := caller.From(ctx)
+	ended := s.Storage.Maintenance().SelectOpen().FindEnded(maintenance.Ending{
+		Machines: names, By: c.Name, IsPlanned: r.Msg.Planned, At: readTime(r.Msg.AtMs),
+	})
+	err = s.Storage.EndMaintenance(ctx, c.Actor(), "", func(machine string, p maintenance.Period) bool {
+		p.IsPlanned = p.IsPlanned || r.Msg.Planned // It may have begun in this instant.
+		return slices.Contains(ended[machine], p)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return connect.NewResponse(storage.DescribeTable(ended)), nil
 }
 
-// admitOn unfolds machines, and returns an error unless the caller may set the maintenance of each.
-func (s *Service) admitOn(ctx context.Context, folded string) ([]string, error) {
+func readTime(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
+
+// admitOn unfolds machines, and returns an error unless the caller may set the maintenance of each at a time.
+func (s *Service) admitOn(ctx context.Context, folded string, at time.Time) ([]string, error) {
 	names, err := target.Expand(folded)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
-	r := policy.Request{Calls: policy.CallsOf(policy.Maintenance.Name), Count: len(names), At: time.Now()}
+	r := policy.Request{Calls: policy.CallsOf(policy.Maintenance.Name), Count: len(names), At: at}
 	return names, s.access.AdmitOn(ctx, r, names, foldShort(names))
 }
 
-// ExpireMaintenance records the end of the periods whose time is over.
-func (s *Service) ExpireMaintenance(ctx context.Context) error {
-	now := time.Now()
-	return s.Storage.EndMaintenance(ctx, "overlord/"+s.Config.Name, "its time is over",
-		func(_ string, p maintenance.Period) bool { return !p.Until.After(now) })
+// AdvanceMaintenance begins and ends the periods whose time has come.
+func (s *Service) AdvanceMaintenance(ctx context.Context) error {
+	hasBegun, err := s.Storage.AdvanceMaintenance(ctx, "overlord/"+s.Config.Name, time.Now())
+	if hasBegun {
+		s.jobs.Review()
+	}
+	return err
 }
 
 // Notices names the machines in maintenance.

@@ -54,7 +54,7 @@ func TestPlannedRestartIsNoAbsence(t *testing.T) {
 		t.Errorf("away after an hour: %v", got)
 	}
 	period := maintenance.Period{Until: now.Add(2 * time.Hour)}
-	if err := p.Storage.BeginMaintenance(t.Context(), "operator/alice", []string{"dry"}, period); err != nil {
+	if _, err := p.Storage.BeginMaintenance(t.Context(), "operator/alice", []string{"dry"}, period); err != nil {
 		t.Fatal(err)
 	}
 	if in, after := p.withoutEvent(nil, now.Add(time.Hour)), p.withoutEvent(nil, period.Until); len(in)+1 != len(after) {

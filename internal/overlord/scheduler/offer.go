@@ -197,7 +197,7 @@ func (k *Keeper) makeOfferLocked(peer pki.Identity) (offer schedules.Offer) {
 			offer.Finish = append(offer.Finish, e.ID)
 		}
 	}
-	for _, m := range k.Storage.Maintenance().Describe(machines) {
+	for _, m := range k.Storage.Maintenance().DescribeImminent(machines) {
 		offer.Rests = append(offer.Rests, schedules.Rest{Machines: m.Machines, Until: time.UnixMilli(m.UntilMs)})
 	}
 	for _, r := range k.tree.Offer.Rests {

@@ -2,22 +2,24 @@ package storage
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/maintenance"
-	"dominion/internal/store"
 	"dominion/target"
 )
 
+// maintenanceLead is how early machines hear of a planned maintenance. They start schedules by their own clocks, often
+// at the same full hour.
+const maintenanceLead = 5 * time.Second
+
 // Maintenance holds the periods of all machines at one moment. It never changes: the next moment has a new one.
 type Maintenance struct {
-	periods map[string]maintenance.Period
-	names   []string // These are sorted.
+	periods maintenance.Table
+	names   []string // These have a period that has begun, and are sorted.
+	made    time.Time
 }
 
 type maintenanceCache struct {
@@ -25,50 +27,87 @@ type maintenanceCache struct {
 	now      atomic.Pointer[Maintenance]
 }
 
-func (c *maintenanceCache) put(periods map[string]maintenance.Period) {
-	c.now.Store(&Maintenance{periods, slices.Sorted(maps.Keys(periods))})
+func (c *maintenanceCache) put(periods maintenance.Table) {
+	begun := periods.Select(func(_ string, p maintenance.Period) bool { return !p.IsPlanned })
+	c.now.Store(&Maintenance{periods, begun.ListMachines(), time.Now()})
+}
+
+func (k *Storage) loadMaintenance(ctx context.Context) error {
+	periods, err := k.DB.AllMaintenance(ctx)
+	k.maintenance.put(periods)
+	return err
 }
 
 // Maintenance returns the current periods.
 func (k *Storage) Maintenance() *Maintenance { return k.maintenance.now.Load() }
 
-// Of returns a machine's period, or the zero value.
-func (m *Maintenance) Of(machine string) maintenance.Period { return m.periods[machine] }
+// IsEmpty reports whether there is no period, not even a planned one.
+func (m *Maintenance) IsEmpty() bool { return len(m.periods) == 0 }
 
-// Covers reports whether a machine's maintenance lasts beyond a time.
-func (m *Maintenance) Covers(machine string, at time.Time) bool {
-	return m.periods[machine].Until.After(at)
+// SelectOpen returns the periods whose time is not over.
+func (m *Maintenance) SelectOpen() maintenance.Table {
+	now := time.Now()
+	return m.periods.Select(func(_ string, p maintenance.Period) bool { return p.Until.After(now) })
 }
 
-// Machines returns the sorted names that have a period, which may just have ended. The caller must not change them.
+// Covers reports whether a machine is in maintenance at a time, which is now or later.
+func (m *Maintenance) Covers(machine string, at time.Time) bool {
+	_, found := m.periods.FindLongest(machine, at)
+	return found
+}
+
+// Machines returns the sorted names that have a begun period, which may just have ended. The caller must not change
+// them.
 func (m *Maintenance) Machines() []string { return m.names }
 
-// Describe returns the periods that cover some machines now, each once with its machines.
-func (m *Maintenance) Describe(machines []string) (out []*apipb.Maintenance) {
-	if len(m.periods) == 0 {
-		return nil
-	}
-	var periods []maintenance.Period
-	alike, now := make(map[maintenance.Period][]string), time.Now()
-	for _, name := range machines {
-		if p := m.periods[name]; p.Until.After(now) {
-			if alike[p] = append(alike[p], name); len(alike[p]) == 1 {
-				periods = append(periods, p)
-			}
-		}
-	}
-	for _, p := range periods {
-		out = append(out, DescribePeriod(p, alike[p]))
-	}
-	return out
+// Describe returns the longest period that covers each of some machines now, once with all its machines.
+func (m *Maintenance) Describe(machines []string) []*apipb.Maintenance {
+	return m.describeAhead(machines, 0)
 }
 
-// DescribeOne returns the period that covers a machine now, or nil.
+// DescribeImminent is Describe, but also has the planned periods that are about to begin.
+func (m *Maintenance) DescribeImminent(machines []string) []*apipb.Maintenance {
+	return m.describeAhead(machines, maintenanceLead)
+}
+
+func (m *Maintenance) describeAhead(machines []string, lead time.Duration) []*apipb.Maintenance {
+	if m.IsEmpty() {
+		return nil
+	}
+
+	longest, now := make(maintenance.Table), time.Now()
+	for _, name := range machines {
+		p, found := m.periods.FindLongest(name, now.Add(lead))
+		if !found {
+			p, found = m.periods.FindLongest(name, now)
+		}
+		if found {
+			p.IsPlanned = false
+			longest[name] = []maintenance.Period{p}
+		}
+	}
+	return DescribeTable(longest).Maintenance
+}
+
+// DescribeOne returns the longest period that covers a machine now, or nil.
 func (m *Maintenance) DescribeOne(machine string) *apipb.Maintenance {
-	if p, ok := m.periods[machine]; ok && p.Until.After(time.Now()) {
+	if p, found := m.periods.FindLongest(machine, time.Now()); found {
 		return DescribePeriod(p, []string{machine})
 	}
 	return nil
+}
+
+// DescribeTable converts periods for the API.
+func DescribeTable(t maintenance.Table) *apipb.MaintenanceList {
+	out := new(apipb.MaintenanceList)
+	for _, p := range t.ListPeriods() {
+		if p.IsPlanned {
+			out.Planned = append(out.Planned, DescribePeriod(p.Period, p.Machines))
+		} else {
+			out.Maintenance = append(out.Maintenance, DescribePeriod(p.Period, p.Machines))
+		}
+	}
+	return out
 }
 
 // DescribePeriod converts a period for the API.
@@ -77,63 +116,4 @@ func DescribePeriod(p maintenance.Period, machines []string) *apipb.Maintenance 
 		Machines: target.Fold(machines), SinceMs: apipb.Millis(p.Since), UntilMs: apipb.Millis(p.Until),
 		Operator: p.By, Reason: p.Reason,
 	}
-}
-
-func (k *Storage) loadMaintenance(ctx context.Context) error {
-	rows, err := k.DB.AllMaintenance(ctx)
-	periods := make(map[string]maintenance.Period, len(rows))
-	for _, r := range rows {
-		periods[r.Machine] = r.Period
-	}
-	k.maintenance.put(periods)
-	return err
-}
-
-// BeginMaintenance stores and audits a period for some machines.
-func (k *Storage) BeginMaintenance(ctx context.Context, actor string, machines []string, p maintenance.Period) error {
-	k.maintenance.changing.Lock()
-	defer k.maintenance.changing.Unlock()
-	ctx = store.Important(context.WithoutCancel(ctx)) // It stops work, and the cache must learn the outcome.
-	next := maps.Clone(k.Maintenance().periods)
-	err := k.DB.Update(ctx, func(tx *store.Tx) error {
-		for _, name := range machines {
-			if err := tx.PutMaintenance(ctx, store.Maintenance{Machine: name, Period: p}); err != nil {
-				return err
-			}
-			next[name] = p
-		}
-		return auditMachines(tx, actor, "maintenance.begin", machines, p.String())
-	})
-	if err == nil {
-		k.maintenance.put(next)
-	}
-	return err
-}
-
-// EndMaintenance removes and audits the periods that ends picks.
-func (k *Storage) EndMaintenance(
-	ctx context.Context, actor, why string, ends func(machine string, p maintenance.Period) bool,
-) error {
-	k.maintenance.changing.Lock()
-	defer k.maintenance.changing.Unlock()
-	now := k.Maintenance()
-	machines := slices.DeleteFunc(slices.Clone(now.names), func(name string) bool { return !ends(name, now.periods[name]) })
-	if len(machines) == 0 {
-		return nil
-	}
-	ctx = store.Important(context.WithoutCancel(ctx))
-	next := maps.Clone(now.periods)
-	err := k.DB.Update(ctx, func(tx *store.Tx) error {
-		for _, name := range machines {
-			if err := tx.DeleteMaintenance(ctx, name); err != nil {
-				return err
-			}
-			delete(next, name)
-		}
-		return auditMachines(tx, actor, "maintenance.end", machines, why)
-	})
-	if err == nil {
-		k.maintenance.put(next)
-	}
-	return err
 }

@@ -1,0 +1,132 @@
+package storage
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/maintenance"
+	"dominion/internal/store"
+)
+
+// maintenanceChange is one transaction on the periods.
+type maintenanceChange struct {
+	added    maintenance.Table
+	replaced maintenance.Table // replaced periods go without an audit record of their own.
+	ended    maintenance.Table
+	why      string // why explains the end in the audit log, and may be empty.
+}
+
+// BeginMaintenance stores and audits a period for some machines, which may be a planned one. It returns the period as
+// it was stored.
+func (k *Storage) BeginMaintenance(
+	ctx context.Context, actor string, machines []string, p maintenance.Period,
+) (maintenance.Period, error) {
+	k.maintenance.changing.Lock()
+	defer k.maintenance.changing.Unlock()
+
+	periods := k.Maintenance().periods
+	replaced := periods.FindReplaced(machines, p)
+	p = p.InheritReason(replaced)
+	renewed, err := periods.Without(replaced).MakeRoom(machines, p)
+	if err != nil {
+		return p, call.Errorf(call.TooMany, "%v", err)
+	}
+
+	change := maintenanceChange{added: maintenance.TableOf(machines, p), replaced: replaced.With(renewed)}
+	return p, k.changeMaintenanceLocked(ctx, actor, change)
+}
+
+// CopyMaintenance gives a machine all periods of another.
+func (k *Storage) CopyMaintenance(ctx context.Context, actor, from, to string) error {
+	k.maintenance.changing.Lock()
+	defer k.maintenance.changing.Unlock()
+
+	periods := k.Maintenance().periods
+	added := maintenance.Table{to: periods[from]}.Without(periods)
+	return k.changeMaintenanceLocked(ctx, actor, maintenanceChange{added: added})
+}
+
+// EndMaintenance removes and audits the periods that ends picks.
+func (k *Storage) EndMaintenance(
+	ctx context.Context, actor, why string, ends func(machine string, p maintenance.Period) bool,
+) error {
+	k.maintenance.changing.Lock()
+	defer k.maintenance.changing.Unlock()
+
+	ended := k.Maintenance().periods.Select(ends)
+	return k.changeMaintenanceLocked(ctx, actor, maintenanceChange{ended: ended, why: why})
+}
+
+// AdvanceMaintenance begins the planned periods that are due, and removes those whose time is over. It reports whether
+// any has begun.
+func (k *Storage) AdvanceMaintenance(ctx context.Context, actor string, now time.Time) (hasBegun bool, _ error) {
+	k.maintenance.changing.Lock()
+	defer k.maintenance.changing.Unlock()
+
+	last := k.Maintenance()
+	imminent := last.periods.Select(func(_ string, p maintenance.Period) bool {
+		notice := p.Since.Add(-maintenanceLead)
+		return p.IsPlanned && notice.After(last.made) && !notice.After(now)
+	})
+	if len(imminent) > 0 {
+		k.maintenance.put(last.periods) // The scheduler tells the machines when it sees a new value.
+	}
+
+	change := maintenanceChange{
+		added:    make(maintenance.Table),
+		replaced: last.periods.Select(func(_ string, p maintenance.Period) bool { return p.IsPlanned && p.Covers(now) }),
+		ended:    last.periods.Select(func(_ string, p maintenance.Period) bool { return !p.Until.After(now) }),
+		why:      "its time is over",
+	}
+	for name, due := range change.replaced {
+		for _, p := range due {
+			p.IsPlanned = false
+			change.added[name] = append(change.added[name], p)
+		}
+	}
+	return len(change.added) > 0, k.changeMaintenanceLocked(ctx, actor, change)
+}
+
+func (k *Storage) changeMaintenanceLocked(ctx context.Context, actor string, c maintenanceChange) error {
+	machines := c.added.With(c.ended).ListMachines()
+	if len(machines) == 0 {
+		return nil
+	}
+
+	next := k.Maintenance().periods.Without(c.replaced).Without(c.ended).With(c.added)
+	ctx = store.Important(context.WithoutCancel(ctx)) // It stops work, and the cache must learn the outcome.
+	err := k.DB.Update(ctx, func(tx *store.Tx) error {
+		for _, name := range machines {
+			if err := tx.PutMaintenance(ctx, name, next); err != nil {
+				return err
+			}
+		}
+		return c.writeAudit(tx, actor)
+	})
+	if err == nil {
+		k.maintenance.put(next)
+	}
+	return err
+}
+
+func (c maintenanceChange) writeAudit(tx *store.Tx, actor string) error {
+	for _, p := range c.ended.ListPeriods() {
+		detail := strings.TrimPrefix(c.why+"; it was "+p.String(), "; ")
+		if err := auditMachines(tx, actor, "maintenance.end", p.Machines, detail); err != nil {
+			return err
+		}
+	}
+
+	for _, p := range c.added.ListPeriods() {
+		action := "maintenance.begin"
+		if p.IsPlanned {
+			action = "maintenance.plan"
+		}
+		if err := auditMachines(tx, actor, action, p.Machines, p.String()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
