@@ -78,11 +78,12 @@ For the way back, see: dominion help backups`,
 		"configuration `FILE` (default: the one that the overlord last started with)")
 	fl.StringVar(&opt.Store, "store", "",
 		"`URL` of the database (default: the store that the overlord last started with)")
-	cmd.AddCommand(a.backupVerifyCmd())
+	cmd.AddCommand(a.backupListCmd(), a.backupVerifyCmd())
 	return cmd
 }
 
-func (a *App) makeBackup(ctx context.Context, opt backup.Options) error {
+// findBackupState completes the paths by which a backup finds its overlord.
+func (a *App) findBackupState(opt *backup.Options) error {
 	opt.State, opt.Config, opt.Version = absolute(a.daemonState()), absolute(opt.Config), a.Program.Version
 	if opt.State == "" && opt.Config != "" {
 		cfg, err := settings.LoadConfig(opt.Config)
@@ -94,6 +95,14 @@ func (a *App) makeBackup(ctx context.Context, opt backup.Options) error {
 	if opt.State == "" {
 		opt.State = backup.StateOfDefaultConfig()
 	}
+	return nil
+}
+
+func (a *App) makeBackup(ctx context.Context, opt backup.Options) error {
+	if err := a.findBackupState(&opt); err != nil {
+		return err
+	}
+
 	bar := a.Bar()
 	opt.Progress, opt.Note = showProgress(bar), a.Note
 	made, err := backup.Make(ctx, opt)

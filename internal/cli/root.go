@@ -99,6 +99,7 @@ them. The programs of Func and Perceus run as commands too: dominion func --help
 	}
 	root.ValidArgs = a.Program.listOldNames(root)
 	a.completeTargetFlags(root)
+	a.guardVerbs(root)
 	hideIgnoredFlags(root)
 	return root
 }
