@@ -42,11 +42,12 @@ give --yes-count N.`
 
 func (a *App) callCmd() *cobra.Command {
 	var (
-		flags jobFlags
-		how   orderFlags
-		view  viewFlags
-		raw   string
-		live  bool
+		flags  jobFlags
+		how    orderFlags
+		view   viewFlags
+		raw    string
+		live   bool
+		follow bool
 	)
 	cmd := &cobra.Command{
 		Use:   "call TARGET MODULE.METHOD [VALUE | name=value]...",
@@ -64,6 +65,8 @@ func (a *App) callCmd() *cobra.Command {
   dominion call '*' package.upgrade openssl --wait-for 24h --async
   # Get JSON from the Debian machines
   dominion call '*' facts.all --where 'facts.os == "debian"' -o jsonl
+  # Follow a log until Ctrl-C
+  dominion call 'web*' log.tail /var/log/nginx/error.log --follow
   # Read the arguments from a file
   dominion call web1 test.echo --args @args.json`,
 		Args:              Args(2, -1, "a target and a method"),
@@ -85,8 +88,14 @@ func (a *App) callCmd() *cobra.Command {
 			o.view.aside, o.view.seen = newLiveWriter(a.Stderr, a.Stderr, false), liveBytes{}
 			o.request.Options.Stream, o.request.Options.OnScreen = true, a.ErrTerm
 		}
+		if follow {
+			if err := o.prepareFollow(cmd); err != nil {
+				return err
+			}
+		}
+		o.inputFlag = "stdin=@-"
 		return o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			o.request.Arguments = func(schema module.Schema) ([]byte, error) {
+			read := func(schema module.Schema) ([]byte, error) {
 				if raw != "" {
 					return a.readArgs(raw)
 				}
@@ -99,6 +108,13 @@ func (a *App) callCmd() *cobra.Command {
 				}
 				return parseWords(a.Stdin, versions, words[2:])
 			}
+			o.request.Arguments = func(schema module.Schema) ([]byte, error) {
+				args, err := read(schema)
+				if err != nil {
+					return nil, err
+				}
+				return o.addFollowField(args)
+			}
 			return o.send(ctx)
 		})
 	})
@@ -107,6 +123,8 @@ func (a *App) callCmd() *cobra.Command {
 	how.stages.register(cmd)
 	view.register(cmd)
 	cmd.Flags().BoolVar(&live, "live", false, "show the method's output on standard error while it runs")
+	cmd.Flags().BoolVar(&follow, "follow", false,
+		"print the lines of a log or a command as they come; stop when the reader leaves, and a log after 24h")
 	cmd.Flags().StringVar(&raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	return cmd
 }

@@ -97,7 +97,7 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		}
 		if f.dryRun {
 			f.askedAt, o.At = o.At, time.Time{}
-		} else if !given("async") && !given("raw") && cmd.Name() != "fetch" { // these need a reader
+		} else if !given("async") && !given("raw") && !given("follow") && cmd.Name() != "fetch" { // these need a reader
 			f.async = true
 		}
 	}

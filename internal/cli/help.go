@@ -152,15 +152,31 @@ func (a *App) helpOn(parent *cobra.Command, words []string) error {
 
 // explainFlagError adds the next step to the parser's words for an unknown flag.
 func explainFlagError(cmd *cobra.Command, err error) error {
-	_, unknown := errors.AsType[*pflag.NotExistError](err)
+	missing, unknown := errors.AsType[*pflag.NotExistError](err)
 	if _, malformed := errors.AsType[*pflag.InvalidSyntaxError](err); !unknown && !malformed {
 		return err
 	}
-	advice := ""
-	if strings.Contains(cmd.Use, " ") { // The command takes words.
+	advice := suggestFlag(cmd, err)
+	if unknown && strings.IndexAny(missing.GetSpecifiedShortnames(), ".0123456789") == 0 {
+		err = fmt.Errorf("-%s was read as a flag", missing.GetSpecifiedShortnames())
+	}
+	if advice == "" && strings.Contains(cmd.Use, " ") { // The command takes words.
 		advice = "; if it is a value, write -- before it, after all flags"
 	}
 	return fmt.Errorf("%w%s; see: %s --help", err, advice, cmd.CommandPath())
+}
+
+// suggestFlag returns the words that name this command's flag for an unknown one of other tools, or "".
+func suggestFlag(cmd *cobra.Command, err error) string {
+	missing, isUnknown := errors.AsType[*pflag.NotExistError](err)
+	if !isUnknown {
+		return ""
+	}
+	ours := map[string]string{"check": "dry-run", "noop": "dry-run", "live": "follow"}[missing.GetSpecifiedName()]
+	if f := cmd.Flags().Lookup(ours); f == nil || f.Hidden {
+		return ""
+	}
+	return " (did you mean --" + ours + "?)"
 }
 
 func completeHelp(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {

@@ -16,7 +16,7 @@ import (
 var flagGroups = []struct{ title, flags string }{
 	{"Which machines (see: dominion help targets):", "exclude where as-of hosts-from rerun sample seed max-machines delegate map"},
 	{"Stages (see: dominion help rollouts):", "canary batch order-by pause confirm max-failures ignore-unreachable"},
-	{"Output:", "quiet diff sort fold raw live output"},
+	{"Output:", "quiet diff sort fold follow raw live output"},
 	{"Waiting:", "timeout wait-for at async"},
 	{"Safety and audit:", "dry-run yes-count force during-maintenance comment private"},
 }

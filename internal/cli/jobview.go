@@ -34,6 +34,8 @@ type JobView struct {
 	raw     bool        // Live output is passed on unchanged, without names.
 	// watching means that another command ordered the job, so Ctrl-C only stops watching.
 	watching bool
+	// isFollowing means that --follow was given, so the job ends with its reader.
+	isFollowing bool
 
 	// These hooks may be nil.
 	taker    func(*client.Output) error // It receives live output, which is then not shown.
@@ -156,6 +158,7 @@ func (v *JobView) event(job *client.Job, e client.Event) error {
 		if v.answered != nil && e.Status == call.Answered {
 			v.answered(e.Names)
 		}
+		v.tellFailure(job, e)
 		if err := v.group(e); err != nil {
 			return err
 		}
@@ -183,6 +186,8 @@ func (v *JobView) reconnecting(job *client.Job, e *client.Reconnecting) error {
 		return &client.JobError{ID: job.ID, What: "the connection to the overlord broke and output is lost; it goes on", Lost: true, Err: e.Err}
 	case !job.Accepted():
 		v.Tell("connection to the overlord lost before it took the order; trying again …")
+	case e.OutputLost && v.isFollowing && isLogMethod(v.method): // Only a command's output can be resumed.
+		return fmt.Errorf("the connection to the overlord broke (%s); run the command again", call.DetailOf(e.Err))
 	case e.OutputLost && v.live != nil:
 		v.Tell("connection to the overlord lost; the job goes on there, and output may be left out; trying again …")
 	case e.OutputLost && v.aside != nil:

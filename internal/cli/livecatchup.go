@@ -25,7 +25,7 @@ func (l *liveWriter) writeAt(machine, stream string, offset uint64, data []byte)
 
 // expect notes the result of commands. Live output may still be on its way, so catchUp shows the rest only later.
 func (l *liveWriter) expect(g *client.Group) {
-	kept := ui.KeptStreams(g.Output)
+	kept := readKeptStreams(g.Output)
 	for _, machine := range g.Names {
 		l.behind[machine] = kept
 		l.forgetIfShown(machine)

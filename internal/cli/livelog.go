@@ -6,8 +6,27 @@ import (
 	"slices"
 
 	"dominion/client"
+	"dominion/internal/ui"
 	"dominion/module"
 )
+
+func isLogMethod(method string) bool { return method == "log.journal" || method == "log.tail" }
+
+// logAnswer is the result of a log method.
+type logAnswer struct {
+	Lines int
+	Text  module.Bytes
+	Cut   uint64
+}
+
+// readKeptStreams returns the output in the result of a command or a log method.
+func readKeptStreams(output []byte) []ui.KeptStream {
+	var log logAnswer
+	if json.Unmarshal(output, &log) == nil && len(log.Text) > 0 {
+		return []ui.KeptStream{{Name: "stdout", Head: log.Text, Total: uint64(len(log.Text)) + log.Cut}}
+	}
+	return ui.KeptStreams(output)
+}
 
 // liveBytes counts the live output that was shown, by machine.
 type liveBytes map[string]uint64
@@ -15,16 +34,12 @@ type liveBytes map[string]uint64
 // trim removes the text from a log method's answers if all of it was shown live. Call it when the job is
 // closed: a result may arrive before the last live output of its machine.
 func (shown liveBytes) trim(method string, groups []*client.Group) []*client.Group {
-	if shown == nil || method != "log.journal" && method != "log.tail" {
+	if shown == nil || !isLogMethod(method) {
 		return groups
 	}
 	var folder client.Folder
 	for _, original := range groups {
-		var answer struct {
-			Lines int
-			Text  module.Bytes
-			Cut   uint64
-		}
+		var answer logAnswer
 		missed := func(machine string) bool { return shown[machine] < uint64(len(answer.Text))+answer.Cut }
 		g := *original
 		if json.Unmarshal(g.Output, &answer) == nil && !slices.ContainsFunc(g.Names, missed) {

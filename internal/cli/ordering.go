@@ -25,6 +25,10 @@ type ordering struct {
 	async   bool // Only the job's id is printed.
 	// hasFixedTimeout says that the command has no --timeout.
 	hasFixedTimeout bool
+	// isEndless says that the user expects the job to run until she stops it.
+	isEndless bool
+	// inputFlag is how to send standard input to the job's command. It is empty if no advice is due.
+	inputFlag string
 	// feed sends what the job's machines still need, while the job runs. It may be nil.
 	feed func(context.Context) error
 }
@@ -85,6 +89,8 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	in.quiet.Store(v.live != nil || v.aside != nil || v.raw)
 	in.Follow(job)
 	o.tellStart(ctx, job)
+	o.tellUnsentInput()
+	defer o.tellUnsentInput() // A slow writer has had more time by then.
 	if job.UsesGroups && v.App.Output == OutText && !v.App.quiet {
 		v.Tell("%q names %s", o.request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}
@@ -94,8 +100,14 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	if v.live != nil || v.raw {
 		defer surviveBrokenPipes()()
 	}
+	if v.isFollowing {
+		defer v.App.watchReader(ctx, in.cancel)()
+	}
 	err = o.readAndFeed(ctx, job, in)
-	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile && errors.Is(err, syscall.EPIPE) {
+	if v.isFollowing && !in.asked.Load() {
+		err = o.endFollow(ctx, job, err)
+	}
+	if isClosedPipe(err) {
 		return o.view.explainClosedPipe(job)
 	}
 	other := func(g *client.Group) bool {
@@ -148,6 +160,11 @@ func (o *ordering) readAndFeed(ctx context.Context, job *client.Job, in *Interru
 		return cmp.Or(failure, err)
 	}
 	return nil // Every machine has the file.
+}
+
+func isClosedPipe(err error) bool {
+	_, ofFile := errors.AsType[*fs.PathError](err)
+	return ofFile && errors.Is(err, syscall.EPIPE)
 }
 
 // explainClosedPipe ends a command whose reader has left, as head does.

@@ -76,6 +76,7 @@ then shows the steps that it leaves out, and asks.`,
 		dash := cmd.ArgsLenAtDash()
 		r.words, r.command, r.mixed = words[1:], dash == 1, dash > 1
 		o := a.newOrdering(cmd.CommandPath(), &how, order.Request{Options: opt, Arguments: r.arguments})
+		o.inputFlag = r.run.adviseInput()
 		return o.follow(ctx, func(ctx context.Context) (order.Outcome, error) { return r.send(ctx, o, words[0]) })
 	})
 	cmd.Flags().DurationVarP(&timeout, "timeout", "t", 0,

@@ -33,6 +33,7 @@ type runFlags struct {
 	env    []string
 	stdin  string
 	fold   bool
+	follow bool
 	raw    bool
 	view   viewFlags
 	script *scriptFile // if set, it runs in place of a command
@@ -44,7 +45,10 @@ you give --shell. A machine has failed if the exit status is not 0.
 On a terminal, each line appears as it is written, after the machine's name.
 Elsewhere, and with --fold, equal outputs are shown once at the end; of a long
 output, the beginning and the end are kept. Control characters are escaped,
-except with --raw.
+except with --raw. --follow prints lines at once into a pipe too, has no time
+limit, and stops the command when the reader leaves.
+
+Unlike ssh, run sends your standard input only with --stdin -.
 
 Ctrl-C stops the command on the machines. If the connection breaks, it runs on.
 For work that takes hours, give --async --timeout 0 --wait-for 24h, and follow
@@ -74,7 +78,7 @@ func (a *App) runCmd() *cobra.Command {
   # Use a shell
   dominion run 'web*' --shell -- 'systemctl is-failed nginx || true'
   # Follow a log until Ctrl-C
-  dominion run 'web*' -- journalctl -fu nginx
+  dominion run 'web*' --follow -- journalctl -fu nginx
   # Start long work, and print the id of its job
   dominion run db1 --async --timeout 0 --wait-for 24h -- /usr/local/bin/migrate
   # Run it tonight
@@ -105,13 +109,19 @@ func (a *App) runCmd() *cobra.Command {
 		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
 	})
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		return fmt.Errorf("%w; write -- before the command", err)
-	})
+	cmd.SetFlagErrorFunc(explainRunFlagError)
 	f.register(cmd, &flags, &how)
 	tty.register(cmd)
 	cmd.Flags().BoolVar(&f.shell, "shell", false, "run COMMAND with /bin/sh")
 	return cmd
+}
+
+// explainRunFlagError asks for -- only if the bad flag stands behind the beginning of the command.
+func explainRunFlagError(cmd *cobra.Command, err error) error {
+	if cmd.Flags().NArg() > 1 {
+		return fmt.Errorf("%w; write -- before the command", err)
+	}
+	return fmt.Errorf("%w%s; see: %s --help", err, suggestFlag(cmd, err), cmd.CommandPath())
 }
 
 // register adds the flags that run and script share.
@@ -127,6 +137,7 @@ func (f *runFlags) register(cmd *cobra.Command, flags *jobFlags, how *orderFlags
 	fl.StringArrayVar(&f.env, "env", nil, "set the variable `KEY=VALUE`; KEY alone passes your own value; may be repeated")
 	fl.StringVar(&f.stdin, "stdin", "", "send `FILE` as standard input, at most 400 KiB; - is your own standard input")
 	fl.BoolVar(&f.fold, "fold", false, "show equal outputs once, at the end (default when not on a terminal)")
+	fl.BoolVar(&f.follow, "follow", false, "print lines as they come, also into a pipe; stop when the reader leaves")
 	fl.BoolVar(&f.raw, "raw", false, "pass the output of a single machine on unchanged")
 }
 
@@ -172,7 +183,12 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	if err != nil {
 		return err
 	}
-	o.request.Method, o.request.Options = method, opt
+	o.request.Method, o.request.Options, o.inputFlag = method, opt, f.adviseInput()
+	if f.follow {
+		if err := o.prepareFollow(cmd); err != nil {
+			return err
+		}
+	}
 	return explainOldAgents(o.follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 		o.request.Arguments = func(s module.Schema) ([]byte, error) {
 			if err := overlordKnows(s, arguments); err != nil || how.dryRun {

@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/await"
+	"dominion/internal/phrase"
+)
+
+const (
+	longestFollow = 24 * time.Hour // Agents follow a log for no longer.
+	readerPoll    = 250 * time.Millisecond
+	cancelWait    = 10 * time.Second
+)
+
+var errReaderLeft = errors.New("the reader of standard output has left")
+
+// checkFollow refuses the flags that contradict --follow.
+func (a *App) checkFollow(cmd *cobra.Command) error {
+	if a.Output != OutText {
+		return Usagef("--follow prints lines of text; leave out -o %s", a.Output)
+	}
+	for _, name := range []string{"async", "fold", "quiet", "diff", "sort", "live"} {
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() != "false" {
+			return Usagef("--follow and --%s exclude each other", name)
+		}
+	}
+	return nil
+}
+
+// prepareFollow makes an order print its output as it comes, for as long as somebody reads it.
+func (o *ordering) prepareFollow(cmd *cobra.Command) error {
+	v, a, opt := o.view, o.view.App, &o.request.Options
+	isCommand := strings.HasPrefix(o.request.Method, "command.")
+	if !isCommand && !isLogMethod(o.request.Method) {
+		return Usagef("--follow is for log.tail, log.journal and commands; for %s, give --live", o.request.Method)
+	}
+
+	v.isFollowing, opt.Stream = true, true
+	if !v.raw {
+		v.live = newLiveWriter(a.Stdout, a.Stderr, a.painter())
+		opt.Recent, opt.OnScreen = isCommand, a.OutTerm
+	}
+	if opt.Timeout == 0 {
+		opt.Timeout = -1
+	}
+	return a.checkFollow(cmd)
+}
+
+// addFollowField makes a log method follow for as long as it can, unless its arguments have a time.
+func (o *ordering) addFollowField(args []byte) ([]byte, error) {
+	if !o.view.isFollowing || !isLogMethod(o.request.Method) {
+		return args, nil
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(args, &fields); err != nil || fields == nil {
+		return nil, Usagef("the arguments are not a JSON object")
+	}
+	if fields["follow"] != nil {
+		return args, nil
+	}
+
+	o.isEndless = true
+	fields["follow"] = fmt.Appendf(nil, "%q", longestFollow)
+	return json.Marshal(fields)
+}
+
+// watchReader calls leave when the pipe or terminal on standard output is closed. A write would find that out too,
+// but a log may be quiet for hours.
+func (a *App) watchReader(ctx context.Context, leave context.CancelCauseFunc) (stop func()) {
+	hangup := make(chan os.Signal, 1)
+	if !signal.Ignored(syscall.SIGHUP) { // nohup must keep working.
+		signal.Notify(hangup, syscall.SIGHUP)
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for await.Sleep(ctx, readerPoll) == nil {
+			if len(hangup) > 0 || pollFile(a.outFile, unix.POLLOUT)&(unix.POLLERR|unix.POLLHUP) != 0 {
+				leave(errReaderLeft)
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		watcher.Wait()
+		signal.Stop(hangup)
+	}
+}
+
+// pollFile returns the events that a file has now.
+func pollFile(f *os.File, events int16) int16 {
+	asked := []unix.PollFd{{Fd: int32(f.Fd()), Events: events}}
+	if _, err := unix.Poll(asked, 0); err != nil {
+		return 0
+	}
+	return asked[0].Revents
+}
+
+// tellFailure names failed machines at once, because the others may be followed for hours.
+func (v *JobView) tellFailure(job *client.Job, g *client.Group) {
+	if v.isFollowing && g.Code != call.OK && g.Code != call.Cancelled && job.Counts().Done() < job.Targeted() {
+		v.Tell("%s: %s", phrase.ReadableNames(g.Names), g.Detail)
+	}
+}
+
+// endFollow cancels a followed job that would go on without a reader. err is what ended the reading.
+func (o *ordering) endFollow(ctx context.Context, job *client.Job, err error) error {
+	if err == nil && o.isEndless {
+		return errors.New("machines follow a log for at most 24 hours; run the command again")
+	}
+	if err != nil && errors.Is(context.Cause(ctx), errReaderLeft) || isClosedPipe(err) {
+		err = QuietExit(exitClosedPipe)
+	} else if err != nil && ctx.Err() != nil {
+		err = ExitWith(exitInterrupted, fmt.Sprintf("interrupted; cancelled job %s", job.ID))
+	}
+	if job.Counts().Done() == job.Targeted() {
+		return err
+	}
+
+	last, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelWait)
+	defer stop()
+	if _, failure := job.Cancel(last); failure != nil {
+		return fmt.Errorf("%s; the job may go on; stop it with: dominion job cancel %s",
+			call.DetailOf(failure), o.view.App.addressJob(job.ID))
+	}
+	return err
+}
