@@ -85,6 +85,7 @@ func (a *App) fetchCmd() *cobra.Command {
 		o.view.Bar.More = func() string { return ", " + phrase.Count(f.files, "file") + ", " + meter.rate(f.bytes) }
 		err = o.follow(ctx, o.send)
 		f.Close() // The last files may still fail.
+		f.explainPattern()
 		return f.verdict(explainOldAgents(err))
 	})
 	flags.register(cmd, "give up on a machine after `DURATION` (default: no limit)")
@@ -186,6 +187,15 @@ func (f *Fetching) Answered(names []string) {
 func (f *Fetching) Close() {
 	for _, r := range f.Machines {
 		r.close()
+	}
+}
+
+// explainPattern says why a path with wildcards was not found. A file may really have such a name.
+func (f *Fetching) explainPattern() {
+	at := strings.IndexAny(f.Path, "*?[{")
+	isMissing := func(g *client.Group) bool { return strings.Contains(g.Detail, "no such file") }
+	if at >= 0 && slices.ContainsFunc(f.v.folder.Groups(), isMissing) {
+		f.v.Tell("wildcards in a path are not expanded; name one file, or the directory %s", path.Dir(f.Path[:at]))
 	}
 }
 

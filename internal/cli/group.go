@@ -105,8 +105,15 @@ func (a *App) groupShowCmd() *cobra.Command {
 	}
 }
 
-// GroupName strips the "@" that a group has in a target, so that users may write either form.
-func GroupName(s string) string { return strings.TrimPrefix(s, "@") }
+// GroupName strips the "@" that a group has in a target, so that users may write either form. It folds the case as a
+// target does. An invalid name stays as it is, for the caller's error.
+func GroupName(s string) string {
+	s = strings.TrimPrefix(s, "@")
+	if name, err := target.GroupRef(s); err == nil {
+		return name
+	}
+	return s
+}
 
 func (a *App) showGroups(ctx context.Context, conn *client.Conn, name string) error {
 	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name}))

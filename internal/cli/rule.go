@@ -39,6 +39,8 @@ type groupRules struct {
 	revoked bool
 	denied  bool
 	origin  *rulesOrigin // origin is nil without a roster, and after the operator has agreed to the rules.
+
+	isTakenOver bool // isTakenOver says that the operator has asked to become the signer.
 }
 
 // readRules verifies the documents, so that an overlord cannot slip in a rule for us to sign.
@@ -106,6 +108,7 @@ func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, 
 	if err := a.checkKeptRules(&served, &doc); err != nil {
 		return err
 	}
+	a.noteTakeover(conn, &served, &doc)
 	doc.Overlord, doc.Replaces, doc.Serial = status.Msg.GetName(), doc.Serial, max(doc.Serial+1, uint64(time.Now().Unix()))
 	key, cert, err := conn.Signer()
 	if err != nil {

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -68,7 +70,7 @@ func (d *groupRules) checkOrigin(v *client.Roster) error {
 
 // takeOverRules has the operator agree to the rules as they are.
 func (a *App) takeOverRules(ctx context.Context, d *groupRules, yes bool) error {
-	d.revoked = false
+	d.revoked, d.isTakenOver = false, true
 	if d.origin == nil {
 		return nil
 	}
@@ -96,6 +98,26 @@ func (a *App) checkKeptRules(served, next *groupRules) error {
 		a.showServedRules(served)
 	}
 	return nil
+}
+
+// noteTakeover names the rules of another signer that a change is about to sign along with it.
+func (a *App) noteTakeover(conn *client.Conn, served, next *groupRules) {
+	var kept []string
+	for _, r := range served.Rules {
+		if slices.Contains(next.Rules, r) {
+			kept = append(kept, r.Name)
+		}
+	}
+	if len(kept) == 0 || next.isTakenOver {
+		return
+	}
+
+	signer := served.Signer.Identity.Name
+	if signer != cmp.Or(conn.Login().Operator, "root") {
+		a.Note("dominion rule: you take over %s from %s, since a group's rules have one signer; they stop if you are "+
+			"removed. To take all back, %[2]s runs: dominion rule sign %s",
+			strings.Join(kept, ", "), signer, install.Quote(next.Group))
+	}
 }
 
 // showServedRules prints the rules from their signed bytes. A later list from the overlord could have others.
