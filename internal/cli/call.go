@@ -123,7 +123,7 @@ func (a *App) callCmd() *cobra.Command {
 	how.stages.register(cmd)
 	view.register(cmd)
 	cmd.Flags().BoolVar(&live, "live", false, "show the method's output on standard error while it runs")
-	cmd.Flags().BoolVar(&follow, "follow", false,
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false,
 		"print the lines of a log or a command as they come; stop when the reader leaves, and a log after 24h")
 	cmd.Flags().StringVar(&raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	return cmd

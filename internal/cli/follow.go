@@ -49,6 +49,9 @@ func (o *ordering) prepareFollow(cmd *cobra.Command) error {
 	if !isCommand && !isLogMethod(o.request.Method) {
 		return Usagef("--follow is for log.tail, log.journal and commands; for %s, give --live", o.request.Method)
 	}
+	if isCommand && cmd.Name() != "script" && cmd.ArgsLenAtDash() < 0 { // "rm -f x" must not become "rm x".
+		return Usagef("-f or --follow may be meant for the command; write -- before the command")
+	}
 
 	v.isFollowing, opt.Stream = true, true
 	if !v.raw {

@@ -137,7 +137,8 @@ func (f *runFlags) register(cmd *cobra.Command, flags *jobFlags, how *orderFlags
 	fl.StringArrayVar(&f.env, "env", nil, "set the variable `KEY=VALUE`; KEY alone passes your own value; may be repeated")
 	fl.StringVar(&f.stdin, "stdin", "", "send `FILE` as standard input, at most 400 KiB; - is your own standard input")
 	fl.BoolVar(&f.fold, "fold", false, "show equal outputs once, at the end (default when not on a terminal)")
-	fl.BoolVar(&f.follow, "follow", false, "print lines as they come, also into a pipe; stop when the reader leaves")
+	fl.BoolVarP(&f.follow, "follow", "f", false,
+		"print lines as they come, also into a pipe; stop when the reader leaves")
 	fl.BoolVar(&f.raw, "raw", false, "pass the output of a single machine on unchanged")
 }
 
