@@ -141,7 +141,7 @@ func (o *ordering) endFollow(ctx context.Context, job *client.Job, err error) er
 	defer stop()
 	if _, failure := job.Cancel(last); failure != nil {
 		return fmt.Errorf("%s; the job may go on; stop it with: dominion job cancel %s",
-			call.DetailOf(failure), o.view.App.addressJob(job.ID))
+			call.DetailOf(failure), job.ID)
 	}
 	return err
 }
