@@ -14,7 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/mistake"
+	"dominion/internal/mistake/calls"
 	"dominion/internal/pki"
 	"dominion/internal/roster"
 	"dominion/module"
@@ -288,7 +288,6 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if err != nil {
 		return nil, err
 	}
-	reportArgumentMistakes(ctx, method, raw)
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
 	job.Maintenance = r.Maintenance
@@ -309,8 +308,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 
 // startJob has an order confirmed, signed and approved, and sends it.
 func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, raw []byte, r Resolved) (*Job, error) {
-	c.reportTimedMistakes(ctx, schema.Name, raw)
-	mistake.Report(ctx, findUncheckedRestart(schema.Name, raw)...)
+	calls.Report(ctx, schema.Name, raw, !c.opt.At.IsZero())
 	if err := c.conn.refuseMistakes(ctx, schema, raw); err != nil {
 		return nil, err
 	}

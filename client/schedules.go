@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/mistake"
+	"dominion/internal/mistake/calls"
 	"dominion/internal/pki"
 	"dominion/internal/schedules"
 	"dominion/internal/steps"
@@ -175,7 +176,7 @@ func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTim
 	args := s.file.Encode()
 
 	mistake.Report(ctx, schedules.FindCronMistakes(cron)...)
-	mistake.Report(ctx, findLateMistakes(steps.Method, args)...)
+	calls.Report(ctx, MethodSteps, args, true)
 	return c.setSchedule(ctx, name, times, args)
 }
 
@@ -189,7 +190,6 @@ func (c *Client) setSchedule(ctx context.Context, name string, times ScheduleTim
 		return old, call.Errorf(call.Invalid, "%v", err)
 	}
 	doc := schedules.Document{Name: name, Times: times, Serial: max(old.serial+1, uint64(time.Now().UnixMilli()))}
-	reportArgumentMistakes(ctx, MethodSteps, args)
 	plan, err := c.conn.planSteps(ctx, args)
 	if err == nil {
 		err = doc.CheckSteps(plan)

@@ -196,9 +196,6 @@ func (f *scheduleFlags) readWork(
 	case f.file != "":
 		return a.readSteps(ctx, conn, f.file)
 	case dash == 2:
-		if c.user == "" && cmd.Flags().Changed("user") {
-			mistake.Report(ctx, "--user is empty, so the command runs as the agent's user, usually root; name the user")
-		}
 		method, args, err := f.command.arguments(a.Stdin, words)
 		if err != nil {
 			return nil, err

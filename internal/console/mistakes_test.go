@@ -28,6 +28,10 @@ func TestLikelyMistakeNeedsItsOwnTick(t *testing.T) {
 	if next != "" || tick == nil || !strings.Contains(page, "did you mean web2?") {
 		t.Fatalf("the mistake leads to %q: %s", next, page)
 	}
+	_, page = v.post("/order", "target=*&method=service.stop&arg.name=dominion-minion")
+	if !strings.Contains(page, "this is the agent") {
+		t.Errorf("the preview lacks the mistake in an argument: %s", page)
+	}
 	if next, _ := v.post("/order", form+"&exclude=wbe3&force="+tick[1]); next != "" {
 		t.Error("the tick for one mistake has sent an order with another")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/mistake/calls"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/internal/policy"
@@ -133,6 +134,7 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	}
 	ctx = d.collectMistakes(ctx)
 	if argsErr == nil {
+		calls.Report(ctx, method, args, false)
 		argsErr = c.checkRerun(ctx, d, args)
 	}
 	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d), argsErr); err != nil {

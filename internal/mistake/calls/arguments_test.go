@@ -1,4 +1,4 @@
-package client
+package calls
 
 import (
 	"strings"
@@ -8,7 +8,7 @@ import (
 func TestArgumentsThatDestroyMoreAreMistakes(t *testing.T) {
 	isFile := func(name string) bool { return name == "motd" }
 	for _, tt := range []struct{ method, args, want string }{
-		{"file.write", `{"content": ""}`, "loses its content"},
+		{"file.write", `{"content": ""}`, "note: file.write: content is empty"},
 		{"file.write", `{"content": "", "new": true}`, ""},
 		{"file.write", `{"content": "@motd"}`, "is not read"},
 		{"file.write", `{"content": "contnet=@motd"}`, "is not read"},
@@ -38,7 +38,11 @@ func TestArgumentsThatDestroyMoreAreMistakes(t *testing.T) {
 		{"package.remove", `{"names": ["vim", "dominion"]}`, "this is the agent"},
 		{"package.remove", `{"names": ["python3-dominion"]}`, ""},
 	} {
-		got := strings.Join(findArgumentMistakes(tt.method, []byte(tt.args), isFile), "\n")
+		texts, notes := findArgumentMistakes(tt.method, []byte(tt.args), isFile)
+		got := strings.Join(texts, "\n")
+		if notes != nil {
+			got += "note: " + notes[0]
+		}
 		if !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
 			t.Errorf("findArgumentMistakes(%s, %s) = %q; want %q", tt.method, tt.args, got, tt.want)
 		}

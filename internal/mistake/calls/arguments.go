@@ -1,7 +1,6 @@
-package client
+package calls
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -11,8 +10,6 @@ import (
 
 	"dominion/internal/install"
 	"dominion/internal/lazyregexp"
-	"dominion/internal/mistake"
-	"dominion/internal/steps"
 )
 
 var (
@@ -21,27 +18,6 @@ var (
 	// misnamedContent matches a word whose name is no field, so that the whole word has become the content.
 	misnamedContent = lazyregexp.New(`^(contents|text|line|block|src|source)=.*$`)
 )
-
-// reportArgumentMistakes reports the likely mistakes in the valid arguments of a built-in method, or of each step.
-func reportArgumentMistakes(ctx context.Context, method string, args []byte) {
-	if !mistake.IsCollected(ctx) {
-		return
-	}
-	if method != MethodSteps {
-		mistake.Report(ctx, findArgumentMistakes(method, args, isLocalFile)...)
-		return
-	}
-
-	list, err := steps.Parse(args)
-	if err != nil {
-		return // Planning the steps reports it.
-	}
-	for i, step := range list.Steps {
-		for _, text := range findArgumentMistakes(step.Call, step.With, isLocalFile) {
-			mistake.Report(ctx, fmt.Sprintf("step %d: %s", i+1, text))
-		}
-	}
-}
 
 func isLocalFile(name string) bool {
 	info, err := os.Stat(name)
@@ -56,10 +32,11 @@ type argumentCheck struct {
 }
 
 // findArgumentMistakes finds arguments that destroy more than they seem to, often after a variable that is not set.
-func findArgumentMistakes(method string, args []byte, isFile func(string) bool) []string {
+// notes are about those that have a common honest use.
+func findArgumentMistakes(method string, args []byte, isFile func(string) bool) (texts, notes []string) {
 	c := argumentCheck{method: method}
 	if json.Unmarshal(args, &c.fields) != nil {
-		return nil
+		return nil, nil
 	}
 
 	switch method {
@@ -68,8 +45,8 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 	case "file.write":
 		c.checkEmpty("sha256", "the file is replaced whatever it has now; give the digest, or leave the field out")
 		c.checkContent(isFile)
-		if !c.isTrue("new") {
-			c.checkEmpty("content", "an existing file loses its content; to only create a file, add new=true")
+		if c.fields["content"] == "" && !c.isTrue("new") {
+			notes = append(notes, "file.write: content is empty, so an existing file loses its content")
 		}
 	case "file.append":
 		c.checkContent(isFile)
@@ -93,7 +70,7 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 	case "service.stop", "service.disable", "package.remove":
 		c.checkAgentStays()
 	}
-	return c.texts
+	return c.texts, notes
 }
 
 func (c *argumentCheck) add(text string) { c.texts = append(c.texts, c.method+": "+text) }
