@@ -34,7 +34,8 @@ func checkRuleConditions(ctx context.Context, conn *client.Conn, group string, r
 		members.Target = "@" + members.Target
 	}
 
-	checker := conditions.Checker{Fleet: conn.Fleet, Tree: conn.Tree}
+	// Nobody wants one new rule to stop the others.
+	checker := conditions.Checker{Fleet: conn.Fleet, Tree: conn.Tree, RefusesOldAgents: true}
 	if err := checker.CheckAgents(ctx, members, needed, "will drop all rules of "+members.Target); err != nil {
 		return err
 	}

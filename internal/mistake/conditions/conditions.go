@@ -22,6 +22,8 @@ const level = 4
 // Checker asks one overlord. An operator may lack the right to a question, so a failed one only means no warning.
 type Checker struct {
 	Fleet apipbconnect.FleetServiceClient // Fleet is required.
+	// RefusesOldAgents makes CheckAgents fail instead of warn, unless the command is forced.
+	RefusesOldAgents bool
 	// Tree is nil unless the machines below sub-overlords count too.
 	Tree apipbconnect.TreeServiceClient
 }
@@ -98,10 +100,16 @@ func (c Checker) CheckAgents(ctx context.Context, on Machines, needed, effect st
 			tooOld = append(tooOld, m.GetName())
 		}
 	}
-	if len(tooOld) > 0 {
-		mistake.Report(ctx, fmt.Sprintf("the agent of %s is too old for %s, and %s; upgrade it, or do without %[2]s",
-			phrase.FoldedNames(slices.Compact(tooOld)), needed, effect))
+	if len(tooOld) == 0 {
+		return nil
 	}
+
+	text := fmt.Sprintf("the agent of %s is too old for %s, and %s; upgrade it, or do without %[2]s",
+		phrase.FoldedNames(slices.Compact(tooOld)), needed, effect)
+	if c.RefusesOldAgents && !mistake.IsForced(ctx) {
+		return call.Errorf(call.Invalid, "nothing was changed: %s. If you mean it, add --force", text)
+	}
+	mistake.Report(ctx, text)
 	return nil
 }
 
