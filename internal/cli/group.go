@@ -188,7 +188,6 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
 		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts or labels meet `CONDITION`")
-		ForceFlag(cmd)
 	}
 	return cmd
 }

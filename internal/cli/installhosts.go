@@ -93,6 +93,9 @@ func (a *App) installHosts(ctx context.Context, f *installFlags, words []string)
 			delete(chosen, name)
 		}
 	}
+	if err := pool.checkExclusions(ctx, words, f.exclude); err != nil {
+		return nil, err
+	}
 	if len(pool.hosts)+len(pool.invalid) == 0 && f.inventory != "" {
 		return nil, ExitWith(ExitNoMatch, "--inventory "+f.inventory+": it names no host")
 	} else if len(chosen) == 0 {
@@ -261,15 +264,36 @@ func hostOf(from ansible.Host, groupNames map[string]string) (h *installHost, va
 	return h, err == nil
 }
 
-// match applies a target to the pool. Names may be spelt as in the inventory.
-func (p *hostPool) match(word string) (target.Result, error) {
-	spelt := namesInTarget().ReplaceAllStringFunc(word, func(s string) string {
+// checkExclusions warns of excluded names that the pool lacks.
+func (p *hostPool) checkExclusions(ctx context.Context, words []string, exclude string) error {
+	lookup := func(_ context.Context, expr string) (target.Result, error) { return p.match(expr) }
+	if _, err := mistake.CheckTarget(ctx, "*", spellAsMachines(exclude), lookup); err != nil {
+		return err
+	}
+	for _, word := range words {
+		if m := userInTarget().FindStringSubmatch(word); m != nil {
+			word = m[2]
+		}
+		if _, err := mistake.CheckTarget(ctx, spellAsMachines(word), "", lookup); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// spellAsMachines replaces the underscores that an inventory allows in the names of a target.
+func spellAsMachines(word string) string {
+	return namesInTarget().ReplaceAllStringFunc(word, func(s string) string {
 		if s[0] == '@' {
 			return s
 		}
 		return strings.ReplaceAll(s, "_", "-")
 	})
-	e, err := target.Parse(spelt)
+}
+
+// match applies a target to the pool. Names may be spelt as in the inventory.
+func (p *hostPool) match(word string) (target.Result, error) {
+	e, err := target.Parse(spellAsMachines(word))
 	if err != nil {
 		return target.Result{}, Usagef("%v", err)
 	}

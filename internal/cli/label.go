@@ -14,6 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/label"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -84,6 +85,9 @@ func (a *App) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 			return Usagef("%v", err)
 		}
 		names, err := a.resolveNames(ctx, cmd, conn, &which, words[0])
+		if err == nil && !req.DryRun {
+			err = mistake.Refuse(ctx, conn.Fleet)
+		}
 		if err != nil {
 			return err
 		}
@@ -92,6 +96,7 @@ func (a *App) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 	})
 	cmd.ValidArgsFunction = a.completeLabel
 	which.register(cmd)
+	ForceFlag(cmd)
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, labelDryRun)
 	return cmd
 }
