@@ -82,7 +82,9 @@ class Client:
         state: str | None = None,
         overlord: str | None = None,
         delegate: bool | None = None,
+        force: bool = False,
     ) -> None:
+        self._force = ["--force"] if force else []
         self._endpoint = program.flags(context=context, state=state, overlord=overlord)
         self._flags = self._endpoint + program.flags(delegate=delegate)
 
@@ -109,7 +111,7 @@ class Client:
         )
         if during_maintenance:
             flags.append("--during-maintenance")
-        words = ["call", "--output=jsonl", "--args=-", *self._flags, *flags, "--", target, method]
+        words = ["call", "--output=jsonl", "--args=-", *self._flags, *self._force, *flags, "--", target, method]
         return Answers(_follow(words, json.dumps(dict(args or {}), default=_encode).encode()))
 
     def steps(
@@ -127,7 +129,7 @@ class Client:
     ) -> Answers:
         """Run steps as call runs a method. A result has "changed", and under "steps" the outcome of each."""
         flags = program.flags(exclude=exclude, where=where, yes_count=yes_count, dry_run=dry_run)
-        flags += program.flags(canary=canary, batch=batch, max_failures=max_failures)
+        flags += program.flags(canary=canary, batch=batch, max_failures=max_failures) + self._force
         file, text = _read_steps(steps)
         return Answers(_follow(["steps", "--output=jsonl", *self._flags, *flags, "--", file, target], text))
 
@@ -158,7 +160,7 @@ class Client:
         flags = program.flags(steps=file, cron=cron, zone=zone, until=until, yes_count=yes_count, dry_run=dry_run)
         flags += program.flags(every=_duration(every), spread=_duration(spread), within=_duration(within))
         flags += program.flags(exclude=exclude, where=where, private=private, drift=drift or None)
-        return dict(self._ask(["schedule", "set", *flags], name, target, given=text))
+        return dict(self._ask(["schedule", "set", *self._force, *flags], name, target, given=text))
 
     def schedules(self) -> list[dict[str, Any]]:
         """Return the schedules, each with its "next" time and its last "runs"."""
@@ -183,21 +185,21 @@ class Client:
     def set_labels(self, target: str, labels: Mapping[str, str]) -> list[str]:
         """Give machines labels, and return the machines that have changed."""
         words = [f"{key}={value}" for key, value in labels.items()]
-        return list(self._ask(["label", "set"], target, *words)["changed"])
+        return list(self._ask(["label", "set", *self._force], target, *words)["changed"])
 
     def remove_labels(self, target: str, *keys: str) -> list[str]:
         """Take labels from machines, and return the machines that have changed."""
-        return list(self._ask(["label", "remove"], target, *keys)["changed"])
+        return list(self._ask(["label", "remove", *self._force], target, *keys)["changed"])
 
     def begin_maintenance(self, target: str, seconds: float, reason: str = "", *, at: str | None = None) -> list[str]:
         """Keep changes and alerts from machines for a time, and return these machines. at plans it, as in "23:00"."""
         flags = [f"--for={_duration(seconds)}", f"--reason={reason}", *program.flags(at=at)]
-        begun = self._ask(["maintenance", *flags], target)
+        begun = self._ask(["maintenance", *self._force, *flags], target)
         return [row["machine"] for row in begun["maintenance"]]
 
     def end_maintenance(self, target: str, *, planned: bool = False) -> list[str]:
         """End the maintenance of machines, or cancel a planned one, and return those that had one."""
-        ended = self._ask(["maintenance", "--cancel" if planned else "--end"], target)
+        ended = self._ask(["maintenance", *self._force, "--cancel" if planned else "--end"], target)
         return list(dict.fromkeys(row["machine"] for row in ended["maintenance"]))
 
     def inventory(
