@@ -24,7 +24,7 @@ const (
 type ListMaintenanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded; empty: all
-	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // from level 4: each maintenance of a machine, not only its longest, and planned ones
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // from level 4: also the shorter and the planned ones of each machine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

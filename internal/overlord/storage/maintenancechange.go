@@ -74,9 +74,10 @@ func (k *Storage) AdvanceMaintenance(ctx context.Context, actor string, now time
 		k.maintenance.put(last.periods) // The scheduler tells the machines when it sees a new value.
 	}
 
+	isDue := func(_ string, p maintenance.Period) bool { return p.IsPlanned && p.Covers(now) }
 	change := maintenanceChange{
 		added:    make(maintenance.Table),
-		replaced: last.periods.Select(func(_ string, p maintenance.Period) bool { return p.IsPlanned && p.Covers(now) }),
+		replaced: last.periods.Select(isDue),
 		ended:    last.periods.Select(func(_ string, p maintenance.Period) bool { return !p.Until.After(now) }),
 		why:      "its time is over",
 	}
