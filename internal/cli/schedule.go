@@ -13,7 +13,6 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
-	"dominion/internal/schedules"
 	"dominion/internal/ui"
 )
 
@@ -89,12 +88,12 @@ func (a *App) listSchedules(rows []document.Schedule) error {
 	})
 }
 
-// noteStoppedSchedules says where the roster has stopped schedules, since the table has no room for that.
+// noteStoppedSchedules says where and why schedules do not run, since the table has no room for that.
 func (a *App) noteStoppedSchedules(rows []document.Schedule) {
 	for _, d := range rows {
 		for _, u := range d.Unable {
-			if a.Output == OutText && strings.HasPrefix(u.Reason, schedules.StoppedByRoster) {
-				a.Note("%s on %s: %s", d.Name, u.Machines, u.Reason)
+			if a.Output == OutText {
+				a.Note("%s on %s: %s", d.Name, u.Machines, ui.EscapeLine(a.AddressHints(u.Reason)))
 			}
 		}
 	}

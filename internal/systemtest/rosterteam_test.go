@@ -189,6 +189,7 @@ func TestFleetEditNamesAScheduleThatAConditionStops(t *testing.T) {
 	// The overlord's policy may allow it again tomorrow.
 	s.setPolicy("- {operators: alice, methods: 'test.*', targets: '*'}")
 	edit("count <= 10").tells("stops the schedule hourly")
+	s.root.do("schedule list").tells("hourly on db1: ")
 }
 
 func TestFleetEditNamesTheRequestThatItStarts(t *testing.T) {
@@ -207,6 +208,8 @@ func TestFleetRightThatCannotBeUsedIsRefused(t *testing.T) {
 	s.setPolicy("- {operators: alice, methods: 'service.*', targets: '*', when: 'args.name == \"a\"'}")
 	s.alice.run("request", "db1", "termnal.open", "--async").exits(2).tells("no method matches")
 	s.alice.run("request", "db1", "terminal.open", "--async").exits(1).tells("policy does not let alice")
+	s.alice.run("request", "db1", "service.stop,tunel.x", "--async").exits(2).tells(`no method matches "tunel.x"`)
+	s.alice.run("request", "db1", "service.stop,tunnel.*", "--async").exits(1).tells("call tunnel.* there")
 	s.alice.do("request db1 service.restart --async")
 }
 

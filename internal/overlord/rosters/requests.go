@@ -155,7 +155,7 @@ func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.
 	isOfUse := true
 	if opened.Kind == roster.Right {
 		if methods, _ := roster.ExpandRight(opened.Evidence, k.Jobs.Methods.Schemas(), nil); methods == nil {
-			return nil, call.Errorf(call.Invalid, "no method matches %.100q; see: dominion modules", opened.Methods)
+			return nil, errNoMethod(opened.Methods)
 		}
 		verdict, isOfUse = v.DecideRight(opened.Evidence, k.Jobs.Methods.Schemas(), k.listKnown())
 	} else {
