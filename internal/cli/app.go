@@ -23,7 +23,8 @@ import (
 // App is one run of the program: its standard streams, and the flags that every command takes.
 type App struct {
 	Program *Program
-	name    string // the name it was called by; empty means dominion
+	name    string   // the name it was called by; empty means dominion
+	words   []string // words is the command line after that name.
 	Stdin   *os.File
 	Stdout  *bufio.Writer // flushed at exit; flush it to show output earlier
 	outFile *os.File      // It is the file below Stdout.
@@ -91,6 +92,7 @@ func (a *App) main(ctx context.Context, args []string) int {
 			args = n.Words(root, args)
 		}
 	}
+	a.words = args
 	AdaptTo(runtime.GOOS, root)
 	root.SetArgs(append([]string{}, args...)) // For nil, cobra would take the words of the process.
 	found, _, _ := root.Find(args)            // Execute reports the error

@@ -88,6 +88,11 @@ func (a *App) callCmd() *cobra.Command {
 			o.view.aside, o.view.seen = newLiveWriter(a.Stderr, a.Stderr, false), liveBytes{}
 			o.request.Options.Stream, o.request.Options.OnScreen = true, a.ErrTerm
 		}
+		if o.request.Method == "command.run" && len(words) > 2 && !strings.Contains(words[2], "=") {
+			if err := a.checkCommandFlags(ctx, cmd, 2); err != nil {
+				return err
+			}
+		}
 		if follow {
 			if err := o.prepareFollow(cmd); err != nil {
 				return err

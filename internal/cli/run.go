@@ -101,6 +101,9 @@ func (a *App) runCmd() *cobra.Command {
 		} else if n == 0 {
 			return Usagef("give a target before --")
 		}
+		if err := a.checkCommandFlags(ctx, cmd, 1); err != nil {
+			return err
+		}
 		if tty.on || tty.record {
 			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, tty, words)
 		}
