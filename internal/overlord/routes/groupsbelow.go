@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/groupsource"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/internal/where"
@@ -196,6 +197,7 @@ type groupsFinder struct {
 	labelsBelow map[string]bool // Sub-overlords know these labels of the condition.
 	packages    where.SeenPackages
 	advice      where.Advice
+	undecided   targets.Undecided
 }
 
 // newGroupsFinder returns a finder for a map. Until gather runs, it knows only the local groups.

@@ -83,10 +83,15 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 		maps.DeleteFunc(g.mute, func(hop string, _ bool) bool { return !isVisible(hop) })
 	}
 	g.barred = g.view.Select(policy.Names, g.barred)
-	res, err := e.Resolve(target.Env{Known: g.view.Select(policy.Names, g.ix.Names()), Group: g.group})
+	env := target.Env{Known: g.view.Select(policy.Names, g.ix.Names()), Group: g.group}
+	res, err := e.Resolve(env)
 	if err != nil {
 		return match{}, call.Errorf(call.Invalid, "%v%s", err, g.silentSuffix(err))
 	}
+	for group := range g.below { // The sub-overlords have a group of that name, and decide for their machines.
+		delete(g.undecided, group)
+	}
+	groupAdvice := g.undecided.Advise(e, env, res.Names)
 	conflicts, err := g.conflicts(e, res.Names)
 	if err != nil {
 		return match{}, err
@@ -108,6 +113,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 		slices.Sort(unjudged)
 		res.UsedGroups = res.UsedGroups || len(cond.refs) > 0
 	}
+	g.advice.Add(groupAdvice)
 	return match{
 		names: target.Fold(names), unknown: target.Fold(unknown), conflicts: target.Fold(conflicts), count: len(names), unknownCount: len(unknown),
 		usedGroups: res.UsedGroups, unjudged: target.Fold(unjudged), unjudgedCount: len(unjudged),

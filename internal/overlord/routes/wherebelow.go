@@ -227,10 +227,14 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 func (g *groupsFinder) sourcesOf(ctx context.Context, names []string) error {
 	for _, name := range names {
 		if live := g.rt.Storage.LiveGroup(name); live != nil {
-			var err error
-			if g.sourced[name], err = g.rt.targets.LiveMembers(ctx, live, g.ix.Names()); err != nil {
+			members, undecided, err := g.rt.targets.EvaluateGroup(ctx, live, g.ix.Names())
+			if err != nil {
 				return err
 			}
+			if g.undecided == nil {
+				g.undecided = make(targets.Undecided)
+			}
+			g.sourced[name], g.undecided[name] = members, undecided
 		}
 		if _, _, ok := target.Source(name); !ok {
 			continue

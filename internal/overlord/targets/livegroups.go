@@ -19,19 +19,33 @@ const maxLive = 2000
 
 // LiveMembers returns the machines of among, which is sorted, that are in a live group now.
 func (tr *Resolver) LiveMembers(ctx context.Context, g *storage.LiveGroup, among []string) ([]string, error) {
+	members, _, err := tr.EvaluateGroup(ctx, g, among)
+	return members, err
+}
+
+// EvaluateGroup is LiveMembers. It also returns the machines that are no members only because their facts are at
+// another overlord, or their packages are not known.
+func (tr *Resolver) EvaluateGroup(
+	ctx context.Context, g *storage.LiveGroup, among []string,
+) (members, undecided []string, _ error) {
 	res, err := g.Expr.Resolve(target.Env{Known: among})
 	if err != nil || g.Where == "" {
-		return res.Names, err
+		return res.Names, nil, err
 	}
 	cond, err := tr.Conditions.Compile(g.Where)
 	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
+		return nil, nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	if named, all := cond.Groups(); all || len(named) > 0 {
-		return nil, call.Errorf(call.Invalid, "the condition of a group cannot ask for groups")
+		return nil, nil, call.Errorf(call.Invalid, "the condition of a group cannot ask for groups")
 	}
 	v, err := tr.Judge(ctx, cond, res.Names, nil)
-	return v.Fit, err
+	if packages, _ := cond.Packages(); len(packages) > 0 {
+		undecided = v.Unjudged
+	} else if !g.ByLabels() { // A machine that lacks a label or a fact is plainly no member.
+		undecided = subtractSorted(v.Unjudged, tr.Fleet.Names())
+	}
+	return v.Fit, undecided, err
 }
 
 // AllGroups returns the members of every group. Live groups are evaluated over among, which is sorted.

@@ -144,7 +144,8 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 		return Selection{}, err
 	}
 	view := caller.ViewOf(ctx)
-	res, err := e.Resolve(target.Env{Known: view.Select(policy.Names, tr.Fleet.Names()), Group: groups.Get})
+	env := target.Env{Known: view.Select(policy.Names, tr.Fleet.Names()), Group: groups.Get}
+	res, err := e.Resolve(env)
 	if err != nil {
 		return Selection{}, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -169,6 +170,7 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 		out.Names, out.Unjudged = v.Fit, v.Unjudged
 		out.Advice.Add(cond.Advise(v.Doubts, v.Packages))
 	}
+	out.Advice.Add(groups.undecided.Advise(e, env, res.Names))
 	return out, CheckLimit(limit, len(out.Names))
 }
 
@@ -185,6 +187,8 @@ type Groups struct {
 	own     func(name string) ([]string, bool)
 	sourced map[string][]string
 	view    *policy.View
+
+	undecided Undecided
 }
 
 // Get returns the members of a group, and whether the group exists, as the caller of Lookup may know them.
@@ -200,10 +204,11 @@ func (g Groups) getWhole(name string) ([]string, bool) {
 // Lookup resolves those of the named groups that are live or come from a source.
 func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
 	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string), view: caller.ViewOf(ctx)}
+	out.undecided = make(Undecided)
 	for _, name := range names {
 		if g := tr.Storage.LiveGroup(name); g != nil {
 			var err error
-			if out.sourced[name], err = tr.LiveMembers(ctx, g, tr.Fleet.Names()); err != nil {
+			if out.sourced[name], out.undecided[name], err = tr.EvaluateGroup(ctx, g, tr.Fleet.Names()); err != nil {
 				return out, err
 			}
 		}

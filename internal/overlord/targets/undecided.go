@@ -1,0 +1,50 @@
+package targets
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"dominion/internal/phrase"
+	"dominion/internal/where"
+	"dominion/target"
+)
+
+// Undecided has, for each live group, the machines that may be members although this overlord cannot tell.
+type Undecided map[string][]string
+
+// Advise names the machines for which an expression would have another result if they were members. matched is its
+// result in env.
+func (u Undecided) Advise(e *target.Expr, env target.Env, matched []string) (advice where.Advice) {
+	for _, group := range slices.Sorted(maps.Keys(u)) {
+		if len(u[group]) == 0 {
+			continue
+		}
+		wider := env
+		wider.Group = func(name string) ([]string, bool) {
+			members, exists := env.Group(name)
+			if name == group {
+				members = slices.Concat(members, u[group])
+			}
+			return members, exists
+		}
+		other, _ := e.Resolve(wider) // It was resolved with the same groups.
+
+		why := fmt.Sprintf("this overlord lacks the facts or packages for the condition of @%s", group)
+		if kept := subtractSorted(matched, other.Names); len(kept) > 0 {
+			advice.Mistakes = append(advice.Mistakes, fmt.Sprintf("%s, so that does not exclude %s; "+
+				"put the opposite condition into --where, or exclude by name", why, phrase.ReadableNames(kept)))
+		}
+		if missed := subtractSorted(other.Names, matched); len(missed) > 0 {
+			advice.Hints = append(advice.Hints, fmt.Sprintf("left out, because %s: %s", why, phrase.ReadableNames(missed)))
+		}
+	}
+	return advice
+}
+
+func subtractSorted(names, sorted []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, found := slices.BinarySearch(sorted, name)
+		return found
+	})
+}
