@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -14,9 +16,11 @@ import (
 	"dominion/internal/await"
 	"dominion/internal/document"
 	"dominion/internal/input"
+	"dominion/internal/mistake"
 	"dominion/internal/order"
 	"dominion/internal/session"
 	"dominion/module"
+	"dominion/target"
 )
 
 // renameWait limits the wait for a renamed machine's first session.
@@ -56,6 +60,7 @@ machine. Policies and live groups that spell the old name out are not changed.`,
 			if err := o.sender.Conn.CanRenameAndMove(ctx); err != nil {
 				return order.Outcome{}, err
 			}
+			reportLiftedExclusions(ctx, o.sender.Conn, words[0], words[1])
 			return o.send(ctx)
 		})
 		if o.tellTooOld(); err != nil || how.async || how.dryRun || words[0] == words[1] {
@@ -65,6 +70,26 @@ machine. Policies and live groups that spell the old name out are not changed.`,
 	})
 	how.register(cmd)
 	return cmd
+}
+
+// reportLiftedExclusions reports the live groups that leave a machine out by its old name, and would take the new one.
+func reportLiftedExclusions(ctx context.Context, conn *client.Conn, old, renamed string) {
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(new(apipb.GroupsRequest)))
+	if err != nil { // The right to rename needs no right to read groups.
+		return
+	}
+	matches := func(expr, name string) bool {
+		parsed, err := target.Parse(expr)
+		return err == nil && parsed.Matches(name)
+	}
+
+	for _, g := range resp.Msg.GetGroups() {
+		isExcluded := !matches(g.GetLive(), old) && matches(strings.ReplaceAll(g.GetLive(), "!", ","), old)
+		if isExcluded && matches(g.GetLive(), renamed) {
+			mistake.Report(ctx, fmt.Sprintf("the live group %s excludes %s, and would have it as %s; "+
+				"first add !%[3]s to the group, with --force", g.GetName(), old, renamed))
+		}
+	}
 }
 
 // tellTooOld explains the answer of agents that lack the order's method.
