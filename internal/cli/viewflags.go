@@ -9,6 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/ui"
 )
 
@@ -72,7 +73,9 @@ func (v *JobView) folded(all []*client.Group) error {
 		return v.foldSteps(all)
 	}
 	if v.App.quiet {
-		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool { return g.Status == call.Answered })
+		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool {
+			return g.Status == call.Answered && !nextstart.HasWarning(g.Output)
+		})
 	}
 	groups := v.forPeople(withOutput(all))
 	if len(groups) == 0 && len(withOutput(all)) > 0 {

@@ -84,6 +84,10 @@ func (d *daemon) checkNextStart(ctx context.Context) error {
 		return err
 	}
 
+	if next.started.Name != d.started.Name && next.cfg.name != d.cfg.name {
+		return fmt.Errorf("name: this machine is %s, and would have to enrol again as %s; to rename it, see: "+
+			"dominion minions rename --help", d.cfg.name, next.cfg.name)
+	}
 	if _, err := next.cfg.dialer.Proxy.Login(); err != nil {
 		return fmt.Errorf("proxy_login_file: %w", err)
 	}

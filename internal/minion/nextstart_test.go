@@ -15,6 +15,7 @@ func TestNextStartIsCheckedWithoutChanges(t *testing.T) {
 	missing := s.path("missing")
 
 	for says, change := range map[string]func(){
+		"enrol again as other":    func() { next.Name = "other" },
 		"max_running":             func() { next.MaxRunning = -1 },
 		"broken.yaml":             func() { next.Policy = s.path("broken.yaml") },
 		"does not exist":          func() { next.Policy = missing },

@@ -6,8 +6,10 @@ package nextstart
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"slices"
+	"strings"
 
 	"dominion/call"
 	"dominion/module"
@@ -20,6 +22,8 @@ type Checker struct {
 	// Check returns the reason why the daemon would not come back after a restart, or nil.
 	Check func(ctx context.Context) error
 }
+
+const problemPrefix = "the agent would not come back after a restart: "
 
 type checkersKey struct{}
 
@@ -37,7 +41,7 @@ func listCheckers(ctx context.Context) []Checker {
 func FindProblem(ctx context.Context) string {
 	for _, c := range listCheckers(ctx) {
 		if err := c.Check(ctx); err != nil {
-			return "the agent would not come back after a restart: " + err.Error()
+			return problemPrefix + err.Error()
 		}
 	}
 	return ""
@@ -80,6 +84,12 @@ func (s Stamp) Equal(other Stamp) bool {
 // Notice is a part of the answers of methods that write files.
 type Notice struct {
 	Warning string `json:"warning,omitempty" doc:"why the agent could not start with its own files after this change"`
+}
+
+// HasWarning reports whether a method's answer has the warning of a Notice.
+func HasWarning(output []byte) bool {
+	var n Notice
+	return json.Unmarshal(output, &n) == nil && strings.HasPrefix(n.Warning, problemPrefix)
 }
 
 func (n *Notice) setWarning(text string) { n.Warning = text }
