@@ -124,11 +124,11 @@ func (t Table) selectFirst(rules ...func(Period) bool) Table {
 
 // FindReplaced returns the periods whose times an operator corrects by giving next to some machines. That is her own
 // period of exactly these machines. Otherwise it is a longer one of hers that they all share, unless she gives another
-// reason. Every other period stays.
+// reason. A plan with another reason corrects none. Every other period stays.
 func (t Table) FindReplaced(machines []string, next Period) Table {
 	own := t.SelectMachines(machines).Select(func(_ string, p Period) bool {
 		return p.By == next.By && p.IsPlanned == next.IsPlanned && p.Until.After(next.Since) &&
-			(!p.IsPlanned || p.Since.Before(next.Until))
+			(!p.IsPlanned || p.Since.Before(next.Until) && (next.Reason == "" || next.Reason == p.Reason))
 	})
 	named, all := own.countMachines(), t.countMachines()
 
@@ -186,5 +186,11 @@ func (t Table) FindEnded(e Ending) Table {
 	isWidest := func(p Period) bool { return named[p] == len(candidates) }
 	isOwn := func(p Period) bool { return p.By == e.By }
 	isOwnWidest := func(p Period) bool { return isOwn(p) && isWidest(p) }
-	return candidates.selectFirst(isOwnWidest, isShared, isOwn, isWidest, func(Period) bool { return true })
+	chosen := candidates.selectFirst(isOwnWidest, isShared, isOwn, isWidest, func(Period) bool { return true })
+
+	// A machine that is done with an hour of patching may still be broken for a week.
+	return chosen.Select(func(name string, p Period) bool {
+		soonest := slices.MinFunc(chosen[name], func(a, b Period) int { return a.Until.Compare(b.Until) })
+		return p.Reason == soonest.Reason
+	})
 }

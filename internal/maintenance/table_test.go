@@ -39,6 +39,7 @@ func TestNewPeriodReplacesOnlyTheOneThatItCorrects(t *testing.T) {
 		{"a part, for another reason", "c", makePeriod("ann", "fan", 0, 1), ""},
 		{"another operator", "a", makePeriod("bob", "board", 0, 1), ""},
 		{"a plan that overlaps", "a", makePeriod("ann", "", 21, 23), "night"},
+		{"a plan that overlaps, for another reason", "a", makePeriod("ann", "switch", 21, 23), ""},
 		{"an earlier plan", "a", makePeriod("ann", "", 18, 20), ""},
 		{"a later plan", "a", makePeriod("ann", "", 22, 23), ""},
 	} {
@@ -53,7 +54,7 @@ func TestEndPrefersSharedAndOwnPeriods(t *testing.T) {
 		{"ann", "a b c", "rack"},
 		{"bob", "a b c", "rack"},
 		{"bob", "b", "disk"},
-		{"ann", "a", "board rack"},
+		{"ann", "a", "rack"},
 		{"bob", "a b c d", "disk"},
 		{"ann", "a b c d", "rack"}, // A machine has enrolled meanwhile.
 		{"eve", "a b c d", "rack"},

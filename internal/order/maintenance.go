@@ -130,7 +130,7 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 	}
 	e.By = m.operator
 	meant := m.before.FindEnded(e)
-	mistake.Report(ctx, findStrayEnds(e, meant)...)
+	mistake.Report(ctx, findStrayEnds(e, meant, m.before.SelectMachines(e.Machines).Without(meant))...)
 	if err := mistake.Refuse(ctx, m.conn.Fleet); err != nil {
 		return out, err
 	}
@@ -158,14 +158,25 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 	return out, nil
 }
 
-// findStrayEnds returns a likely mistake for each period of another operator that a wider target would end. That
-// happens when the operator's own maintenance of the target has expired.
-func findStrayEnds(e maintenance.Ending, meant maintenance.Table) (texts []string) {
+// findStrayEnds returns a likely mistake for each period that would end in place of the operator's own, which has
+// expired or is kept. A long repair counts under the same name too, because all users of sudo are one operator.
+func findStrayEnds(e maintenance.Ending, meant, kept maintenance.Table) (texts []string) {
+	isWider := len(meant) < len(e.Machines)
+	isOwn := func(_ string, p maintenance.Period) bool { return p.By == e.By && p.IsPlanned == e.IsPlanned }
+	keepsOwn := len(kept.Select(isOwn)) > 0
+
 	for _, p := range meant.ListPeriods() {
-		if p.By != e.By && len(meant) < len(e.Machines) {
-			texts = append(texts, fmt.Sprintf("this ends another operator's maintenance of %s %s; "+
-				"name only the machines that you mean", phrase.ReadableNames(p.Machines), p.Period))
+		var whose string
+		switch {
+		case p.By != e.By && (isWider || keepsOwn):
+			whose = "another operator's"
+		case isWider && !p.IsPlanned && time.Until(p.Until) > 24*time.Hour:
+			whose = "the long"
+		default:
+			continue
 		}
+		texts = append(texts, fmt.Sprintf("this ends %s maintenance of %s %s; name only the machines that you mean",
+			whose, phrase.ReadableNames(p.Machines), p.Period))
 	}
 	return texts
 }
