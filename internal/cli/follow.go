@@ -18,13 +18,13 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/await"
+	"dominion/internal/modules/logs"
 	"dominion/internal/phrase"
 )
 
 const (
-	longestFollow = 24 * time.Hour // Agents follow a log for no longer.
-	readerPoll    = 250 * time.Millisecond
-	cancelWait    = 10 * time.Second
+	readerPoll = 250 * time.Millisecond
+	cancelWait = 10 * time.Second
 )
 
 var errReaderLeft = errors.New("the reader of standard output has left")
@@ -78,7 +78,7 @@ func (o *ordering) addFollowField(args []byte) ([]byte, error) {
 	}
 
 	o.isEndless = true
-	fields["follow"] = fmt.Appendf(nil, "%q", longestFollow)
+	fields["follow"] = fmt.Appendf(nil, "%q", logs.LongestFollow)
 	return json.Marshal(fields)
 }
 

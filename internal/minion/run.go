@@ -13,6 +13,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/modules/download"
+	"dominion/internal/modules/logs"
 	"dominion/internal/private"
 	"dominion/internal/tail"
 	"dominion/internal/truncate"
@@ -278,6 +279,10 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 	if w.stream {
 		out, errs = &liveWriter{ctx: ctx, w: w, name: "stdout"}, &liveWriter{ctx: ctx, w: w, name: "stderr"}
 		env.Stdout, env.Stderr = out, errs
+		if logs.IsEndless(o.Method, w.args) { // Its reader would take the silence for a quiet log.
+			ctx, out.stopCall = context.WithCancelCause(ctx)
+			defer out.stopCall(nil)
+		}
 	}
 	w.keepRecent(env)
 	begun := time.Now()
@@ -337,6 +342,8 @@ type liveWriter struct {
 	ctx  context.Context //nolint:containedctx // io.Writer has no parameter for it; live ends with the call
 	w    *work
 	name string
+	// stopCall ends a call that is of no use without its live output. It is nil for other calls.
+	stopCall context.CancelCauseFunc
 
 	mu   sync.Mutex
 	st   io.WriteCloser
@@ -353,15 +360,23 @@ func (l *liveWriter) Write(p []byte) (int, error) {
 	if l.st == nil {
 		st, err := l.w.link.session.Open(l.ctx, l.w.id, l.name)
 		if err != nil {
-			l.lost = true
+			l.markLostLocked()
 			return len(p), nil
 		}
 		l.st = st
 	}
 	if _, err := l.st.Write(p); err != nil {
-		l.lost = true
+		l.markLostLocked()
 	}
 	return len(p), nil
+}
+
+func (l *liveWriter) markLostLocked() {
+	l.lost = true
+	if l.stopCall != nil {
+		l.stopCall(call.Errorf(call.Failed, "the log is no longer followed, because a connection broke; "+
+			"run the command again"))
+	}
 }
 
 func (l *liveWriter) close() {
