@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/mistake"
 	"dominion/internal/phrase"
 	"dominion/rollout"
 	"dominion/target"
@@ -79,6 +81,10 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		}
 	}
 
+	if !r.DryRun && r.Options.At.IsZero() && info.Starts.After(time.Now()) {
+		mistake.Report(ctx, fmt.Sprintf("the job was to start at %s, and this runs now; give --at again",
+			phrase.LocalStamp(info.Starts)))
+	}
 	if !r.DryRun {
 		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
 	}

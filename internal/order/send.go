@@ -86,6 +86,9 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
+	if err := s.checkRerunFilter(ctx, r, schema, args); err != nil {
+		return Outcome{}, err
+	}
 	out := Outcome{Request: r}
 	if r.DryRun {
 		if !HasDryRun(schema) {
