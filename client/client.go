@@ -191,6 +191,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err := c.leaveOutMaintained(ctx, &r, method, resp.Msg.GetMaintenance()); err != nil {
 		return Resolved{}, err
 	}
+	checkStages(ctx, c.opt.Rollout)
 	if err := c.checkTarget(ctx, p); err != nil {
 		return Resolved{}, err
 	}

@@ -3,9 +3,13 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"slices"
+	"strings"
 
 	"dominion/internal/mistake"
+	"dominion/internal/where"
 	"dominion/module"
+	"dominion/rollout"
 )
 
 // refuseMistakes stops a change after a likely mistake, if the overlord has strict_orders. An order that only reads,
@@ -32,6 +36,22 @@ func (c *Client) checkTarget(ctx context.Context, p plan) error {
 	if p.live {
 		lookups = mistake.AskTree(c.conn.Fleet, c.conn.Tree)
 	}
-	_, err := mistake.CheckTarget(ctx, c.target, c.opt.Exclude, lookups...)
+	if _, err := mistake.CheckTarget(ctx, c.target, c.opt.Exclude, lookups...); err != nil {
+		return err
+	}
+
+	spared := where.ListSparedNames(c.opt.Where)
+	if len(spared) == 0 {
+		return nil
+	}
+	_, err := mistake.CheckTarget(ctx, c.target, strings.Join(spared, ","), lookups...)
 	return err
+}
+
+// checkStages warns of a size of stages that never applies.
+func checkStages(ctx context.Context, rules rollout.Rules) {
+	all := rollout.Share{Hundredths: 100 * 100}
+	if slices.Contains(rules.Canary, all) && rules.Batch != (rollout.Share{}) {
+		mistake.Report(ctx, "--canary ends with 100%, so no machine is left for --batch; leave out the 100%")
+	}
 }

@@ -8,6 +8,9 @@ func ConditionData(condition string) string {
 	if strings.Contains(condition, "labels") {
 		other = "labels or facts"
 	}
+	if strings.Contains(condition, "int(") {
+		other += " with whole numbers (for 10.0, use double)"
+	}
 	switch {
 	case !strings.Contains(condition, "pkg(") && !strings.Contains(condition, "source("):
 		return other

@@ -81,6 +81,7 @@ func (l *List) findMistakes(i int) (mistakes []string) {
 	}
 	for _, text := range []string{s.If, s.Until} {
 		mistakes = slices.Concat(mistakes, where.FindForgottenNewlines(text, printsLines), where.FindTextOrderings(text))
+		mistakes = append(mistakes, where.FindImpossibleValues(text)...)
 	}
 
 	args, _ := s.readCommand() // Another method has none.

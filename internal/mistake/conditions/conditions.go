@@ -48,6 +48,7 @@ func (c Checker) CheckText(ctx context.Context, condition string) {
 	}
 
 	mistake.Report(ctx, where.FindTextOrderings(condition)...)
+	mistake.Report(ctx, where.FindImpossibleValues(condition)...)
 	if text := where.DescribeOldComparison(condition, "the overlord"); text != "" && c.isTooOld(ctx) {
 		mistake.Report(ctx, text)
 	}
