@@ -24,6 +24,8 @@ _WARNINGS = (
     "likely mistake: ",
     "no machine has the label ",
     "no machine is known ",
+    "no machine matches ",
+    "'*' leaves out ",
     "version ",
     "not enrolled: ",
     "unknown: ",
@@ -184,6 +186,8 @@ class Client:
 
     def set_labels(self, target: str, labels: Mapping[str, str]) -> list[str]:
         """Give machines labels, and return the machines that have changed."""
+        if any(value is None for value in labels.values()):
+            raise TypeError("a label cannot be None; remove_labels takes one away")
         words = [f"{key}={value}" for key, value in labels.items()]
         return list(self._ask(["label", "set", *self._force], target, *words)["changed"])
 
