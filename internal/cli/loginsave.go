@@ -37,6 +37,9 @@ func (a *App) saveLogin(dir string, oc *client.Context, key crypto.Signer, chain
 	}
 	switch {
 	case before == nil || before.Pin == oc.Pin:
+	case a.Getenv("DOMINION_STATE") != "":
+		a.Note("dominion login: DOMINION_STATE still sends commands to the overlord on this host; "+
+			"unset it, or give --context %s", oc.Name)
 	case chosen != "":
 		a.Note("dominion login: DOMINION_CONTEXT still sends commands to the other fleet at %s; set it to %s",
 			before.Overlord, oc.Name)

@@ -40,5 +40,8 @@ func (a *App) collectMistakes(ctx context.Context, cmd *cobra.Command) context.C
 		HowToForce: howToForce,
 	})
 	mistake.Report(ctx, a.findEmptyFlags(cmd)...)
+	if exclude := cmd.Flags().Lookup("exclude"); exclude != nil && exclude.Changed && exclude.Value.String() == "" {
+		mistake.Note(ctx, "--exclude is empty, so it excludes nothing") // A script's list may really be empty.
+	}
 	return ctx
 }

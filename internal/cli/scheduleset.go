@@ -156,7 +156,12 @@ func (a *App) setSchedule(
 	if err != nil && call.CodeOf(err) != call.NotFound {
 		return err
 	}
-	if f.dryRun && err == nil && !old.DryRun && old.State != "stopped" && old.State != "ended" {
+	isInUse := err == nil && old.State != "stopped" && old.State != "ended"
+	if isInUse && old.DryRun && !list.DryRun && !cmd.Flags().Changed("drift") {
+		mistake.Report(ctx, "the schedule "+old.Name+" only reports drift, and would now change the machines; "+
+			"give --drift again, or else --drift=false")
+	}
+	if isInUse && f.dryRun && !old.DryRun {
 		mistake.Report(ctx, "--dry-run is no preview here: it replaces the working schedule "+old.Name+
 			" with one that changes nothing; to report drift beside it, give another name and --drift")
 	}

@@ -15,8 +15,8 @@ import (
 // People guess these subcommands, because other commands have them.
 var (
 	listVerbs  = strings.Fields("list ls show get")
-	otherVerbs = strings.Fields(`add begin cancel check clear create delete end help info now prune remove restore
-		rm run set start status stop verify`)
+	otherVerbs = strings.Fields(`add begin cancel check clean cleanup clear create delete end help info now prune
+		purge remove restore rm rotate run set start status stop verify`)
 )
 
 // An operand describes the first argument of a command, which a guessed verb would be taken for.
