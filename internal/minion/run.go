@@ -282,6 +282,7 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 		if logs.IsEndless(o.Method, w.args) { // Its reader would take the silence for a quiet log.
 			ctx, out.stopCall = context.WithCancelCause(ctx)
 			defer out.stopCall(nil)
+			go a.stopOnDrain(ctx, out.stopCall)
 		}
 	}
 	w.keepRecent(env)
@@ -376,6 +377,15 @@ func (l *liveWriter) markLostLocked() {
 	if l.stopCall != nil {
 		l.stopCall(call.Errorf(call.Failed, "the log is no longer followed, because a connection broke; "+
 			"run the command again"))
+	}
+}
+
+// stopOnDrain ends a followed log when the agent begins to stop. Otherwise Drain would wait for it in vain.
+func (a *Agent) stopOnDrain(ctx context.Context, stop context.CancelCauseFunc) {
+	select {
+	case <-ctx.Done():
+	case <-a.draining:
+		stop(call.Errorf(call.Failed, "the log is no longer followed, because the agent stops; run the command again"))
 	}
 }
 

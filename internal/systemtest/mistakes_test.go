@@ -12,11 +12,14 @@ import (
 
 func TestFleetFollowedLogNamesAMachineThatWasRestarted(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Today(t), 2)
-	c := s.root.start("call", "m01,m02", "log.tail", s.write("followed.log", "first\n"), "--follow")
+	s := startSite(t, program.Today(t), 3)
+	c := s.root.start("call", "m*", "log.tail", s.write("followed.log", "first\n"), "--follow")
 	c.awaitPrints("m01: first")
 	c.awaitPrints("m02: first")
+	c.awaitPrints("m03: first")
 
+	s.agents["m03"].stop()
+	c.awaitTells("m03: the log is no longer followed, because the agent stops")
 	s.agents["m02"].kill()
 	s.minion("m02")
 	c.awaitTells("m02: the log is no longer followed")
