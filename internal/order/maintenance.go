@@ -89,11 +89,12 @@ func (m *Maintainer) Begin(
 	if err != nil {
 		return out, call.Errorf(call.Invalid, "%v", err)
 	}
+	earlier, replaced := m.before.SelectMachines(machines), m.before.FindReplaced(machines, next)
+	mistake.Report(ctx, findShortened(replaced, next)...)
 	if err := mistake.Refuse(ctx, m.conn.Fleet); err != nil {
 		return out, err
 	}
 
-	earlier, replaced := m.before.SelectMachines(machines), m.before.FindReplaced(machines, next)
 	kept := earlier.Without(replaced)
 	if m.isOld {
 		reason = next.InheritReason(replaced).Reason
@@ -121,6 +122,17 @@ func (m *Maintainer) Begin(
 	begun, err := readPeriods(answer)
 	out.Periods, out.Jobs, out.Unreached = out.Periods.With(begun), resp.Msg.GetJobs(), resp.Msg.GetUnreached()
 	return out, err
+}
+
+// findShortened returns a likely mistake for each longer period that next would replace with another reason.
+func findShortened(replaced maintenance.Table, next maintenance.Period) (texts []string) {
+	for _, p := range replaced.ListPeriods() {
+		if p.Until.After(next.Until) && p.Reason != "" && next.Reason != "" && p.Reason != next.Reason {
+			texts = append(texts, fmt.Sprintf("this shortens the maintenance of %s %s; "+
+				"if that work is done, end it first", phrase.ReadableNames(p.Machines), p.Period))
+		}
+	}
+	return texts
 }
 
 // End ends or cancels a maintenance. It sets e.By itself.
@@ -162,6 +174,7 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 // expired or is kept. A long repair counts under the same name too, because all users of sudo are one operator.
 func findStrayEnds(e maintenance.Ending, meant, kept maintenance.Table) (texts []string) {
 	isWider := len(meant) < len(e.Machines)
+	isMuchWider := 2*len(meant) <= len(e.Machines) // A few machines may have left one's own period early.
 	isOwn := func(_ string, p maintenance.Period) bool { return p.By == e.By && p.IsPlanned == e.IsPlanned }
 	keepsOwn := len(kept.Select(isOwn)) > 0
 
@@ -170,7 +183,7 @@ func findStrayEnds(e maintenance.Ending, meant, kept maintenance.Table) (texts [
 		switch {
 		case p.By != e.By && (isWider || keepsOwn):
 			whose = "another operator's"
-		case isWider && !p.IsPlanned && time.Until(p.Until) > 24*time.Hour:
+		case isMuchWider && !p.IsPlanned && time.Until(p.Until) > 24*time.Hour:
 			whose = "the long"
 		default:
 			continue
