@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"dominion/call"
 	"dominion/client"
@@ -81,10 +80,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		}
 	}
 
-	if !r.DryRun && r.Options.At.IsZero() && info.Starts.After(time.Now()) {
-		mistake.Report(ctx, fmt.Sprintf("the job was to start at %s, and this runs now; give --at again",
-			phrase.LocalStamp(info.Starts)))
-	}
+	mistake.Report(ctx, findEarlyStart(&info, r)...)
 	if !r.DryRun {
 		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
 	}
