@@ -19,6 +19,7 @@ import (
 	"dominion/internal/mistake"
 	"dominion/internal/order"
 	"dominion/internal/session"
+	"dominion/internal/where"
 	"dominion/module"
 	"dominion/target"
 )
@@ -85,9 +86,11 @@ func reportLiftedExclusions(ctx context.Context, conn *client.Conn, old, renamed
 
 	for _, g := range resp.Msg.GetGroups() {
 		isExcluded := !matches(g.GetLive(), old) && matches(strings.ReplaceAll(g.GetLive(), "!", ","), old)
-		if isExcluded && matches(g.GetLive(), renamed) {
+		spared := where.ListSparedNames(g.GetWhere())
+		isExcluded = isExcluded || slices.Contains(spared, old)
+		if isExcluded && matches(g.GetLive(), renamed) && !slices.Contains(spared, renamed) {
 			mistake.Report(ctx, fmt.Sprintf("the live group %s excludes %s, and would have it as %s; "+
-				"first add !%[3]s to the group, with --force", g.GetName(), old, renamed))
+				"first set the group again so that it excludes both names, with --force", g.GetName(), old, renamed))
 		}
 	}
 }
