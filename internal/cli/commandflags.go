@@ -13,7 +13,7 @@ import (
 )
 
 // commonFlags are those of ours that many other programs have too, by their long or short form.
-const commonFlags = "batch comment diff dir env exclude login quiet raw shell sort stdin timeout tty user"
+const commonFlags = "comment diff dir env exclude login quiet raw shell sort stdin timeout tty user"
 
 // checkCommandFlags finds our flags inside a remote command that has no -- before it. The command would run without
 // them. first is the index of the command's first word among the arguments.
@@ -32,6 +32,7 @@ func (a *App) checkCommandFlags(ctx context.Context, cmd *cobra.Command, first i
 		return nil
 	})
 
+	isOneWord := cmd.Flags().NArg() == first+1 // People do write "uptime -x web2", and flags after a quoted script.
 	for _, flag := range taken {
 		name := "--" + flag.Name
 		if flag.Shorthand != "" {
@@ -40,7 +41,7 @@ func (a *App) checkCommandFlags(ctx context.Context, cmd *cobra.Command, first i
 		if flag.Name == "force" { // It would also override the refusal.
 			return Usagef("--force may be meant for the command; write -- before the command")
 		}
-		if slices.Contains(strings.Fields(commonFlags), flag.Name) {
+		if !isOneWord && slices.Contains(strings.Fields(commonFlags), flag.Name) {
 			mistake.Report(ctx, fmt.Sprintf("%s is read as a flag of dominion, so the command runs without it; "+
 				"write -- before the command, and our flags before that", name))
 		}

@@ -33,7 +33,7 @@ func (u Undecided) Advise(e *target.Expr, env target.Env, matched []string) (adv
 		why := fmt.Sprintf("this overlord lacks the facts or packages for the condition of @%s", group)
 		if kept := subtractSorted(matched, other.Names); len(kept) > 0 {
 			advice.Mistakes = append(advice.Mistakes, fmt.Sprintf("%s, so that does not exclude %s; "+
-				"put the opposite condition into --where, or exclude by name", why, phrase.ReadableNames(kept)))
+				"exclude by name instead, or by the opposite condition in --where", why, phrase.ReadableNames(kept)))
 		}
 		if missed := subtractSorted(other.Names, matched); len(missed) > 0 {
 			advice.Hints = append(advice.Hints, fmt.Sprintf("left out, because %s: %s", why, phrase.ReadableNames(missed)))
