@@ -12,15 +12,17 @@ import (
 
 func TestFleetFollowedLogNamesAMachineThatWasRestarted(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Today(t), 3)
+	s := startSite(t, program.Today(t), 1)
+	killed, stopped := s.minion("m02"), s.minion("m03")
+	s.await(3)
 	c := s.root.start("call", "m*", "log.tail", s.write("followed.log", "first\n"), "--follow")
 	c.awaitPrints("m01: first")
 	c.awaitPrints("m02: first")
 	c.awaitPrints("m03: first")
 
-	s.agents["m03"].stop()
+	stopped.stop()
 	c.awaitTells("m03: the log is no longer followed, because the agent stops")
-	s.agents["m02"].kill()
+	killed.kill()
 	s.minion("m02")
 	c.awaitTells("m02: the log is no longer followed")
 	c.signal(syscall.SIGINT)
