@@ -14,8 +14,10 @@ import (
 // No value may hide an argument from a rerun, whatever its quotes and its length.
 func TestNoValueHidesAnArgument(t *testing.T) {
 	fields := []module.Field{
-		{Name: "argv", Type: "[]string"}, {Name: "env", Type: "map[string]string", Secret: true},
-		{Name: "dir", Type: "string"}, {Name: "user", Type: "string"},
+		{Name: "argv", Type: "[]string"},
+		{Name: "env", Type: "map[string]string", Secret: true},
+		{Name: "dir", Type: "string"},
+		{Name: "user", Type: "string"},
 	}
 	for _, method := range []string{"command.run", "site.work"} {
 		for _, piece := range []string{"a", "a b", "it's", `\`, `\'`, "$", "(dir=x) ", "a\n", "é,", "… ", "'… "} {

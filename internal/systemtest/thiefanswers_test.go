@@ -115,8 +115,11 @@ func TestFleetThiefsAnswersHarmNoCommand(t *testing.T) {
 func (d *desk) wantWorkingPoison() {
 	config := d.write("poisoned.conf", "# "+strings.TrimSuffix(fullPoison, "mark\n"))
 	for _, argv := range [][]string{
-		{"sh", "-c", ": " + fullPoison}, {"sh", "-c", ": '" + fullPoison + "'"}, {"sh", "-c", `: "` + fullPoison + `"`},
-		{"ssh", "-G", "-F", config, "web1"}, {"touch", pathSyntax},
+		{"sh", "-c", ": " + fullPoison},
+		{"sh", "-c", ": '" + fullPoison + "'"},
+		{"sh", "-c", `: "` + fullPoison + `"`},
+		{"ssh", "-G", "-F", config, "web1"},
+		{"touch", pathSyntax},
 	} {
 		_, finish := d.start(false, argv...)
 		if screen := finish(); len(d.listStrays()) != 1 {
