@@ -1,14 +1,25 @@
 package overlord
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"syscall"
+	"time"
 
 	"dominion/internal/overlord/settings"
 )
 
+// portWait is how long a port may stay in use after this process has closed it. A child process has a copy of each
+// socket between its fork and its exec.
+const portWait = time.Second
+
 func listen(cfg settings.Config) (net.Listener, error) {
 	ln, err := net.Listen("tcp", cfg.Listen)
+	for began := time.Now(); errors.Is(err, syscall.EADDRINUSE) && time.Since(began) < portWait; {
+		time.Sleep(portWait / 50)
+		ln, err = net.Listen("tcp", cfg.Listen)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("listen for sessions and API: %w", err)
 	}
