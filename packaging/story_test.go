@@ -410,7 +410,10 @@ func largerFleets() []page {
 				$try check_load args=-w args=400 args=-c args=800; if $try negate args=/bin/sh; then false; fi`},
 		},
 	}, {
-		path:  "docs/teams.md",
+		path: "docs/teams.md", // access.md has removed alice
+		before: `(umask 077; dominion operator add alice >token)
+			laptop$ XDG_CONFIG_HOME=$(mktemp -d) dominion login --overlord dc1 --pin "$PIN" --token-file token alice
+			rm token`,
 		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
 		notes: map[string]note{"auditor": {after: usePolicy}, "policy check": {status: 3}},
 	}, {
