@@ -108,7 +108,7 @@ func TestFleetTerminalLastsAsLongAsItsRight(t *testing.T) {
 		} else {
 			s.root.do("roster forget --yes") // The machine must end it by itself.
 			now.Pass(5 * time.Minute)
-			terminal.shows("1 approval")
+			terminal.shows("for terminal.open has expired")
 		}
 		s.until("the terminal ends", func() bool { return len(sleeping()) == 0 })
 	}
