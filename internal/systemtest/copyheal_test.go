@@ -24,7 +24,7 @@ func writeSource(t *testing.T, id string, files, size int) string {
 	return source
 }
 
-func TestFleetCopyReplacesACachedFileThatIsCutGoneOrOfAnEarlierProcess(t *testing.T) {
+func TestFleetCopyReplacesACutOrMissingCachedFile(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	s.minion("m1")
