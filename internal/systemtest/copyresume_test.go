@@ -101,7 +101,7 @@ func TestFleetLargeCopyResumes(t *testing.T) {
 				state = smalldisk.New(t, smallState)
 			}
 			if !tt.hasUnnamed {
-				refuseUnnamedFiles(t)
+				own.refuseUnnamedFiles()
 			}
 			line := newMeteredLine(t, s.address, tt.passes*size-size/4)
 			startAgent := func() *daemon {

@@ -44,6 +44,8 @@ type site struct {
 	flags    []string     // of the overlord, for its next start
 	unnamed  bool         // it is started without --name
 	conn     *client.Conn // as root, for waiting
+
+	onThread func(start func() error) error // It starts the daemons, unless it is nil.
 }
 
 // newSite makes a site without any process.
@@ -224,7 +226,12 @@ func (s *site) process(name string, argv ...string) *daemon {
 	d.cmd = exec.Command(argv[0], argv[1:]...)
 	d.cmd.Env, d.cmd.Dir, d.cmd.Stdout, d.cmd.Stderr = s.user(name).env, s.dir, log, log
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := d.cmd.Start(); err != nil {
+	if s.onThread != nil {
+		err = s.onThread(d.cmd.Start)
+	} else {
+		err = d.cmd.Start()
+	}
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	go func() { // ends with the process, which the test ends

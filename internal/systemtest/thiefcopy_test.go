@@ -371,7 +371,7 @@ func TestFleetThiefsBytesGetNoNameAtTheDestination(t *testing.T) {
 			s := *x.site
 			s.t, s.binary, s.env = t, program, []string{"TMPDIR=" + temp}
 			if !machine.hasUnnamed {
-				refuseUnnamedFiles(t)
+				s.refuseUnnamedFiles()
 			}
 			agent := s.minion("db1", "--config", "db1.yaml", "--state", state)
 			defer x.server.awaitGone("db1")

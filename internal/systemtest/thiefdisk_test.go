@@ -27,9 +27,8 @@ type disks struct {
 
 func (d disks) String() string { return fmt.Sprintf("room=%t,O_TMPFILE=%t", d.hasRoom, d.hasUnnamed) }
 
-// refuseUnnamedFiles makes the kernel answer O_TMPFILE as NFS does, for the processes that this goroutine starts. They
-// are killed when the goroutine ends.
-func refuseUnnamedFiles(t *testing.T) {
+// refuseUnnamedFiles makes the kernel answer O_TMPFILE as NFS does, for the daemons that the site starts from now on.
+func (s *site) refuseUnnamedFiles() {
 	const (
 		load        = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
 		numberAt    = 0  // The offsets are those of struct seccomp_data, on a little-endian machine.
@@ -45,15 +44,43 @@ func refuseUnnamedFiles(t *testing.T) {
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 
-	runtime.LockOSThread() // The filter stays on this thread, so no other goroutine may get it.
-	noError(t, unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
-	_, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER,
-		uintptr(unsafe.Pointer(&program)))
-	if errno != 0 {
-		t.Skipf("SKIPPED: this kernel has no seccomp filters: %v", errno)
+	onThread, folder := reserveThread(), s.t.TempDir()
+	noError(s.t, onThread(func() error { return unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) }))
+	err := onThread(func() error {
+		_, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER,
+			uintptr(unsafe.Pointer(&program)))
+		if errno != 0 {
+			return errno
+		}
+		return nil
+	})
+	if err != nil {
+		s.t.Skipf("SKIPPED: this kernel has no seccomp filters: %v", err)
 	}
-	if _, err := unix.Open(t.TempDir(), unix.O_TMPFILE|unix.O_RDWR, 0o600); !errors.Is(err, unix.EOPNOTSUPP) {
-		t.Fatalf("O_TMPFILE gives %v in spite of the filter", err)
+
+	err = onThread(func() error {
+		_, err := unix.Open(folder, unix.O_TMPFILE|unix.O_RDWR, 0o600)
+		return err
+	})
+	if !errors.Is(err, unix.EOPNOTSUPP) {
+		s.t.Fatalf("O_TMPFILE gives %v in spite of the filter", err)
+	}
+	s.onThread = onThread
+}
+
+// reserveThread returns a function that runs work on a thread which no other goroutine gets. The thread never ends:
+// it may have started other daemons before, and Pdeathsig would kill them.
+func reserveThread() func(func() error) error {
+	queue, results := make(chan func() error), make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		for work := range queue {
+			results <- work()
+		}
+	}()
+	return func(work func() error) error {
+		queue <- work
+		return <-results
 	}
 }
 
