@@ -272,7 +272,7 @@ func TestFleetMissingStoreIsNotReplaced(t *testing.T) {
 	for _, lose := range []string{"rm store.db", ": >store.db", "rm store.db checkpoint"} {
 		s.shell("cd overlord; " + lose)
 		s.root.run("overlord", "--state", s.state, "--config", s.config, "--listen",
-			s.address).exits(1).tells("dominion restore FILE", "store.lost")
+			s.address).exits(1).tells("dominion --state "+s.state+" restore FILE", "store.lost")
 	}
 	s.root.run("overlord", "--state", s.state, "--config", s.config, "--listen", s.address, "--store",
 		pgtest.New(t).Database()).

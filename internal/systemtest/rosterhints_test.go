@@ -92,5 +92,5 @@ func TestFleetHintsLeadToTheSubOverlord(t *testing.T) {
 	s.bob.do(hint + " --context bob --yes")
 
 	c = s.alice.do("call low-1 test.ping --at +1h" + flag)
-	s.alice.do(regexp.MustCompile(`dominion (job cancel .*)`).FindStringSubmatch(c.err.String())[1])
+	s.alice.do(regexp.MustCompile(`dominion ((?:--\S+ \S+ )*job cancel .*)`).FindStringSubmatch(c.err.String())[1])
 }
