@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 
 	"dominion/call"
@@ -21,8 +22,8 @@ type FileLogOptions struct {
 }
 
 // FileLog is a minion's log of the calls it ran, in a directory of its own. Its leaves are MinionRecords.
-// Append returns once the leaf is on disk, and concurrent appends share one fsync. A FileLog starts no
-// goroutine and is safe for concurrent use.
+// Append returns once the leaf is on disk, and concurrent appends share one fsync. AppendUnsynced leaves that
+// to a later call. A FileLog starts no goroutine and is safe for concurrent use.
 //
 // Each file is named after the index of its first leaf, in 20 digits. It begins with the tree of all
 // earlier leaves, so older files can be removed. See filelog_file.go for the format.
@@ -33,15 +34,18 @@ type FileLog struct {
 
 	// Guarded by turn.
 	file   *os.File
-	offset int64 // in file
+	offset int64  // in file, after the last synced frame
+	tail   []byte // the unsynced frame that the file has at offset; nil: none
 
-	mu     sync.Mutex
-	id     string
-	tree   *Tree
-	files  []segment // oldest first
-	next   *batch    // waits to be written; nil: none
-	broken error     // set after data loss; blocks all writes until restart
-	notes  []string
+	mu       sync.Mutex
+	id       string
+	tree     *Tree
+	files    []segment // oldest first
+	next     *batch    // waits to be written; nil: none
+	unsynced batch     // the leaves after tree; changed by the holder of turn
+	carried  []byte    // the result of Unsynced; it lacks the leaves of a sync that is under way
+	broken   error     // set after data loss; blocks all writes until restart
+	notes    []string
 }
 
 type segment struct {
@@ -144,39 +148,57 @@ func (l *FileLog) wait(b *batch) {
 	<-b.done // either we or an earlier holder of turn wrote b
 }
 
-// write makes a batch durable; the caller holds turn.
+// write makes a batch durable, and with it the unsynced leaves; the caller holds turn.
 func (l *FileLog) write(b *batch) error {
+	if err := l.extendTail(b); err != nil {
+		return err
+	}
+	if err := l.file.Sync(); err != nil {
+		return l.markBroken(err)
+	}
+	l.offset, l.tail = l.offset+int64(len(l.tail)), nil
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var buf []Hash
+	for _, h := range l.unsynced.hashes {
+		buf = l.tree.Append(buf[:0], h)
+	}
+	l.unsynced, l.carried = batch{}, nil
+	l.files[len(l.files)-1].size = l.offset
+	return nil
+}
+
+// extendTail writes the unsynced frame again, with the leaves of b at its end. So a crash can tear only the last frame
+// of the file. After an error the file is as it was. The caller holds turn.
+func (l *FileLog) extendTail(b *batch) error {
 	l.mu.Lock()
 	tree, broken := l.tree.Clone(), l.broken
 	l.mu.Unlock()
 	if broken != nil {
 		return broken
 	}
-	if l.offset >= l.opt.Segment {
+	if l.offset >= l.opt.Segment && l.tail == nil {
 		if err := l.rotate(tree); err != nil {
 			return err
 		}
 	}
-	b.first = tree.Size()
-	frame := frameOf(b.first, b.payload)
+
+	b.first = tree.Size() + int64(len(l.unsynced.hashes))
+	payload := slices.Concat(l.unsynced.payload, b.payload)
+	frame := frameOf(tree.Size(), payload)
 	if _, err := l.file.WriteAt(frame, l.offset); err != nil {
-		if again := l.file.Truncate(l.offset); again != nil {
+		_, again := l.file.WriteAt(l.tail, l.offset)
+		if again = errors.Join(again, l.file.Truncate(l.offset+int64(len(l.tail)))); again != nil {
 			return l.markBroken(again)
 		}
 		return call.Errorf(call.Unavailable, "write to the audit log of this machine: %v", err)
 	}
-	if err := l.file.Sync(); err != nil {
-		return l.markBroken(err)
-	}
-	var buf []Hash
-	for _, h := range b.hashes {
-		buf = tree.Append(buf[:0], h)
-	}
-	l.offset += int64(len(frame))
+	l.tail = frame
+
 	l.mu.Lock()
-	l.tree = tree
-	l.files[len(l.files)-1].size = l.offset
-	l.mu.Unlock()
+	defer l.mu.Unlock()
+	l.unsynced = batch{payload: payload, hashes: append(l.unsynced.hashes, b.hashes...)}
 	return nil
 }
 
@@ -191,6 +213,7 @@ func (l *FileLog) markBroken(cause error) error {
 
 // Size returns the number of leaves ever appended.
 func (l *FileLog) Size() int64 {
+	l.syncForReader()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.tree.Size()
@@ -211,21 +234,24 @@ func (l *FileLog) Notes() []string { return l.notes }
 
 // Checkpoint returns the current id, size and root. The epoch is always 0.
 func (l *FileLog) Checkpoint() Checkpoint {
+	l.syncForReader()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Checkpoint{LogID: l.id, Size: l.tree.Size(), Root: l.tree.Root()}
 }
 
-// Close waits for the batch being written and closes the files. Later Appends fail.
+// Close waits for the batch being written, syncs what is unsynced, and closes the files. Later Appends fail.
 func (l *FileLog) Close() error {
 	l.turn <- struct{}{}
 	defer func() { <-l.turn }()
+	err := l.syncTail()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.broken == nil {
 		l.broken = call.Errorf(call.Unavailable, "the audit log is closed")
 	}
-	return errors.Join(l.file.Close(), l.dir.Close())
+	return errors.Join(err, l.file.Close(), l.dir.Close())
 }
 
 func newLogID() string {

@@ -84,6 +84,9 @@ func (l *FileLog) loadLast(last segment) (bool, error) {
 	if err == nil && s.bad != nil {
 		err = l.cutTail(f, last, s)
 	}
+	if err == nil { // A process that was killed may have left its last frame unsynced.
+		err = f.Sync()
+	}
 	if err != nil {
 		return false, errors.Join(err, f.Close())
 	}

@@ -82,6 +82,7 @@ var errEnough = errors.New("enough")
 // Read returns up to n leaves (at least 1, at most 10,000 or 4 MiB), starting at index. If that leaf was
 // removed, the page starts at the oldest one kept. Beyond the end the page is empty.
 func (l *FileLog) Read(index int64, n int) (Page, error) {
+	l.syncForReader()
 	l.mu.Lock()
 	files, size := append([]segment(nil), l.files...), l.tree.Size()
 	l.mu.Unlock()
@@ -171,6 +172,7 @@ func (l *FileLog) visit(s segment, visit func(*Tree, [][]byte) error) error {
 // Verify reads every file, recomputes the tree and compares it with the trees
 // in the headers and with the one in memory. Damage is a *DamageError.
 func (l *FileLog) Verify() error {
+	l.syncForReader()
 	l.mu.Lock()
 	files, want := append([]segment(nil), l.files...), l.tree.Clone()
 	l.mu.Unlock()
