@@ -162,6 +162,7 @@ func (j *Journal) commit(b *batch) error {
 	if broken != nil {
 		return broken
 	}
+	memo := j.addMemo(b)
 	b.frame = endFrame(b.frame, j.id, offset)
 	if _, err := j.file.WriteAt(b.frame, offset); err != nil {
 		if again := j.file.Truncate(offset); again != nil {
@@ -175,6 +176,9 @@ func (j *Journal) commit(b *batch) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.offset += int64(len(b.frame))
+	if memo != nil {
+		j.memo = memo
+	}
 	for i, r := range b.records {
 		end := len(b.frame)
 		if i+1 < len(b.places) {
@@ -208,7 +212,7 @@ func (j *Journal) breakDown(cause error) error {
 func (j *Journal) apply(r record, offset, size int64) {
 	e, ok := j.entries[r.job]
 	if !ok {
-		return // a birth, or a job that was forgotten meanwhile
+		return // a birth, a memo, or a job that was forgotten meanwhile
 	}
 	switch r.kind {
 	case kindStarted:

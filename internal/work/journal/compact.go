@@ -32,7 +32,7 @@ func (j *Journal) compact() {
 
 func (j *Journal) rewrite() error {
 	j.mu.Lock()
-	entries, names, births := maps.Clone(j.entries), j.names, j.births
+	entries, names, births, memo := maps.Clone(j.entries), j.names, j.births, j.memo
 	h := header{id: j.id, floor: j.floor}
 	j.mu.Unlock()
 	f, err := j.dir.OpenFile(fileNew, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -45,6 +45,9 @@ func (j *Journal) rewrite() error {
 		for _, b := range births[1:] {
 			w.frame = record{kind: kindBirth, expiry: b}.append(w.frame)
 		}
+	}
+	if memo != nil {
+		w.frame = newMemoRecord(memo).append(w.frame)
 	}
 	if err = w.all(h, entries, names); err == nil {
 		err = j.synced(f)

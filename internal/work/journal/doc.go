@@ -16,6 +16,8 @@
 //	dropped:  'D' | job (16) | u32 code | i64 when it ended
 //	birth:    'B' | i64 birth
 //
+// A finished record of the zero job is a memo: its output is what Options.Memo returned. Only the newest counts.
+//
 // One fdatasync makes one frame durable. Open cuts off a last frame that a crash left unfinished. A
 // bad sum anywhere else is damage: the file is set aside and a new journal begun, with a new id and no
 // birth, so that no overlord takes a missing job for one that never ran.

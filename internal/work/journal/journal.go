@@ -39,6 +39,9 @@ type Options struct {
 	// Now returns this machine's time; nil: time.Now.
 	Now func() time.Time
 	Log *slog.Logger // nil: silent
+	// Memo returns bytes that become durable together with each result: at most MaxMemo, or none. It must not block.
+	// It may be nil.
+	Memo func() []byte
 }
 
 // A Limiter bounds how many journals of a process wait for their disk at a time.
@@ -81,6 +84,7 @@ type Journal struct {
 	live      int64                          // bytes of the file that are needed
 	first     int64                          // no job expires before this time
 	next      *batch                         // waits to be written; nil: none
+	memo      []byte                         // the newest in the file
 	broken    error                          // if set, all writes fail
 
 	labels   *os.File     // under mu; nil until the first Label
@@ -173,6 +177,9 @@ func (j *Journal) Check(job call.JobID, expiry, now time.Time) error {
 }
 
 func (j *Journal) check(job call.JobID, expiry time.Time) error {
+	if job.IsZero() { // Its result would be read as a memo.
+		return call.Errorf(call.Invalid, "the order has no job id")
+	}
 	if e, ok := j.entries[job]; ok {
 		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, StateText(call.State(e.state)))
 	}

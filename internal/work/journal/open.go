@@ -164,6 +164,10 @@ func (j *Journal) replay(r record, offset, size int64) {
 		}
 		return
 	}
+	if r.isMemo() {
+		j.memo = slices.Clone(r.result.Output)
+		return
+	}
 	e, ok := j.entries[r.job]
 	if r.kind == kindStarted {
 		if ok {
