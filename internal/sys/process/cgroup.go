@@ -111,9 +111,12 @@ type group struct {
 // sweptFor holds the job of the last sweep. The steps of one job need only one.
 var sweptFor atomic.Value
 
-// newGroup creates a cgroup below home. It first sweeps the empty cgroups of earlier calls.
+// tidyHome holds the home below which the last sweep found nothing, unless a call has left its cgroup since.
+var tidyHome atomic.Value
+
+// newGroup creates a cgroup below home. It first sweeps the empty cgroups of earlier calls, if there may be any.
 func newGroup(home string, job call.JobID) (*group, error) {
-	if sweptFor.Swap(job) != job || job.IsZero() {
+	if tidyHome.Load() != home && (sweptFor.Swap(job) != job || job.IsZero()) {
 		sweep(home)
 	}
 	for range 10 { // a sweep can remove the directory before we lock it
@@ -134,11 +137,12 @@ func newGroup(home string, job call.JobID) (*group, error) {
 
 // lockDir opens and locks a directory. It fails if the directory is gone or already locked.
 func lockDir(dir string) (*os.File, error) {
-	f, err := os.Open(dir)
+	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0) // os.Open would also add it to the poller
 	if err != nil {
 		return nil, err
 	}
-	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
+	f := os.NewFile(uintptr(fd), dir)
+	if err = syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
 		var held, there os.FileInfo
 		if held, err = f.Stat(); err == nil {
 			if there, err = os.Stat(dir); err == nil && !os.SameFile(held, there) {
@@ -156,6 +160,7 @@ func lockDir(dir string) (*os.File, error) {
 // sweep removes the empty cgroups of earlier calls. It tries only a random few, because there may be many,
 // and many calls may start at once. The kernel refuses to remove a populated cgroup.
 func sweep(home string) {
+	tidyHome.Store(home)
 	entries, err := os.ReadDir(home)
 	if err != nil {
 		return
@@ -166,27 +171,28 @@ func sweep(home string) {
 		entries[i], entries[j] = entries[j], entries[i]
 		dir := filepath.Join(home, entries[i].Name())
 		if f, err := lockDir(dir); err == nil { // otherwise a call is using it
+			tidyHome.Store("") // There may be more, or this one may stay.
 			removeEmpty(dir)
 			f.Close()
 		}
 	}
 }
 
-// removeEmpty removes a cgroup and any cgroups below it, except those that are populated.
-func removeEmpty(dir string) {
+// removeEmpty removes a cgroup and any cgroups below it, except those that are populated. It reports whether all went.
+func removeEmpty(dir string) bool {
 	if unix.Rmdir(dir) == nil { // few commands create their own cgroups
-		return
+		return true
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return
+		return false
 	}
 	for _, e := range entries {
 		if e.IsDir() {
 			removeEmpty(filepath.Join(dir, e.Name()))
 		}
 	}
-	_ = unix.Rmdir(dir) // EBUSY: still populated
+	return unix.Rmdir(dir) == nil // EBUSY: still populated
 }
 
 // release removes the cgroup if it is empty, and otherwise leaves it for a later sweep.
@@ -194,8 +200,11 @@ func (g *group) release() {
 	if g == nil {
 		return
 	}
-	removeEmpty(g.dir)
+	isRemoved := removeEmpty(g.dir)
 	g.file.Close()
+	if !isRemoved {
+		tidyHome.Store("")
+	}
 }
 
 // empty reports whether the cgroup and those below it have no processes.
