@@ -5,7 +5,7 @@ package minion
 import (
 	"slices"
 
-	"dominion/internal/machine/inventory"
+	"dominion/internal/minion/observer"
 	"dominion/internal/modules/clock"
 	"dominion/internal/modules/command"
 	"dominion/internal/modules/copy"
@@ -26,6 +26,7 @@ import (
 	"dominion/internal/modules/sysctl"
 	"dominion/internal/modules/test"
 	"dominion/internal/modules/user"
+	"dominion/internal/sys/statcache"
 	"dominion/module"
 )
 
@@ -54,7 +55,10 @@ var Builtin = []module.Module{
 }
 
 // listSources returns the sections of the inventory that need none of the agent's state.
-func listSources() ([]inventory.Source, func() inventory.Scheme) {
-	sources := slices.Concat(packages.Sources(), reboot.Sources(packages.StampDatabase), user.Sources())
-	return append(sources, service.Source(), network.Source()), packages.Scheme
+func listSources() observer.Sources {
+	stats := statcache.New()
+	list := slices.Concat(packages.Sources(stats.Stat), reboot.Sources(stats.Stat, packages.StampDatabase),
+		user.Sources(stats.Stat))
+	list = append(list, service.Source(stats.Stat), network.Source())
+	return observer.Sources{List: list, Scheme: packages.Scheme, Stats: stats}
 }

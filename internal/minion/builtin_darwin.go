@@ -1,7 +1,7 @@
 package minion
 
 import (
-	"dominion/internal/machine/inventory"
+	"dominion/internal/minion/observer"
 	"dominion/module"
 )
 
@@ -9,4 +9,4 @@ import (
 // have to build there.
 var Builtin []module.Module
 
-func listSources() ([]inventory.Source, func() inventory.Scheme) { return nil, nil }
+func listSources() observer.Sources { return observer.Sources{} }

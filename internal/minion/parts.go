@@ -1,7 +1,6 @@
 package minion
 
 import (
-	"dominion/internal/machine/inventory"
 	"dominion/internal/minion/agent"
 	"dominion/internal/minion/candidate"
 	"dominion/internal/minion/events"
@@ -41,9 +40,10 @@ func (d *daemon) listParts() []agent.Part {
 	}
 }
 
-func (d *daemon) listInventorySources() ([]inventory.Source, func() inventory.Scheme) {
-	sources, scheme := listSources()
-	return append(sources, d.track.Source()), scheme
+func (d *daemon) listInventorySources() observer.Sources {
+	sources := listSources()
+	sources.List = append(sources.List, d.track.Source())
+	return sources
 }
 
 // fileLock is the empty file of pki.Dir.Lock.

@@ -7,12 +7,20 @@ import (
 	"dominion/internal/sys/linux"
 )
 
+// A StatFunc returns the state of a file, following links. After an error the state is zero.
+type StatFunc func(path string) syscall.Stat_t
+
+// StatNow is the StatFunc that asks the file system.
+func StatNow(path string) (st syscall.Stat_t) {
+	_ = syscall.Stat(path, &st)
+	return st
+}
+
 // StampFiles returns a text that changes with each of the files. A missing file counts too.
-func StampFiles(paths ...string) string {
+func StampFiles(stat StatFunc, paths ...string) string {
 	stamp := make([]byte, 0, 24*len(paths))
 	for _, path := range paths {
-		var st syscall.Stat_t
-		_ = syscall.Stat(path, &st) // After an error it stays zero.
+		st := stat(path)
 		stamp = AppendStamp(stamp, &st)
 	}
 	return string(stamp)

@@ -40,6 +40,7 @@ const (
 // startLooks begins a look at each source, after any that is under way. It returns channels that close at their ends.
 // It omits those of sources that seem to hang, so that one dead file server does not delay every order.
 func (o *Observer) startLooks(ctx context.Context, how reach) (ends []<-chan struct{}) {
+	o.refreshStats(how)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.sources {
@@ -62,6 +63,17 @@ func (o *Observer) startLooks(ctx context.Context, how reach) (ends []<-chan str
 		}
 	}
 	return ends
+}
+
+// refreshStats makes the stamps show all changes until now. Only the looks around an order rely on the kernel's events.
+func (o *Observer) refreshStats(how reach) {
+	if o.opt.Stats == nil {
+		return
+	}
+	o.opt.Stats.Refresh()
+	if how == allSources || how == forcedSources {
+		o.opt.Stats.Clear()
+	}
 }
 
 var errLate = fmt.Errorf("reading it takes more than %s", readTime)

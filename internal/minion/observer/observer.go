@@ -23,11 +23,19 @@ const (
 	readTime    = 5 * time.Minute // It limits one reading of a source.
 )
 
+// A statCache remembers the states of files until they change. *statcache.Cache is the real one.
+type statCache interface {
+	Refresh()
+	Clear()
+	Close()
+}
+
 // Options configure an Observer.
 type Options struct {
 	Sources []inventory.Source
 	Skip    []string                // These sections are turned off.
 	Scheme  func() inventory.Scheme // It is required.
+	Stats   statCache               // Stats is the cache behind the stamps of Sources, or nil. Run closes it.
 	Saved   []byte                  // Save has written it earlier.
 	Save    func([]byte) error      // It is required, and returns when the data are durable.
 	// Interrupted has the jobs that were running when the agent last went down.
@@ -81,6 +89,9 @@ func New(opt Options) *Observer {
 func (o *Observer) Run(ctx context.Context) {
 	if o == nil {
 		return
+	}
+	if o.opt.Stats != nil {
+		defer o.opt.Stats.Close()
 	}
 	soon, regular := time.NewTimer(0), time.NewTimer(slowDelay+rand.N(lookEvery-slowDelay))
 	defer soon.Stop()

@@ -21,8 +21,15 @@ type PartOptions struct {
 	IsOff   bool
 	Skip    []string         // Skip is as in Options.
 	Journal *journal.Journal // Journal knows the jobs that were interrupted.
-	// ListSources returns Options.Sources and Options.Scheme.
-	ListSources func() ([]inventory.Source, func() inventory.Scheme)
+	// ListSources is called only if the inventory is on.
+	ListSources func() Sources
+}
+
+// Sources are the fields of Options that say how a machine is read.
+type Sources struct {
+	List   []inventory.Source
+	Scheme func() inventory.Scheme
+	Stats  statCache
 }
 
 // Part declares the part.
@@ -42,7 +49,8 @@ func (p PartOptions) open(a *agent.Agent) (agent.Hooks, error) {
 	}
 
 	opt := Options{Skip: p.Skip, Log: a.Log(), Save: func(b []byte) error { return fileBook.Write(a.Dir(), b) }}
-	opt.Sources, opt.Scheme = p.ListSources()
+	sources := p.ListSources()
+	opt.Sources, opt.Scheme, opt.Stats = sources.List, sources.Scheme, sources.Stats
 	opt.Saved = fileBook.Restore(a.Dir(), a.Log()) // Without it, a new feed begins.
 	for _, lost := range p.Journal.Lost() {
 		operator, _, _ := strings.Cut(lost.Label, "\n")

@@ -3,7 +3,6 @@ package packages
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"strings"
 
@@ -20,32 +19,33 @@ func Scheme() sections.Scheme {
 
 // StampDatabase returns a text that changes with the installed packages. It leaves out rpm's directories and shared
 // memory, which each query changes.
-func StampDatabase() string {
-	return sections.StampFiles("/var/lib/dpkg/status", "/var/lib/dpkg/updates", "/root/.rpmdb/rpmdb.sqlite",
+func StampDatabase(stat sections.StatFunc) string {
+	return sections.StampFiles(stat, "/var/lib/dpkg/status", "/var/lib/dpkg/updates", "/root/.rpmdb/rpmdb.sqlite",
 		"/usr/lib/sysimage/rpm/rpmdb.sqlite", "/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages",
 		"/usr/lib/sysimage/rpm/Packages.db", "/usr/lib/sysimage/rpm/Packages")
 }
 
 // Sources returns the inventory's sections about packages.
-func Sources() []sections.Source {
+func Sources(stat sections.StatFunc) []sections.Source {
+	stampDatabase := func() string { return StampDatabase(stat) }
+	stampLists := func() string { return here.stampLists(stat) }
+	stampUpdates := func() string { return stampDatabase() + stampLists() }
 	return []sections.Source{
-		{Section: sections.Packages, Stamp: StampDatabase, Read: here.readVersions},
-		{Section: sections.Sources, Stamp: StampDatabase, Read: here.readSources},
-		{Section: sections.Unfinished, Stamp: StampDatabase, Read: here.readUnfinished},
-		{Section: sections.Lists, Stamp: here.stampLists, Read: here.readLists},
+		{Section: sections.Packages, Stamp: stampDatabase, Read: here.readVersions},
+		{Section: sections.Sources, Stamp: stampDatabase, Read: here.readSources},
+		{Section: sections.Unfinished, Stamp: stampDatabase, Read: here.readUnfinished},
+		{Section: sections.Lists, Stamp: stampLists, Read: here.readLists},
 		{Section: sections.Updates, Stamp: stampUpdates, Read: here.readUpdates, Slow: true},
 	}
 }
 
-func stampUpdates() string { return StampDatabase() + here.stampLists() }
-
 // stampLists runs around each order, so a machine with apt pays for no other manager.
-func (m machine) stampLists() string {
-	stamp := sections.StampFiles(m.root + "/var/lib/apt/lists")
-	if info, err := os.Stat(m.root + "/var/lib/dpkg/status"); err == nil && info.Size() > 0 {
+func (m machine) stampLists(stat sections.StatFunc) string {
+	stamp := sections.StampFiles(stat, m.root+"/var/lib/apt/lists")
+	if stat(m.root+"/var/lib/dpkg/status").Size > 0 {
 		return stamp
 	}
-	return stamp + sections.StampFiles(m.globLists(slices.Concat(dnfLists, zypperLists, releaseFiles)...)...)
+	return stamp + sections.StampFiles(stat, m.globLists(slices.Concat(dnfLists, zypperLists, releaseFiles)...)...)
 }
 
 func (m machine) readLists(context.Context) (map[string]string, error) {

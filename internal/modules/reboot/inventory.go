@@ -12,10 +12,10 @@ import (
 
 // Sources returns the inventory's sections of the wanted reboot and of the kernel. stampPackages changes with the
 // installed packages.
-func Sources(stampPackages func() string) []inventory.Source {
+func Sources(stat inventory.StatFunc, stampPackages func(inventory.StatFunc) string) []inventory.Source {
 	stamp := func() string {
-		return stampPackages() +
-			inventory.StampFiles("/run/reboot-required", "/run/reboot-required.pkgs", "/run/reboot-needed")
+		return stampPackages(stat) +
+			inventory.StampFiles(stat, "/run/reboot-required", "/run/reboot-required.pkgs", "/run/reboot-needed")
 	}
 	return []inventory.Source{
 		{Section: inventory.Reboot, Stamp: stamp, Read: here.readWanted},

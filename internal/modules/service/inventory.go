@@ -11,9 +11,9 @@ import (
 
 // Source returns the inventory's section of enabled and masked units. It reads the links that systemctl makes, because
 // systemd takes a second to list its unit files.
-func Source() inventory.Source { return newSource("/etc/systemd/system") }
+func Source(stat inventory.StatFunc) inventory.Source { return newSource(stat, "/etc/systemd/system") }
 
-func newSource(dir string) inventory.Source {
+func newSource(stat inventory.StatFunc, dir string) inventory.Source {
 	watched := []string{dir}
 	read := func(context.Context) (map[string]string, error) {
 		entries, err := os.ReadDir(dir)
@@ -40,6 +40,6 @@ func newSource(dir string) inventory.Source {
 		}
 		return units, err
 	}
-	stamp := func() string { return inventory.StampFiles(watched...) }
+	stamp := func() string { return inventory.StampFiles(stat, watched...) }
 	return inventory.Source{Section: inventory.Services, Stamp: stamp, Read: read}
 }

@@ -20,16 +20,16 @@ import (
 )
 
 // Sources returns the inventory's sections of local users and of their ssh keys.
-func Sources() []inventory.Source { return here.newSources() }
+func Sources(stat inventory.StatFunc) []inventory.Source { return here.newSources(stat) }
 
-func (m machine) newSources() []inventory.Source {
+func (m machine) newSources(stat inventory.StatFunc) []inventory.Source {
 	passwd := m.Root + "/etc/passwd"
 	keyFiles := []string{passwd}
 	return []inventory.Source{{
 		Section: inventory.Users, Read: m.describeUsers,
-		Stamp: func() string { return inventory.StampFiles(passwd, m.Root+"/etc/group") },
+		Stamp: func() string { return inventory.StampFiles(stat, passwd, m.Root+"/etc/group") },
 	}, {
-		Section: inventory.Keys, Stamp: func() string { return inventory.StampFiles(keyFiles...) },
+		Section: inventory.Keys, Stamp: func() string { return inventory.StampFiles(stat, keyFiles...) },
 		Read: func(context.Context) (map[string]string, error) {
 			keys, files, err := m.describeKeys()
 			keyFiles = append(files, passwd)
@@ -84,7 +84,7 @@ func (m machine) describeKeys() (keys map[string]string, watched []string, _ err
 			}
 			watched = append(watched, file)
 			if err := addKeys(keys, u.Name, file); err != nil {
-				stamp := sha256.Sum256([]byte(inventory.StampFiles(file)))
+				stamp := sha256.Sum256([]byte(inventory.StampFiles(inventory.StatNow, file)))
 				addLine(keys, u.Name, fmt.Sprintf("%s is not read whole: %v (state %.4x)", name, err, stamp))
 			}
 		}
