@@ -83,7 +83,7 @@ command -v ipmitool >/dev/null 2>&1 && command -v ipmi_sim >/dev/null 2>&1 || ne
 [ -x /usr/sbin/haproxy ] || need="$need haproxy" # a balancer, and a proxy with a login
 command -v tinyproxy >/dev/null 2>&1 || need="$need tinyproxy-bin"
 # Programs that are tried through tunnels and on terminals.
-for p in rsync vim less tmux asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
+for p in rsync strace vim less tmux asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 # The console's browser, the font of its picture, and npm for tools/setup-web.sh.
 for p in chromium npm; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 [ -d /usr/share/doc/fonts-inter ] || need="$need fonts-inter"

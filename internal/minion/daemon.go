@@ -162,9 +162,12 @@ func (d *daemon) openAgent() error {
 		return err
 	}
 	d.jobs, err = journal.Open(filepath.Join(d.cfg.State, agent.DirJournal.Name),
-		journal.Options{Now: d.cfg.Now, Log: d.log, Strict: isOnTrial})
+		journal.Options{Now: d.cfg.Now, Log: d.log, Strict: isOnTrial, Memo: d.own.Unsynced})
 	if err != nil {
 		return err
+	}
+	if err := d.own.Restore(d.jobs.Memo()); err != nil {
+		d.log.Error("audit log not restored from the journal", "error", err)
 	}
 
 	d.openSite()
@@ -172,7 +175,7 @@ func (d *daemon) openAgent() error {
 	d.recordings = terminal.NewRecordings(d.dir, d.cfg.terminal.settings(), d.cfg.Now, d.log)
 
 	opt := agent.Options{
-		Modules: d.listModules, Parts: d.listParts(), Dir: d.dir, Own: d.own, Journal: d.jobs,
+		Modules: d.listModules, Parts: d.listParts(), Dir: d.dir, Own: d.own, CarriedLog: d.own, Journal: d.jobs,
 		Policy: pol, Roster: d.cfg.roster, IsRosterPinned: d.isRosterPinned,
 		Host: d.embed.Host, OnRevocations: d.embed.OnRevocations, KeepRoster: d.embed.KeepRoster,
 		MaxRunning: d.cfg.running, MaxQueued: d.cfg.queued, MaxStreams: d.cfg.streams,

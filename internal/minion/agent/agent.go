@@ -58,6 +58,8 @@ type Options struct {
 	KeepRoster func(encoded []byte) uint64
 	// Own is this machine's log of the calls that it ran; nil: none is kept.
 	Own ownLog
+	// CarriedLog is Own again, if the memo of Journal carries its unsynced records. That saves an order one sync.
+	CarriedLog carriedLog
 	// Journal records on disk which jobs were started and how they ended; nil: only the Agent's memory
 	// does. Jobs of read-only methods are in it only if they are timed. The caller closes it after Wait.
 	Journal *journal.Journal
@@ -197,7 +199,7 @@ func applyOptions(name string, opt Options) *Agent {
 	a := &Agent{
 		name: name, version: opt.Version, now: opt.Now, log: opt.Log, trust: opt.Trust, save: opt.save,
 		opt:        session.Options{Credit: opt.Credit, Heartbeat: opt.Heartbeat, Stats: opt.Stats, Log: opt.Log},
-		own:        recorder{log: opt.Own},
+		own:        recorder{log: opt.Own, carried: opt.CarriedLog},
 		streams:    streams{max: opt.MaxStreams, certificate: opt.StreamCertificate},
 		features:   []string{session.FeatureStrings, session.FeatureRoster, session.FeatureCleanup},
 		status:     opt.Status,

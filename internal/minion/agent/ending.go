@@ -43,7 +43,11 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 		a.log.Info("call ends after a restart", "job", w.verdict.order.Job, "method", w.verdict.order.Method)
 		return
 	}
-	if err := a.own.ran(record(a.now(), w.verdict, w.overlord, r)); err != nil {
+	writeRecord := a.own.ran
+	if err == nil && w.states == callStates(a.states.disk) {
+		writeRecord = a.own.ranWithJournal
+	}
+	if err := writeRecord(record(a.now(), w.verdict, w.overlord, r)); err != nil {
 		a.log.Error("call not recorded", "job", w.verdict.order.Job, "error", err)
 	}
 	a.finish(w, r)
@@ -97,6 +101,7 @@ func (a *Agent) finish(w *Work, r *fleetpb.Result) {
 	a.schedule.discard(w)
 	if err := w.states.Finish(o.Job, r); err != nil {
 		a.log.Error("result not kept on disk", "job", o.Job, "error", err)
+		a.own.syncCarried()
 	}
 	if s := w.verdict.steps; s != nil {
 		if s.trail.remove(); s.slot != nil {

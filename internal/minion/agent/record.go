@@ -31,12 +31,19 @@ type ownLog interface {
 	Append(r *auditpb.MinionRecord) (int64, error)
 }
 
+// A carriedLog is an own log whose newest records become durable with the next result in the journal.
+type carriedLog interface {
+	AppendUnsynced(r *auditpb.MinionRecord) error
+	Sync() error
+}
+
 // recorder writes to the own log, unless that is nil. If a write fails, the record is queued and retried
 // before the next call starts. No call starts while the queue has a record, so only the calls that were
 // running when the log failed can be unrecorded.
 type recorder struct {
-	log  ownLog
-	tell *slog.Logger // required when there is a log
+	log     ownLog
+	carried carriedLog   // the same log, or nil
+	tell    *slog.Logger // required when there is a log
 
 	retry sync.Mutex // held while queued records are retried
 
@@ -152,6 +159,24 @@ func (k *recorder) ran(m *auditpb.MinionRecord) error {
 		return nil
 	}
 	_, err := k.log.Append(m)
+	return k.keepIfUnwritten(m, err)
+}
+
+// ranWithJournal is ran for a call whose result the journal writes next. If that fails, call syncCarried.
+func (k *recorder) ranWithJournal(m *auditpb.MinionRecord) error {
+	if k.carried == nil {
+		return k.ran(m)
+	}
+	return k.keepIfUnwritten(m, k.carried.AppendUnsynced(m))
+}
+
+func (k *recorder) syncCarried() {
+	if k.carried != nil {
+		_ = k.carried.Sync() // The log tells of its failure, and refuses the next record.
+	}
+}
+
+func (k *recorder) keepIfUnwritten(m *auditpb.MinionRecord, err error) error {
 	switch {
 	case errors.Is(err, audit.ErrRecord):
 		return fmt.Errorf("record call in this machine's log: %w", err)

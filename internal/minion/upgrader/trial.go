@@ -95,6 +95,9 @@ func AnswerUpgrade(state string, o upgrade.Outcome) (err error) {
 		return err
 	}
 	defer closeFile(jobs)
+	if err := own.Restore(jobs.Memo()); err != nil {
+		return err
+	}
 
 	for _, lost := range jobs.Lost() {
 		if lost.Job.String() != o.Job {
