@@ -241,12 +241,12 @@ BENCH = DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) run ./internal/testing/fleette
 
 ## bench: times beside their goals, into docs/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
 .PHONY: bench
-bench: check-root setup build $(firstword $(RELEASED))
+bench: check-root setup build $(RELEASED)
 	@$(BENCH) -prefix TestBench -page docs/performance.md $(call tagged,bench)
 
 ## bench-scale: the same for large fleets and copies, into docs/performance-scale.md
 .PHONY: bench-scale
-bench-scale: check-root setup build
+bench-scale: check-root setup build $(RELEASED)
 	@$(BENCH) -prefix TestScale -page docs/performance-scale.md $(call tagged,bench)
 
 ## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint

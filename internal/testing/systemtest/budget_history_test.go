@@ -98,13 +98,7 @@ func installed(t *testing.T, binary string) string {
 // The first release has no inventory, and keeps no readable line of an order.
 func TestBenchBesideFirstRelease(t *testing.T) {
 	const orders, release = 40, "version 0.1.0"
-	var sites [2]*site
-	var agents [2]*daemon
-	for i, binary := range []string{program.Today(t), program.Released(t)} {
-		sites[i] = startSite(t, installed(t, binary), 0)
-		agents[i] = sites[i].minion("m01")
-		sites[i].await(1)
-	}
+	sites, agents := startBesideRelease(t, program.Release010)
 
 	took := budget.Alternate(41, 2, func(i int) time.Duration { return sites[i].root.do("call m01 test.ping").took })
 	budget.Overlord.Time(t, "`call m01 test.ping` as root, to a real agent", took[0], 15*time.Millisecond)

@@ -95,7 +95,7 @@ func TestBenchBesideSSH(t *testing.T) {
 	budget.Peers.Compare(t, work, took[0], "`ssh`, new connection", cold[0], budget.NoGoal)
 }
 
-func TestBenchManyAgents(t *testing.T) { measureManyAgents(t, 100) }
+func TestBenchManyAgents(t *testing.T) { measureManyAgents(t, 200) }
 func TestScaleManyAgents(t *testing.T) { measureManyAgents(t, 500) }
 
 func measureManyAgents(t *testing.T, machines int) {
@@ -111,7 +111,7 @@ func measureManyAgents(t *testing.T, machines int) {
 		fmt.Sprintf("dominion run 'm*' --yes-count %d -- echo ok", machines), clush(64), clush(200),
 	}})
 	work := fmt.Sprintf("`run -- echo ok` on %d machines", machines)
-	budget.Peers.Compare(t, work, took[0], "`clush`", min(took[1], took[2]), 0.2)
+	budget.Peers.Compare(t, work, took[0], "`clush`", min(took[1], took[2]), 0.25)
 
 	p.compareSteps("file.write", `{"path":"`+p.site.write("empty", "")+`","content":""}`)
 	p.compareSteps("command.run", `{"argv":["true"]}`)

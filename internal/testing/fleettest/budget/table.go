@@ -10,7 +10,7 @@ import (
 // A Table is one table of a performance page. Its value is the key of the attributes that have its rows.
 type Table string
 
-// These are the tables. A row of the first two comes from [Table.Compare], and one of the last two from [Table.Row].
+// These are the tables. A row of the first two comes from [Table.Compare], and one of the last four from [Table.Row].
 const (
 	Peers        Table = "peers"
 	Itself       Table = "itself"
@@ -19,6 +19,8 @@ const (
 	Transfers    Table = "transfers"
 	Console      Table = "console"
 	Provisioning Table = "provisioning"
+	RoundTrips   Table = "round-trips"
+	Traffic      Table = "traffic"
 	LargeFleet   Table = "large-fleet"
 	LargeTree    Table = "large-tree"
 )
