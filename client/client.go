@@ -38,6 +38,8 @@ type Client struct {
 	opt    Options
 	expr   *target.Expr
 	except *target.Expr // nil: nothing is excluded
+
+	onSigned func(*Job) // onSigned runs just before an order is sent. It may be nil.
 }
 
 // New connects to an overlord to give orders to target, an expression such as
@@ -329,6 +331,9 @@ func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, r
 			return c.conn.Fleet.RollOut(ctx, connect.NewRequest(&apipb.RollOutRequest{Call: req, Rules: c.opt.Rollout.String()}))
 		}
 		return c.conn.Fleet.Call(ctx, connect.NewRequest(req))
+	}
+	if c.onSigned != nil {
+		c.onSigned(job)
 	}
 	if err := job.startApproved(ctx, request); err != nil {
 		return nil, &JobError{ID: id, What: Ordering, Err: err}

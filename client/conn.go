@@ -106,6 +106,7 @@ type Conn struct {
 	base       string       // base URL of those requests
 	// dialHTTP1 opens another connection, which a stream can take over.
 	dialHTTP1 func(context.Context) (io.ReadWriteCloser, error)
+	spare     atomic.Pointer[spare] // spare is such a connection for the next stream, or nil.
 
 	timeouts *timeouts // not changed once the connection is used
 
@@ -343,6 +344,7 @@ func (c *Conn) Close() error {
 	if c.renewal.stop != nil {
 		c.renewal.stop()
 	}
+	c.dropSpare()
 	c.transports.CloseIdleConnections()
 	return nil
 }

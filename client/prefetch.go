@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/wire/stream"
 )
 
 // prefetchLife bounds the age of the names that an order is signed for. Reading a secret from a
@@ -27,7 +28,12 @@ type prefetched struct {
 // whether the overlord delegates by default. Conn.Schema, Conn.Delegates, and the next Resolve or Call
 // with the same target and options then need no request for them. Prefetch only saves time. It returns an
 // error if the overlord cannot be asked, and leaves other errors to those functions.
+//
+// For a terminal or tunnel, it also begins to dial the connection that OpenStream needs.
 func (c *Client) Prefetch(ctx context.Context, method string) error {
+	if stream.Opens(method) {
+		c.conn.prepareSpare(ctx)
+	}
 	if c.opt.MapFile != "" || c.opt.Rerun != "" || c.opt.Narrow { // these requests are costly to make twice
 		return nil
 	}

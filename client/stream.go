@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -34,6 +35,12 @@ type StreamOptions struct {
 	// OnNewKey receives a message for the user when a machine's key is seen for the first time, or has
 	// changed, and an audit log vouches for it. The message is not escaped. It may be nil.
 	OnNewKey func(message string)
+	// WriteEarly makes OpenStream return without waiting for the machine to begin, so that the first input saves a
+	// round trip. Read then reports a failure to begin, such as a closed port, and Recorded stays false.
+	WriteEarly bool
+	// KeepSpare dials a connection for the next stream, and keeps it for less than a minute. That stream saves a round
+	// trip.
+	KeepSpare bool
 }
 
 // Stream is a terminal or tunnel, encrypted and authenticated from the operator to the machine. One
@@ -63,7 +70,18 @@ func (c *Client) OpenStream(ctx context.Context, method string, args any, opt St
 	defer cancel()
 	life, cut := context.WithCancel(context.WithoutCancel(ctx))
 	keep := context.AfterFunc(ctx, cut)
+	s := &Stream{cut: cut, waiting: make(chan struct{}, 1), over: make(chan struct{})}
+	spare := c.conn.takeSpare(life)
+	if opt.KeepSpare {
+		c.conn.prepareSpare(life)
+	}
+
+	shaken := make(chan handshake, 1)
 	one := *c
+	one.onSigned = func(job *Job) {
+		s.Job, s.Machine = job.ID, job.Names[0]
+		go func() { shaken <- s.shakeHands(life, c.conn, spare) }() // It ends with cut at the latest.
+	}
 	one.opt.Limit, one.opt.Stream, one.opt.Reconnect, one.opt.Approval = 1, true, -1, AskNobody
 	job, err := one.Call(life, method, args)
 	if err != nil {
@@ -73,12 +91,11 @@ func (c *Client) OpenStream(ctx context.Context, method string, args any, opt St
 		}
 		return nil, await.OrCause(ctx, err)
 	}
-	s := &Stream{Job: job.ID, cut: cut, waiting: make(chan struct{}, 1), over: make(chan struct{})}
-	if len(job.Names) > 0 {
-		s.Machine = job.Names[0]
+	go s.watch(job)     // ends with cut at the latest
+	if s.Job.IsZero() { // Nothing was ordered, and the job's only result says why.
+		shaken <- handshake{err: stream.ErrCut}
 	}
-	go s.watch(job) // ends with cut at the latest
-	if err = s.open(life, c.conn, opt, setupOf(method, opt)); err == nil && keep() {
+	if err = s.explain(s.start(life, c.conn, <-shaken, method, opt)); err == nil && keep() {
 		return s, nil
 	}
 	if err = await.OrCause(ctx, err); !await.Closed(s.over) || ctx.Err() != nil { // the machine may still wait
@@ -139,41 +156,62 @@ func failureOf(g *Group) error {
 	return e
 }
 
-// open connects to the machine once it waits. The carrier closes when life ends.
-func (s *Stream) open(life context.Context, c *Conn, opt StreamOptions, setup stream.Setup) error {
-	select {
-	case <-s.waiting:
-	case <-s.over:
-		return s.explain(stream.ErrCut)
-	}
+// A handshake is the outcome of shakeHands.
+type handshake struct {
+	inner *stream.Operator
+	key   machineKey
+	link  *stream.Link // link is nil on the overlord's socket.
+	err   error
+}
+
+// shakeHands connects to the machine while the order is on its way. The machine starts nothing yet. The carrier closes
+// when life ends.
+func (s *Stream) shakeHands(life context.Context, c *Conn, spare *spare) handshake {
 	key, cert, err := c.Signer()
 	if err != nil {
-		return err
+		return handshake{err: err}
 	}
 	root, err := c.Root()
 	if err != nil {
-		return err
+		return handshake{err: err}
 	}
 	trust, err := pki.NewTrust(root)
 	if err != nil {
+		return handshake{err: err}
+	}
+
+	below := &carrier{cut: s.cut, open: func(first []byte) (upgraded, error) {
+		return c.requestStream(life, spare, s.waiting, streamRequest{job: s.Job, first: first})
+	}}
+	own := tls.Certificate{Certificate: [][]byte{cert}, PrivateKey: key}
+	inner, leaf, err := stream.Dial(life, below, s.Job, own, trust, s.Machine)
+	if err != nil {
+		return handshake{err: cmp.Or(below.failure, err)}
+	}
+	shown := machineKey{job: s.Job, name: s.Machine, leaf: leaf, root: root}
+	return handshake{inner: inner, key: shown, link: below.link}
+}
+
+// start checks the machine's key, and lets the machine carry out the order.
+func (s *Stream) start(life context.Context, c *Conn, h handshake, method string, opt StreamOptions) (err error) {
+	if h.err != nil {
+		return h.err
+	}
+	if err := c.checkMachineKey(life, h.key, opt); err != nil {
 		return err
 	}
-	carrier, err := c.dialStream(life, s.Job)
-	if err != nil {
-		return s.explain(err)
+	if h.link != nil {
+		if err := h.link.Unwrap(); err != nil {
+			return err
+		}
 	}
-	inner, leaf, err := stream.Dial(life, carrier, s.Job, tls.Certificate{Certificate: [][]byte{cert}, PrivateKey: key}, trust, s.Machine)
-	if err == nil {
-		err = c.checkMachineKey(life, machineKey{job: s.Job, name: s.Machine, leaf: leaf, root: root}, opt)
+
+	s.inner = h.inner
+	if opt.WriteEarly {
+		return s.inner.SendStart(setupOf(method, opt))
 	}
-	if link, ok := carrier.(*stream.Link); ok && err == nil {
-		err = link.Unwrap()
-	}
-	if err == nil {
-		s.inner = inner
-		s.Recorded, err = inner.Start(setup)
-	}
-	return s.explain(err)
+	s.Recorded, err = s.inner.Start(setupOf(method, opt))
+	return err
 }
 
 // explain replaces the error of a cut stream with the job's, which has the reason.

@@ -15,40 +15,55 @@ import (
 	"dominion/internal/wire/stream"
 )
 
-// dialStream opens a new connection to the overlord, and turns it into the carrier of a job's stream. The
-// connection closes when life ends.
-func (c *Conn) dialStream(life context.Context, job call.JobID) (io.ReadWriteCloser, error) {
-	req, err := http.NewRequestWithContext(life, http.MethodGet, c.base+stream.Path+job.String(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("ask for the stream: %w", err)
-	}
-	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", stream.Protocol)
+// dialCarrier opens a new connection to the overlord, which closes when life ends.
+func (c *Conn) dialCarrier(life context.Context) (io.ReadWriteCloser, error) {
 	conn, err := c.dialHTTP1(life)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the overlord at %s: %w", c.where, err)
 	}
 	context.AfterFunc(life, func() { conn.Close() })
+	return conn, nil
+}
+
+// upgradeConn turns a connection to the overlord into the carrier of a job's stream, and sends its first bytes.
+func (c *Conn) upgradeConn(ctx context.Context, conn io.ReadWriteCloser, request streamRequest) (upgraded, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+stream.Path+request.job.String(), nil)
+	if err != nil {
+		return upgraded{}, fmt.Errorf("ask for the stream: %w", err)
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", stream.Protocol)
+	if len(request.first) <= stream.MaxFirst {
+		req.Header.Set(stream.FirstHeader, stream.EncodeFirst(request.first))
+	}
 	link, remote := conn.(*stream.Link)
 	if remote {
 		req.Header.Set(stream.HeartbeatHeader, "1")
 	}
+
 	var resp *http.Response
+	answer := bufio.NewReader(io.LimitReader(conn, maxAnswer))
 	if err = req.Write(conn); err == nil {
-		// The buffer loses nothing: the operator speaks first in the stream.
-		resp, err = http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxAnswer)), req)
+		resp, err = http.ReadResponse(answer, req)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %v", stream.ErrCut, err)
+		return upgraded{}, fmt.Errorf("%w: %v", stream.ErrCut, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusSwitchingProtocols {
-		return nil, c.refusalOf(resp)
+		return upgraded{}, c.refusalOf(resp)
 	}
-	if remote && resp.Header.Get(stream.HeartbeatHeader) == "1" { // A released overlord knows none.
+
+	if remote && resp.Header.Get(stream.HeartbeatHeader) == "1" { // A released overlord may know neither header.
 		link.UseHeartbeats()
 	}
-	return conn, nil
+	if resp.Header.Get(stream.FirstHeader) != "1" {
+		if _, err := conn.Write(request.first); err != nil {
+			return upgraded{}, fmt.Errorf("%w: %v", stream.ErrCut, err)
+		}
+	}
+	ahead, _ := answer.Peek(answer.Buffered()) // These bytes of the machine have come with the answer.
+	return upgraded{ReadWriteCloser: stream.Prepend(ahead, conn), link: link}, nil
 }
 
 // dialLink opens a TLS connection for HTTP/1.1.

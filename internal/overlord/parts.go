@@ -94,6 +94,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.machines = machines.New(co, o.access, o.routes, o.jobs)
 	o.machines.TellSchedules = o.schedules.TellOfMaintenance
 	o.streams = streams.New(co, o.jobs)
+	o.jobs.OnStart = o.streams.NoteStart
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events)

@@ -127,7 +127,7 @@ func (a *app) connect(ctx context.Context, cmd *cobra.Command, o Order, args map
 		return err
 	}
 	defer conn.Close()
-	s, err := openStream(ctx, a.App, cmd, conn, o, args, client.StreamOptions{})
+	s, err := openStream(ctx, a.App, cmd, conn, o, args, client.StreamOptions{WriteEarly: true})
 	if err != nil {
 		return err
 	}

@@ -219,7 +219,7 @@ func awaitDelivery(ctx context.Context, local *net.TCPConn) {
 }
 
 func (f *forwarding) join(ctx context.Context, local *net.TCPConn) error {
-	s, err := f.dialer.open(ctx, f.args, client.StreamOptions{})
+	s, err := f.dialer.open(ctx, f.args, client.StreamOptions{WriteEarly: true, KeepSpare: true})
 	if err != nil {
 		return err
 	}

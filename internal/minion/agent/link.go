@@ -36,6 +36,8 @@ type Link struct {
 	// answers is a semaphore for building and sending answers that may be large.
 	answers chan struct{}
 
+	attaches sync.Map // attaches has the context.CancelFunc of each session.attach in progress, by its id.
+
 	gate     sync.Mutex // held while a call is accepted
 	doubted  bool       // birth was refused as implausible; guarded by gate after HELLO
 	replaced bool       // a newer session has replaced this one; guarded by gate
@@ -307,6 +309,7 @@ func (l *Link) Cancel(_ *session.Session, id uint64) {
 		return
 	}
 	if w == nil {
+		l.cancelAttach(id)
 		return // answered already, or one of the session's own
 	}
 	l.wg.Go(func() { l.agent.cancel(w) }) // its result may wait for the disk

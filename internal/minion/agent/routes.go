@@ -78,10 +78,6 @@ func (l *Link) serveJob(id uint64, c *fleetpb.Call) {
 	l.startAnswer(id, c, withdraw, func() (any, error) { return l.job(c.Args) })
 }
 
-func (l *Link) serveAttach(id uint64, c *fleetpb.Call) {
-	l.startAnswer(id, c, nil, func() (any, error) { return struct{}{}, l.attach(id, c) })
-}
-
 // maxAsked bounds the bytes of the session's own calls in progress. A thousand may be pending, each of up
 // to 1 MiB and signed by no operator. Thirty of the largest revocation lists fit.
 const maxAsked = 16 << 20
@@ -91,8 +87,8 @@ const maxAsked = 16 << 20
 const maxAnswers = 8
 
 // startAnswer answers one of the session's own calls on a new goroutine. first, which may be nil, runs before a large
-// answer waits for its turn.
-func (l *Link) startAnswer(id uint64, c *fleetpb.Call, first func(), answer func() (any, error)) {
+// answer waits for its turn. It returns false if it has refused the call instead.
+func (l *Link) startAnswer(id uint64, c *fleetpb.Call, first func(), answer func() (any, error)) bool {
 	size := proto.Size(c) // unused fields take memory too
 	l.mu.Lock()
 	full := l.asked+size > maxAsked
@@ -102,7 +98,7 @@ func (l *Link) startAnswer(id uint64, c *fleetpb.Call, first func(), answer func
 	l.mu.Unlock()
 	if full {
 		_ = l.session.Reply(id, Failure(call.Errorf(call.Busy, "calls of this session with %d bytes are being answered", maxAsked))) // fails only if the session is over
-		return
+		return false
 	}
 	l.wg.Go(func() {
 		if first != nil {
@@ -110,6 +106,7 @@ func (l *Link) startAnswer(id uint64, c *fleetpb.Call, first func(), answer func
 		}
 		l.answerSessionCall(id, c, size, answer)
 	})
+	return true
 }
 
 // answerSessionCall answers a call of one of the session's own methods. size is its share of l.asked.

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
@@ -33,13 +32,15 @@ type streams struct {
 	max         int
 	certificate func(overlord string) (*tls.Certificate, error) // the machine's own
 
-	mu   sync.Mutex
-	open map[*Work]chan attachRequest
+	mu    sync.Mutex
+	open  map[*Work]chan attachRequest
+	added chan struct{} // added is nil unless somebody has called watchAdditions since the last add.
 }
 
 // attachRequest is an overlord's session.attach, handed to the call that waits for it.
 type attachRequest struct {
 	accept func() (*session.Duplex, error)
+	first  []byte     // first has the first bytes of the stream, if they came with the request.
 	done   chan error // capacity 1; gets the error of accept
 }
 
@@ -61,6 +62,10 @@ func (s *streams) add(w *Work, share int) (<-chan attachRequest, error) {
 		s.open = make(map[*Work]chan attachRequest)
 	}
 	s.open[w] = make(chan attachRequest)
+	if s.added != nil {
+		close(s.added)
+		s.added = nil
+	}
 	return s.open[w], nil
 }
 
@@ -117,15 +122,17 @@ func (a *Agent) ServeStream(ctx context.Context, env *module.Env, to stream.Targ
 	defer cancel()
 	var watching sync.WaitGroup
 	watching.Go(func() { a.watchRights(ctx, w) })
+	// Live output never fails. It waits for credit, and an operator who has asked early must not wait with it.
+	watching.Go(func() { _, _ = io.WriteString(env.Stdout, "waiting for the operator's stream\n") })
 	defer watching.Wait()
 	defer cancel()
-	carrier, err := awaitOperator(ctx, env.Stdout, requests)
+	carrier, first, err := awaitOperator(ctx, requests)
 	if err != nil {
 		return err
 	}
 	ctx, stop := carrier.Context(ctx) // the endpoint may block the goroutine that reads the carrier
 	defer stop()
-	err = stream.Serve(ctx, carrier, env.Job, *cert, w.verdict.cert, to)
+	err = stream.Serve(ctx, stream.Prepend(first, carrier), env.Job, *cert, w.verdict.cert, to)
 	if e, ok := errors.AsType[*session.StreamError](carrier.Err()); ok && (errors.Is(err, stream.ErrCut) || errors.Is(err, e)) {
 		return call.Errorf(call.Failed, "the stream was cut: %s", e.Reason)
 	}
@@ -149,49 +156,23 @@ func (a *Agent) watchRights(ctx context.Context, w *Work) {
 	}
 }
 
-// awaitOperator tells the operator's program by live output that it can connect, and waits for it.
-func awaitOperator(ctx context.Context, live io.Writer, requests <-chan attachRequest) (*session.Duplex, error) {
-	_, _ = io.WriteString(live, "waiting for the operator's stream\n") // live output never fails
+// awaitOperator returns the carrier of a call's stream, and the bytes that came before it.
+func awaitOperator(ctx context.Context, requests <-chan attachRequest) (_ *session.Duplex, first []byte, _ error) {
 	late := time.NewTimer(attachTime)
 	defer late.Stop()
 	select {
 	case r := <-requests:
 		carrier, err := r.accept()
 		if r.done <- err; err != nil {
-			return nil, call.Errorf(call.Failed, "%s", call.DetailOf(err))
+			return nil, nil, call.Errorf(call.Failed, "%s", call.DetailOf(err))
 		}
-		return carrier, nil
+		return carrier, r.first, nil
 	case <-late.C:
-		return nil, call.Errorf(call.Failed, "no stream came within %s; use dominion shell, connect, forward or job replay", attachTime)
+		return nil, nil, call.Errorf(call.Failed,
+			"no stream came within %s; use dominion shell, connect, forward or job replay", attachTime)
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, nil, context.Cause(ctx)
 	}
-}
-
-// attach answers session.attach. The stream is for a call on this machine, or for a machine below its
-// overlord.
-func (l *Link) attach(id uint64, c *fleetpb.Call) error {
-	var in session.AttachArgs
-	if err := DecodeArgs(c.Args, &in); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(l.ctx, attachTime)
-	defer cancel()
-	accept := func() (*session.Duplex, error) { return l.session.AcceptAttach(ctx, id, in.Window) }
-	requests := l.agent.streams.requestsOf(l, in.Job)
-	if requests == nil && l.agent.host != nil {
-		return l.agent.host.Attach(ctx, in, accept)
-	}
-	if requests != nil {
-		r := attachRequest{accept: accept, done: make(chan error, 1)}
-		select {
-		case requests <- r:
-			return <-r.done
-		case <-l.session.Done():
-		case <-ctx.Done():
-		}
-	}
-	return call.Errorf(call.Denied, "no call of that job waits for a stream on this machine")
 }
 
 // endStreams ends all streams if the agent shuts down.

@@ -342,6 +342,9 @@ func (jm *Manager) Start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 	r.Inherit(p.Refused)
 	jm.Table.add(r)
 	jm.Background.Go(func() { jm.carryOut(r) })
+	if jm.OnStart != nil {
+		jm.OnStart(p.Order.Job)
+	}
 	return r, nil
 }
 

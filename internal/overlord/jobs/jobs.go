@@ -34,6 +34,7 @@ type Manager struct {
 	OnSuccess func(ctx context.Context, p *job.Plan, machines []string)
 	// AdmitOrder applies the roster to the order of an operator. It may be nil.
 	AdmitOrder func(ctx context.Context, p *job.Plan) error
+	OnStart    func(order call.JobID) // OnStart runs when a new job is in Table. It may be nil.
 	// Cleanups gets the results of steps. It may be nil.
 	Cleanups *cleanups.Keeper
 

@@ -16,16 +16,16 @@ type StreamsConfig struct {
 	// Default: `0`, no limit. Example: `30m`.
 	Idle Duration `yaml:"idle"`
 	// Limit of bytes in flight to and from a machine, for each stream: 32K to 8M.
-	// Default: `1M`. Example: `256K`.
+	// Default: `0`, it grows with the link. Example: `1M`.
 	Window Bytes `yaml:"window"`
 }
 
 func (c *StreamsConfig) applyDefaults() error {
-	c.PerOperator, c.Window = cmp.Or(c.PerOperator, 128), cmp.Or(c.Window, 1<<20)
+	c.PerOperator = cmp.Or(c.PerOperator, 128)
 	switch {
 	case c.PerOperator < 0:
 		return fmt.Errorf("streams: per_operator: %d is less than 1", c.PerOperator)
-	case c.Window < session.MinWindow || c.Window > session.MaxDuplexWindow:
+	case c.Window != 0 && (c.Window < session.MinWindow || c.Window > session.MaxDuplexWindow):
 		return fmt.Errorf("streams: window: %d bytes are not between 32K and 8M", c.Window)
 	}
 	return nil

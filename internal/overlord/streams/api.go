@@ -23,8 +23,7 @@ func (sv *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
 	handle := func(pattern string, f func(http.ResponseWriter, *http.Request, route) error) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			operator := caller.From(r.Context()).Name
-			rt, err := sv.routeOf(r.PathValue("job"), func(p *job.Plan) bool { return !p.Part && p.Operator == operator })
+			rt, err := sv.routeRequest(r)
 			if err == nil {
 				err = f(w, r, rt)
 			}
@@ -36,6 +35,17 @@ func (sv *Service) Handler() http.Handler {
 	handle("GET "+stream.Path+"{job}", sv.serveStream)
 	handle("POST "+stream.Path+"{job}/enrolment", sv.serveEnrolment)
 	return mux
+}
+
+// routeRequest finds the caller's job that a request names.
+func (sv *Service) routeRequest(r *http.Request) (route, error) {
+	first, err := stream.DecodeFirst(r.Header.Get(stream.FirstHeader))
+	if err != nil {
+		return route{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	operator := caller.From(r.Context()).Name
+	isOwn := func(p *job.Plan) bool { return !p.Part && p.Operator == operator }
+	return sv.awaitRoute(r.Context(), operator, r.PathValue("job"), first, isOwn)
 }
 
 func (sv *Service) refuse(w http.ResponseWriter, err error) {
@@ -57,7 +67,7 @@ func (sv *Service) serveStream(w http.ResponseWriter, r *http.Request, rt route)
 	if r.ProtoMajor != 1 || r.Header.Get("Upgrade") != stream.Protocol {
 		return call.Errorf(call.Invalid, "a stream needs HTTP/1.1 with the header Upgrade: %s", stream.Protocol)
 	}
-	below, err := sv.attach(r.Context(), rt, int(sv.Config.Streams.Window))
+	below, err := sv.attach(r.Context(), rt, session.MaxDuplexWindow)
 	if err != nil {
 		return err
 	}
@@ -68,6 +78,9 @@ func (sv *Service) serveStream(w http.ResponseWriter, r *http.Request, rt route)
 	}
 	var above io.ReadWriteCloser = conn // root's socket has no TLS
 	header := "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + stream.Protocol + "\r\n"
+	if len(rt.first) > 0 {
+		header += stream.FirstHeader + ": 1\r\n"
+	}
 	if outer, ok := conn.(*tls.Conn); ok {
 		link := stream.NewLink(outer, session.Below(outer))
 		if above = link; r.Header.Get(stream.HeartbeatHeader) == "1" {

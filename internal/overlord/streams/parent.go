@@ -15,11 +15,11 @@ func fromParent(p *job.Plan) bool { return p.Part }
 // AttachForParent answers session.attach on a sub-overlord. It calls accept once the next hop has taken
 // the stream, and carries the stream in the background.
 func (sv *Service) AttachForParent(ctx context.Context, in session.AttachArgs, accept func() (*session.Duplex, error)) error {
-	rt, err := sv.routeOf(in.Job, fromParent)
+	rt, err := sv.awaitRoute(ctx, fromAbove, in.Job, in.First, fromParent)
 	if err != nil {
 		return err
 	}
-	below, err := sv.attach(ctx, rt, min(in.Window, int(sv.Config.Streams.Window)))
+	below, err := sv.attach(ctx, rt, in.Window)
 	if err != nil {
 		return err
 	}

@@ -24,18 +24,23 @@ import (
 
 const hopTime = 30 * time.Second // for the next hop to answer
 
+// releasedWindow is the default window towards a released program. That would grow a larger one on a thin link too,
+// where keys and orders then queue behind the tunnel's bytes.
+const releasedWindow = 1 << 20
+
 // Service carries the streams of one overlord.
 type Service struct {
 	*core.Core
 	jobs *jobs.Manager
 
-	mu   sync.Mutex
-	open map[*jobs.Running]struct{}
+	mu    sync.Mutex
+	open  map[*jobs.Running]struct{}
+	early map[*earlyRequest]struct{}
 }
 
-// New returns a Service without streams.
+// New returns a Service without streams. The caller makes NoteStart the manager's OnStart.
 func New(co *core.Core, jm *jobs.Manager) *Service {
-	return &Service{Core: co, jobs: jm, open: make(map[*jobs.Running]struct{})}
+	return &Service{Core: co, jobs: jm, open: make(map[*jobs.Running]struct{}), early: make(map[*earlyRequest]struct{})}
 }
 
 // route is the open job of a stream, and the way to its machine.
@@ -43,6 +48,9 @@ type route struct {
 	job     *jobs.Running
 	machine string
 	next    *session.Session // with the machine, or with a sub-overlord
+
+	first   []byte // first has the bytes of the stream that came with the request for it.
+	isEarly bool   // isEarly reports whether the next hop takes them with session.attach, and waits for the order.
 }
 
 // routeOf finds the job of an order that opens a stream. mayUse reports whether the job is the caller's.
@@ -67,13 +75,21 @@ func (sv *Service) routeOf(order string, mayUse func(*job.Plan) bool) (route, er
 }
 
 // attach takes one of the operator's slots, and opens the stream to the next hop. Call detach afterwards.
-func (sv *Service) attach(ctx context.Context, rt route, window int) (*session.Duplex, error) {
+// maxWindow is the limit that the overlords above have set.
+func (sv *Service) attach(ctx context.Context, rt route, maxWindow int) (*session.Duplex, error) {
 	if err := sv.reserve(rt.job); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, hopTime, call.Errorf(call.NoAnswer, "%s did not take the stream within %s", rt.next.Peer().Name, hopTime))
 	defer cancel()
-	below, err := rt.next.Attach(ctx, session.AttachArgs{Job: rt.job.Run.Plan.Order.Job.String(), Window: window})
+	args := session.AttachArgs{Job: rt.job.Run.Plan.Order.Job.String(), Window: min(sv.chooseWindow(rt.next), maxWindow)}
+	if rt.isEarly {
+		args.First, args.IsBelow = rt.first, rt.next.Peer().Name != rt.machine
+		var stop func()
+		ctx, stop = sv.watchRoute(ctx, rt)
+		defer stop()
+	}
+	below, err := rt.next.Attach(ctx, args)
 	if err != nil {
 		sv.release(rt.job)
 	}
@@ -81,6 +97,17 @@ func (sv *Service) attach(ctx context.Context, rt route, window int) (*session.D
 		err = call.Errorf(call.Unavailable, "the program of %s is too old for terminals and tunnels; upgrade it first", rt.next.Peer())
 	}
 	return below, err
+}
+
+// chooseWindow returns the limit of the bytes in flight to and from the next hop.
+func (sv *Service) chooseWindow(next *session.Session) int {
+	switch {
+	case sv.Config.Streams.Window > 0:
+		return int(sv.Config.Streams.Window)
+	case next.PeerHas(session.FeatureEarlyStreams):
+		return session.MaxDuplexWindow
+	}
+	return releasedWindow
 }
 
 // detach undoes attach. The machine puts the reason into the job's result.
@@ -122,6 +149,9 @@ func (sv *Service) release(r *jobs.Running) {
 func (sv *Service) relay(ctx context.Context, rt route, above io.ReadWriteCloser, below *session.Duplex) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
+	if !rt.isEarly {
+		above = stream.Prepend(rt.first, above)
+	}
 	active := func() {}
 	if limit := time.Duration(sv.Config.Streams.Idle); limit > 0 {
 		idle := time.AfterFunc(limit, func() { end(fmt.Errorf("idle for %s (streams: idle at overlord/%s)", limit, sv.Config.Name)) })

@@ -46,6 +46,7 @@ func newSite(t *testing.T) *site {
 	ac := access.New(co, m)
 	jm := jobs.New(co, ac, m, nil, nil, files.New(co, ac))
 	s := &site{Service: New(co, jm), t: t, access: ac, faults: faults, taken: make(chan *session.Duplex, 8)}
+	jm.OnStart = s.NoteStart
 	s.connect("minion/web1", takeStreams(t, s.taken))
 	return s
 }
@@ -89,13 +90,18 @@ func on(machines ...string) job.Whom { return job.Whom{Names: machines} }
 // start begins a job of alice, and returns its id.
 func (s *site) start(method string, whom job.Whom) string {
 	s.t.Helper()
+	return s.startWithID(call.NewJobID(time.Now()), method, whom)
+}
+
+func (s *site) startWithID(id call.JobID, method string, whom job.Whom) string {
+	s.t.Helper()
 	names, err := call.NewNames(whom.Names)
 	must(s.t, err)
 	now, spec := time.Now().Truncate(time.Millisecond), job.Spec{Salt: make([]byte, call.SaltSize), Args: []byte("{}")}
 	key, err := pki.NewKey()
 	must(s.t, err)
 	spec.Signed, err = call.Sign(&call.Order{
-		Job: call.NewJobID(now), Method: method, ArgsDigest: call.Digest(spec.Salt, spec.Args),
+		Job: id, Method: method, ArgsDigest: call.Digest(spec.Salt, spec.Args),
 		IssuedAt: now, NotBefore: now, Expiry: now.Add(time.Hour), Count: names.Len(), Root: names.Root(),
 	}, key, s.Keys.Operator.Load().Raw)
 	must(s.t, err)

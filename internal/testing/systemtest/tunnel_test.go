@@ -90,9 +90,9 @@ func (u *user) hold(remote string, flags ...string) *command {
 }
 
 // forward starts dominion forward, and returns its local address.
-func (u *user) forward(remote string) (*command, string) {
+func (u *user) forward(remote string, flags ...string) (*command, string) {
 	u.t.Helper()
-	c := u.start("forward", "0:"+remote, "-o", "jsonl")
+	c := u.start(append([]string{"forward", "0:" + remote, "-o", "jsonl"}, flags...)...)
 	c.awaitPrints("\n")
 	var row struct{ Listen string }
 	noError(u.t, json.Unmarshal(c.out.Bytes(), &row))

@@ -21,7 +21,15 @@ const MaxDuplexWindow = 8 << 20
 type AttachArgs struct {
 	Job    string `json:"job"`
 	Window int    `json:"window"` // most bytes in flight in each direction; MinWindow to MaxDuplexWindow
+
+	// First has the first bytes of the stream, for a peer with FeatureEarlyStreams. Such a call may overtake its order,
+	// so the peer waits for that. IsBelow tells it that the order is for a machine below it.
+	First   []byte `json:"first,omitempty"`
+	IsBelow bool   `json:"below,omitempty"`
 }
+
+// FeatureEarlyStreams is in the HELLO of an agent that knows AttachArgs.First.
+const FeatureEarlyStreams = "early_streams"
 
 // MethodEnrolment asks a sub-overlord for proof that the certificate of a job's machine is on an audit log.
 const MethodEnrolment = "session.enrolment"

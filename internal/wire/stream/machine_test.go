@@ -30,6 +30,14 @@ func (h halfOpen) Close() error { return h.SetReadDeadline(time.Now()) }
 
 // serveOnPipe serves an endpoint until ctx ends, and returns the operator's end after its start.
 func serveOnPipe(ctx context.Context, t *testing.T, e Endpoint, setup Setup) *Operator {
+	o := dialOnPipe(ctx, t, func(Size, []byte) (Endpoint, error) { return e, nil })
+	_, err := o.Start(setup)
+	check(t, err)
+	return o
+}
+
+// dialOnPipe returns the operator's end after the handshake.
+func dialOnPipe(ctx context.Context, t *testing.T, open func(Size, []byte) (Endpoint, error)) *Operator {
 	root, err := pki.NewRoot(time.Now())
 	check(t, err)
 	trust, err := pki.NewTrust(root.Cert)
@@ -43,14 +51,24 @@ func serveOnPipe(ctx context.Context, t *testing.T, e Endpoint, setup Setup) *Op
 	near, far := net.Pipe()
 	go func() {
 		defer far.Close()
-		open := func(Size, []byte) (Endpoint, error) { return e, nil }
 		_ = Serve(ctx, halfOpen{far}, job, cert, leaf, Target{Open: open})
 	}()
 	o, _, err := Dial(t.Context(), near, job, cert, trust, "dc1")
 	check(t, err)
-	_, err = o.Start(setup)
-	check(t, err)
 	return o
+}
+
+func TestReadReportsThatTheMachineCouldNotBegin(t *testing.T) {
+	answered := make(chan struct{})
+	o := dialOnPipe(t.Context(), t, func(Size, []byte) (Endpoint, error) {
+		<-answered
+		return nil, errors.New("nothing listens")
+	})
+	check(t, o.SendStart(Setup{}))
+	close(answered)
+	if _, err := io.ReadAll(o); !errors.Is(err, ErrCut) {
+		t.Errorf("the operator reads %v; want ErrCut", err)
+	}
 }
 
 // An overlord must not get the machine to confirm the end of an output that was cut.

@@ -21,6 +21,7 @@ const exitTime = 250 * time.Millisecond
 // Closing the carrier ends all of them.
 type Operator struct {
 	conn
+	ready bool   // ready reports whether READY was read.
 	rest  []byte // of the last DATA frame
 	ended bool   // the machine has sent END or RESET
 	reset bool   // It was RESET.
@@ -55,6 +56,14 @@ func Dial(ctx context.Context, rw io.ReadWriteCloser, job call.JobID, own tls.Ce
 // Start lets the machine carry out the order, and waits until it has begun. It reports whether the machine
 // records its output.
 func (o *Operator) Start(s Setup) (recorded bool, err error) {
+	if err := o.SendStart(s); err != nil {
+		return false, err
+	}
+	return o.awaitReady()
+}
+
+// SendStart is Start without the wait. Input may follow at once, and Read fails if the machine cannot begin.
+func (o *Operator) SendStart(s Setup) (err error) {
 	if o.v2 && len(s.Modes) > 0 {
 		err = o.send(frameModes, s.Modes)
 	}
@@ -63,17 +72,24 @@ func (o *Operator) Start(s Setup) (recorded bool, err error) {
 		err = o.send(frameCredit, encodeCredit(o.window))
 	}
 	if err != nil {
-		return false, err
+		return err
 	}
-	if err := o.send(frameStart, s.encode()); err != nil {
-		return false, err
-	}
+	return o.send(frameStart, s.encode())
+}
+
+func (o *Operator) awaitReady() (recorded bool, err error) {
 	body, err := o.expect(frameReady)
-	return err == nil && body[0] == 1, err
+	o.ready = err == nil
+	return o.ready && body[0] == 1, err
 }
 
 // Read returns the machine's output. It returns io.EOF only if the machine itself has ended the output.
 func (o *Operator) Read(p []byte) (int, error) {
+	if !o.ready {
+		if _, err := o.awaitReady(); err != nil {
+			return 0, err
+		}
+	}
 	buf := &o.in
 	if len(p) >= MaxData { // saves the copy
 		buf = (*[MaxData]byte)(p)
