@@ -91,7 +91,8 @@ func (c *Client) OpenStream(ctx context.Context, method string, args any, opt St
 		}
 		return nil, await.OrCause(ctx, err)
 	}
-	go s.watch(job)     // ends with cut at the latest
+	go s.watch(job) // ends with cut at the latest
+
 	if s.Job.IsZero() { // Nothing was ordered, and the job's only result says why.
 		shaken <- handshake{err: stream.ErrCut}
 	}

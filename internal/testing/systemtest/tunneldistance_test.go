@@ -5,6 +5,7 @@ package systemtest_test
 import (
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -106,18 +107,18 @@ func TestFleetStreamsOpenInFewRoundTrips(t *testing.T) {
 	wantRoundTrips(t, "a terminal on the sub-overlord itself", subLink, 3, terminal("low --delegate"))
 }
 
-// A forgetfulNAT relays connections, and can lose the newest one.
+// A forgetfulNAT relays connections, and can forget one without telling either side.
 type forgetfulNAT struct {
 	address string
 
-	mu    sync.Mutex
-	conns []*natConn
+	mu   sync.Mutex
+	open []*natConn // open has the connections in the order of their beginning.
 }
 
 type natConn struct {
 	near        net.Conn
 	isForgotten atomic.Bool
-	requests    atomic.Int32 // requests counts the reads from the side that has dialled.
+	answers     atomic.Int32 // answers counts the reads from the overlord.
 }
 
 func startNAT(t *testing.T, target string) *forgetfulNAT {
@@ -125,39 +126,48 @@ func startNAT(t *testing.T, target string) *forgetfulNAT {
 	n.address = "127.0.0.1:" + tcpServer(t, func(near *net.TCPConn) {
 		c := &natConn{near: near}
 		n.mu.Lock()
-		n.conns = append(n.conns, c)
+		n.open = append(n.open, c)
 		n.mu.Unlock()
 
-		far, err := net.Dial("tcp", target)
-		if err != nil {
-			return
+		if far, err := net.Dial("tcp", target); err == nil {
+			c.relay(far)
 		}
-		defer far.Close()
-		go func() {
-			if io.Copy(near, far); !c.isForgotten.Load() {
-				near.Close()
-			}
-		}()
-		buf := make([]byte, 32<<10)
-		for size, err := near.Read(buf); err == nil; size, err = near.Read(buf) {
-			if !c.isForgotten.Load() {
-				far.Write(buf[:size])
-			}
-			c.requests.Add(1)
-		}
+
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.open = slices.DeleteFunc(n.open, func(other *natConn) bool { return other == c })
 	})
 	return n
 }
 
-// awaitSpare returns the newest connection, once it has made its handshake and its one request.
+func (c *natConn) relay(far net.Conn) {
+	defer far.Close()
+	go func() {
+		if c.pass(c.near, far, &c.answers); !c.isForgotten.Load() {
+			c.near.Close()
+		}
+	}()
+	c.pass(far, c.near, new(atomic.Int32))
+}
+
+func (c *natConn) pass(to, from net.Conn, reads *atomic.Int32) {
+	buf := make([]byte, 32<<10)
+	for size, err := from.Read(buf); err == nil; size, err = from.Read(buf) {
+		if !c.isForgotten.Load() {
+			to.Write(buf[:size])
+		}
+		reads.Add(1)
+	}
+}
+
+// awaitSpare returns the connection that an idle forward has beside its first one, once the overlord has answered
+// its handshake and its one request.
 func (n *forgetfulNAT) awaitSpare(t *testing.T) (spare *natConn) {
 	wait.Until(t, "there is a spare connection", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		for _, c := range n.conns {
-			if c.requests.Load() == 3 && !c.isForgotten.Load() {
-				spare = c
-			}
+		if len(n.open) == 2 && n.open[1].answers.Load() >= 2 && !n.open[1].isForgotten.Load() {
+			spare = n.open[1]
 		}
 		return spare != nil
 	})
