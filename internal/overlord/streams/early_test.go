@@ -60,15 +60,17 @@ func TestRequestWaitsForItsOrderAndPassesItsFirstBytesOn(t *testing.T) {
 		{machine: "released", feature: session.FeatureAt, inStream: "hello", window: releasedWindow},
 	} {
 		asked, id := s.connectRecording(tt.machine, takeStreams(t, s.taken), tt.feature), call.NewJobID(time.Now())
-		request, answered := upgradeEarly(t, server.URL, id.String()), make(chan io.ReadWriteCloser, 1)
+		request, answered := upgradeEarly(t, server.URL, id.String()), make(chan io.ReadWriter, 1)
 		go func() {
 			defer close(answered)
-			resp, err := server.Client().Do(request) //nolint:bodyclose // the test closes it
+			resp, err := server.Client().Do(request)
 			if err != nil || resp.Header.Get(stream.FirstHeader) != "1" {
 				t.Errorf("%s: the answer is %v, %v; want the first bytes confirmed", tt.machine, resp, err)
 				return
 			}
-			answered <- resp.Body.(io.ReadWriteCloser)
+			defer resp.Body.Close()
+			answered <- resp.Body.(io.ReadWriter)
+			<-t.Context().Done()
 		}()
 		wait.Until(t, "the request waits", func() bool { return s.countEarly() == 1 })
 		s.startWithID(id, stream.MethodTunnel, on(tt.machine))
@@ -85,7 +87,7 @@ func TestRequestWaitsForItsOrderAndPassesItsFirstBytesOn(t *testing.T) {
 			t.Errorf("%s reads %q, %v; want %q", tt.machine, got, err, tt.inStream)
 		}
 		wantCarried(t, operator, machine)
-		operator.Close()
+		machine.Close()
 	}
 }
 

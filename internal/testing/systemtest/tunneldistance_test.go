@@ -63,6 +63,7 @@ func wantRoundTrips(t *testing.T, what string, link *delay.Link, want int, open 
 func TestFleetStreamsOpenInFewRoundTrips(t *testing.T) {
 	t.Parallel()
 	d := startDistantSite(t, program.Today(t))
+	d.alice.hang = 5 * hang // Each forward outlasts the other commands.
 	subLink, far := delay.New(t), *d.site
 	far.address = subLink.To(d.address)
 	low := far.sub(d.site, "low")
@@ -143,7 +144,8 @@ func startNAT(t *testing.T, target string) *forgetfulNAT {
 func (c *natConn) relay(far net.Conn) {
 	defer far.Close()
 	go func() {
-		if c.pass(c.near, far, &c.answers); !c.isForgotten.Load() {
+		c.pass(c.near, far, &c.answers)
+		if !c.isForgotten.Load() {
 			c.near.Close()
 		}
 	}()
@@ -179,7 +181,9 @@ func TestFleetDeadSpareCostsNoConnection(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	nat := startNAT(t, s.address)
 	var reached atomic.Int32
-	forward, address := s.loginAt(nat.address, "alice").forward("m01:" + tcpServer(t, func(c *net.TCPConn) {
+	alice := s.loginAt(nat.address, "alice")
+	alice.hang = 5 * hang // Her forward outlasts the other commands.
+	forward, address := alice.forward("m01:" + tcpServer(t, func(c *net.TCPConn) {
 		reached.Add(1)
 		io.WriteString(c, "pong")
 		io.Copy(io.Discard, c)
@@ -224,6 +228,9 @@ func TestFleetTunnelsAmongReleases(t *testing.T) {
 		for top, other := range map[string]string{"new": "old", "old": "new"} {
 			t.Run(commit+"/"+top, func(t *testing.T) {
 				t.Parallel()
+				if top == "old" {
+					night.Only(t)
+				}
 				testTunnelsAmong(t, programs, top, night.Or([]string{other}, []string{other, top}))
 			})
 		}

@@ -50,17 +50,14 @@ func (s exchangeSizes) exchange(address string) error {
 
 func TestFleetTunnelWindowGrowsWithTheLink(t *testing.T) {
 	t.Parallel()
+	night.Only(t)
 	d := startDistantSite(t, program.Today(t))
+	d.alice.hang = 5 * hang // One command serves all transfers.
 	_, address := d.alice.forward("m01:" + sizedServer(t))
 	noError(t, exchangeSizes{1, 1}.exchange(address))
 
-	size := night.Or[int64](12e6, 30e6)
-	links := map[string]*delay.Link{"agent": d.agentLink}
-	if night.On() {
-		links["operator"] = d.operatorLink
-	}
-	for name, link := range links {
-		for _, s := range []exchangeSizes{{size, 1}, {1, size}} {
+	for name, link := range map[string]*delay.Link{"agent": d.agentLink, "operator": d.operatorLink} {
+		for _, s := range []exchangeSizes{{30e6, 1}, {1, 30e6}} {
 			var peak int64
 			roundTrip := 200 * time.Millisecond
 			for range wait.Rounds(t, 1, "more than 1.5 MiB are in flight", func() bool { return peak > 3<<19 }) {
