@@ -277,6 +277,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 		return nil, err
 	}
 	r, err := c.ResolveFor(ctx, judged)
+	c.conn.dropPrefetched()
 	if err != nil {
 		return nil, err
 	}

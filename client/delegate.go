@@ -121,8 +121,9 @@ func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing
 func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	c.mu.Lock()
 	p := c.prefetched
+	isUnread := p != nil && !p.isRead
 	c.mu.Unlock()
-	if p != nil && p.resp.Msg.Modules != nil {
+	if isUnread && p.resp.Msg.Modules != nil {
 		return p.resp.Msg.Delegate, nil
 	}
 	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))

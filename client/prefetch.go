@@ -17,11 +17,17 @@ import (
 // terminal, or sending a file, may come between Prefetch and Call.
 const prefetchLife = 2 * time.Second
 
-// prefetched is a Resolve response that has not been used yet.
+// prefetched is a Resolve response that no order has used yet.
 type prefetched struct {
-	req  *apipb.ResolveRequest
-	resp *connect.Response[apipb.ResolveResponse]
-	at   time.Time
+	req    *apipb.ResolveRequest
+	method string
+	resp   *connect.Response[apipb.ResolveResponse]
+	at     time.Time
+	isRead bool // isRead reports whether a Resolve has had it. Only another Prefetch makes it usable again.
+}
+
+func (p *prefetched) answers(req *apipb.ResolveRequest) bool {
+	return p != nil && time.Since(p.at) <= prefetchLife && proto.Equal(p.req, req)
 }
 
 // Prefetch fetches in one request everything that an order needs: the machines, the method's schema, and
@@ -38,6 +44,9 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 		return nil
 	}
 	req := c.resolveRequest(plan{}, narrowing{})
+	if c.conn.reusePrefetched(req, method) {
+		return nil
+	}
 	req.Method = method
 	resp, err := c.conn.Fleet.Resolve(ctx, connect.NewRequest(req))
 	switch call.CodeOf(err) {
@@ -50,7 +59,7 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 	req.Method = ""
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
-	c.conn.prefetched = &prefetched{req, resp, time.Now()}
+	c.conn.prefetched = &prefetched{req: req, method: method, resp: resp, at: time.Now()}
 	if resp.Msg.Modules == nil { // the first release sends none
 		return nil
 	}
@@ -66,8 +75,30 @@ func (c *Conn) takePrefetched(req *apipb.ResolveRequest) *connect.Response[apipb
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.prefetched
-	if c.prefetched = nil; p == nil || time.Since(p.at) > prefetchLife || !proto.Equal(p.req, req) {
+	if !p.answers(req) || p.isRead {
+		c.prefetched = nil
 		return nil
 	}
+	p.isRead = true
 	return p.resp
+}
+
+// reusePrefetched reports whether the last Prefetch is recent and asked the same, and makes its answer usable again.
+// So a command may check its target before it prepares the order.
+func (c *Conn) reusePrefetched(req *apipb.ResolveRequest, method string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.prefetched
+	if !p.answers(req) || p.method != method {
+		return false
+	}
+	p.isRead = false
+	return true
+}
+
+// dropPrefetched makes the next order ask again, because this one may change the answer.
+func (c *Conn) dropPrefetched() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.prefetched = nil
 }

@@ -156,7 +156,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	if err := c.refuseExcludedFiles(ctx); err != nil {
 		return order.Outcome{}, err
 	}
-	r, err := c.Sender.Resolve(ctx, &c.Request) // fail before the upload if no machine matches
+	r, err := c.Sender.ResolveAhead(ctx, &c.Request) // fail before the upload if no machine matches
 	if err == nil && !c.Request.DryRun {
 		err = mistake.Refuse(ctx, c.Sender.Conn.Fleet)
 	}

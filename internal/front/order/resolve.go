@@ -66,6 +66,19 @@ func (s *Sender) Resolve(ctx context.Context, r *Request) (client.Resolved, erro
 	return c.ResolveFor(ctx, r.Method)
 }
 
+// ResolveAhead is Resolve with the request that Send begins with. If Send follows at once, it asks nothing more.
+func (s *Sender) ResolveAhead(ctx context.Context, r *Request) (client.Resolved, error) {
+	before := r.Options.Delegate
+	c, err := r.Way.NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
+	if err == nil && r.Options.Delegate != before {
+		err = c.Prefetch(ctx, r.Method)
+	}
+	if err != nil {
+		return client.Resolved{}, err
+	}
+	return c.ResolveFor(ctx, r.Method)
+}
+
 // explainNoMatch adds the next step to the error for a target that matches no machine in the map.
 func (r *Request) explainNoMatch(err error) error {
 	if _, ok := errors.AsType[*client.MaintenanceError](err); ok {
