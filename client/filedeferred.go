@@ -25,6 +25,7 @@ const minDeferred = 64 << 20
 type deferredFile struct {
 	conn   *Conn
 	opt    SendOptions
+	uplink uplink
 	path   string
 	digest blob.Digest
 	size   int64
@@ -45,6 +46,7 @@ func (s *sender) deferUpload(ctx context.Context, d blob.Digest, size int64, sum
 	s.done += size
 	s.out.deferred = &deferredFile{
 		conn: s.c, opt: SendOptions{Reconnect: s.opt.Reconnect}, digest: d, size: size, sums: sums, have: got.Have,
+		uplink: s.uplink,
 	}
 	return nil
 }
@@ -70,7 +72,7 @@ func (d *deferredFile) upload(ctx context.Context) error {
 		return err
 	}
 	defer f.Close()
-	s := &sender{c: d.conn, opt: d.opt}
+	s := &sender{c: d.conn, opt: d.opt, uplink: d.uplink}
 	src := &source{at: &checkedFile{file: f, size: d.size, sums: d.sums}, size: d.size, read: d.size, digest: &d.digest}
 	_, err = s.uploadFrom(ctx, uploadPath(d.digest.UploadNumber()), src, d.have)
 	return err

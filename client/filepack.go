@@ -69,37 +69,67 @@ func (s *sender) readAhead(ctx context.Context, first int) (files [filesAhead]*w
 	return files
 }
 
-// packFile adds a file to the current pack, and notes its size, time and digest.
-func (s *sender) packFile(f *wholeFile, e *blob.Entry) {
+// addWhole adds a file to the current pack or to the batch, and notes its size, time and digest.
+func (s *sender) addWhole(f *wholeFile, e *blob.Entry) {
 	s.all += int64(len(f.data)) - e.Size
 	e.Size, e.Mtime, e.Digest = int64(len(f.data)), f.mtime, new(f.digest)
-	if s.packer.Add(f.digest, e.Size) {
+	switch {
+	case e.Size > blob.MaxPacked || len(s.paths) <= blob.MinPack:
+		s.addToBatch(&batchFile{digest: f.digest, data: f.data})
+	case s.packer.Add(f.digest, e.Size):
 		s.pack = blob.AppendPacked(s.pack, f.data)
-	} else { // Machines do not ask for an empty file, and a repeated one is in a pack already.
+	default: // Machines do not ask for an empty file, and a repeated one is in a pack already.
 		s.done += e.Size
 	}
 }
 
-// sendPack uploads the current pack, unless the overlord has it. A released overlord gets the files one by one.
-func (s *sender) sendPack(ctx context.Context) error {
-	pack, whole, content := s.packer.Take(), s.pack, bytes.NewReader(s.pack)
-	s.pack = nil // The transport may still read the bytes after a request has failed.
-	if len(pack.Files) >= blob.MinPack {
-		have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+pack.Digest.String(), nil, nil)
-		if err != nil {
-			return err
+// closePack adds the current pack to the batch, or its files if they are too few.
+func (s *sender) closePack() {
+	pack := s.packer.Take()
+	whole := &batchFile{digest: pack.Digest, data: s.pack, pack: pack}
+	s.pack = nil
+	if len(pack.Files) < blob.MinPack {
+		for _, f := range whole.unpack() {
+			s.addToBatch(f)
 		}
-		if have.Packs {
-			src := &source{at: content, size: pack.Size, sum: sha256.New(), digest: &pack.Digest}
-			return s.uploadPack(ctx, pack, src, have.All || s.sendOutline(ctx, pack, whole))
-		}
+		return
 	}
+
+	s.all += pack.Size // The sizes in the pack count too.
 	for _, f := range pack.Files {
-		if _, err := s.content(ctx, &source{at: io.NewSectionReader(content, f.Offset, f.Size), size: f.Size}); err != nil {
+		s.all -= f.Size
+	}
+	s.addToBatch(whole)
+}
+
+// unpack returns the files of a pack.
+func (f *batchFile) unpack() (files []*batchFile) {
+	for _, packed := range f.pack.Files {
+		files = append(files, &batchFile{digest: packed.Digest, data: f.data[packed.Offset:][:packed.Size]})
+	}
+	return files
+}
+
+// sendUnpacked uploads the files of a pack to an overlord that knows no packs.
+func (s *sender) sendUnpacked(ctx context.Context, pack *batchFile) error {
+	for _, f := range pack.unpack() {
+		if err := s.sendAlone(ctx, f); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// makeOutline replaces the files of a pack by their digests, except at some sorted positions.
+func makeOutline(pack *blob.Pack, whole []byte, lacks []int) (outline []byte) {
+	for i, f := range pack.Files {
+		if _, lacking := slices.BinarySearch(lacks, i); lacking {
+			outline = blob.AppendPacked(outline, whole[f.Offset:f.Offset+f.Size])
+		} else {
+			outline = append(blob.AppendPacked(outline, nil), f.Digest[:]...)
+		}
+	}
+	return outline
 }
 
 // sendOutline sends only those files of a pack that the overlord lacks, and reports whether it has the pack then. After
@@ -107,33 +137,12 @@ func (s *sender) sendPack(ctx context.Context) error {
 func (s *sender) sendOutline(ctx context.Context, pack *blob.Pack, whole []byte) bool {
 	var lacks []int
 	for range 2 {
-		var outline []byte
-		for i, f := range pack.Files {
-			if _, lacking := slices.BinarySearch(lacks, i); lacking {
-				outline = blob.AppendPacked(outline, whole[f.Offset:f.Offset+f.Size])
-			} else {
-				outline = append(blob.AppendPacked(outline, nil), f.Digest[:]...)
-			}
-		}
-		have, err := s.c.fileRequest(ctx, http.MethodPost, "packs/"+pack.Digest.String(), nil, bytes.NewReader(outline))
+		outline := bytes.NewReader(makeOutline(pack, whole, lacks))
+		have, err := s.c.fileRequest(ctx, http.MethodPost, "packs/"+pack.Digest.String(), nil, outline)
 		if err != nil || have.All || len(have.Lacks) == len(pack.Files) {
 			return err == nil && have.All
 		}
 		lacks = have.Lacks
 	}
 	return false
-}
-
-func (s *sender) uploadPack(ctx context.Context, pack *blob.Pack, src *source, known bool) error {
-	s.all += src.size // The sizes in the pack count too.
-	for _, f := range pack.Files {
-		s.all -= f.Size
-	}
-	if known {
-		s.progress(src.size)
-		s.done += src.size
-		return nil
-	}
-	_, err := s.upload(ctx, src)
-	return err
 }

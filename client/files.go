@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -27,6 +26,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/sys/await"
+	"dominion/internal/wire/bundle"
 )
 
 // pathFiles is the overlord's upload endpoint; see docs/protocol/files.md.
@@ -96,9 +96,10 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 		return nil, call.Errorf(call.Invalid, "send %s: the list of its files has %d bytes, more than %d", path, len(text), blob.MaxManifest)
 	}
 	s.all += int64(len(text))
-	d, err := s.content(ctx, &source{at: bytes.NewReader(text), size: int64(len(text))})
-	if err != nil {
-		return nil, fmt.Errorf("send the list of files: %w", err)
+	d := blob.Digest(sha256.Sum256(text))
+	s.addToBatch(&batchFile{digest: d, data: text})
+	if err := s.sendBatch(ctx); err != nil {
+		return nil, fmt.Errorf("send %s: %w", path, err)
 	}
 	s.out.Manifest, s.out.ManifestSize, s.out.Files, s.out.Bytes = d, int64(len(text)), len(s.m.Entries), s.m.Bytes
 	s.out.RegularFiles = s.countFiles()
@@ -116,6 +117,8 @@ type sender struct {
 	owners map[[2]uint32]*blob.Owner // The key is the uid and the gid.
 	packer blob.Packer
 	pack   []byte // These are the bytes of the packer's current pack.
+	batch  batch
+	uplink uplink
 
 	done, all int64 // bytes
 }
@@ -237,7 +240,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 	// An approver must be able to read the file before the order starts.
 	defers := s.opt.Defer && len(s.paths) == 1 && src.size >= minDeferred && !s.c.mayHaveRoster()
 	if src.size > smallFile && !defers {
-		have, err := s.c.fileRequest(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
+		have, err := s.ask(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
 		if err != nil {
 			return d, err
 		}
@@ -265,7 +268,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 	if defers {
 		query = url.Values{"size": {strconv.FormatInt(src.size, 10)}}
 	}
-	have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), query, nil)
+	have, err := s.ask(ctx, http.MethodGet, "blobs/"+d.String(), query, nil)
 	if err != nil {
 		return d, err
 	}
@@ -332,7 +335,11 @@ func (s *sender) rest(ctx context.Context, at string, src *source, have int64) e
 		return nil
 	}
 	body := &counted{r: src.section(have), tell: func(n int64) { s.progress(have + n) }}
-	got, err := s.c.fileRequest(ctx, http.MethodPut, at, url.Values{"offset": {strconv.FormatInt(have, 10)}}, body)
+	sent := io.Reader(body)
+	if s.uplink.takesBlocks && !s.c.Local() {
+		at, sent = strings.Replace(at, "uploads/", "blocks/", 1), s.shrink(body)
+	}
+	got, err := s.c.fileRequest(ctx, http.MethodPut, at, url.Values{"offset": {strconv.FormatInt(have, 10)}}, sent)
 	if err == nil && got.Have != src.size {
 		err = &brokenError{call.Errorf(call.Unavailable, "the overlord has %d of %d bytes", got.Have, src.size)}
 	}
@@ -403,6 +410,9 @@ type haveFile struct {
 
 	Follows bool  `json:"follows"`
 	Lacks   []int `json:"lacks"`
+
+	Blocks  bool          `json:"blocks"`
+	Missing bundle.Answer `json:"missing"`
 }
 
 // maxAnswer limits that reply, in bytes.

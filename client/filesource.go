@@ -31,7 +31,7 @@ func (s *sender) unreadable(path string, err error) error {
 	return nil
 }
 
-// files sends the files of the manifest, and removes the unreadable ones from it.
+// files sends the files of the manifest, except the last batch, and removes the unreadable ones from it.
 func (s *sender) files(ctx context.Context) error {
 	read, all := 0, s.countFiles()
 	var ahead [filesAhead]*wholeFile
@@ -45,7 +45,7 @@ func (s *sender) files(ctx context.Context) error {
 		}
 		done, err := s.done, blob.ErrChanged
 		if whole := ahead[i%filesAhead]; whole != nil {
-			s.packFile(whole, e)
+			s.addWhole(whole, e)
 			err = nil
 		}
 		for try := 0; try < maxReads && errors.Is(err, blob.ErrChanged); try++ {
@@ -56,7 +56,10 @@ func (s *sender) files(ctx context.Context) error {
 			s.opt.FileProgress(read, all)
 		}
 		if err == nil && s.packer.Full() {
-			err = s.sendPack(ctx)
+			s.closePack()
+		}
+		if err == nil && s.batch.isFull() {
+			err = s.sendBatch(ctx)
 		}
 		if err == nil {
 			continue
@@ -68,9 +71,7 @@ func (s *sender) files(ctx context.Context) error {
 		s.done, s.all = done, s.all-e.Size
 	}
 	s.m.Entries = slices.DeleteFunc(s.m.Entries, func(e blob.Entry) bool { return e.Type == blob.File && e.Digest == nil })
-	if err := s.sendPack(ctx); err != nil {
-		return fmt.Errorf("send %s: %w", s.paths[0], err)
-	}
+	s.closePack()
 	return nil
 }
 
@@ -113,17 +114,17 @@ func openLocalFile(path string) (out localFile, err error) {
 	return out, nil
 }
 
-// file sends the bytes that a file has now, and notes their size, time and digest.
+// file sends the bytes that a file has now or adds them to the batch, and notes their size, time and digest.
 func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	content, err := openLocalFile(path)
 	if err != nil {
 		return err
 	}
 	defer content.Close()
-	if content.Size() <= blob.MaxPacked && len(s.paths) > blob.MinPack {
+	if content.Size() <= s.largestBatched() {
 		whole, err := content.readWhole(ctx)
 		if err == nil {
-			s.packFile(whole, e)
+			s.addWhole(whole, e)
 		}
 		return err
 	}

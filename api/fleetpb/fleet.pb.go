@@ -398,6 +398,7 @@ type Call struct {
 	Stream        bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                               // send output as it is produced
 	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; only the evidence signs it
 	Evidence      []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                            // an encoded Evidence, for a machine with a roster
+	Files         []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                  // an unsigned hint with the manifest and the small files of copy.put
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,6 +513,13 @@ func (x *Call) GetComment() []byte {
 func (x *Call) GetEvidence() []byte {
 	if x != nil {
 		return x.Evidence
+	}
+	return nil
+}
+
+func (x *Call) GetFiles() []byte {
+	if x != nil {
+		return x.Files
 	}
 	return nil
 }
@@ -728,6 +736,7 @@ type Delegate struct {
 	DuringMaintenance bool                   `protobuf:"varint,19,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance at the receiver get the call too
 	Rights            []string               `protobuf:"bytes,20,rep,name=rights,proto3" json:"rights,omitempty"`                                                 // only in a store: the methods of steps, which outlast the arguments
 	Evidence          []byte                 `protobuf:"bytes,21,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // as in Call
+	Files             []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                                   // as in Call; never in a store
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -905,6 +914,13 @@ func (x *Delegate) GetRights() []string {
 func (x *Delegate) GetEvidence() []byte {
 	if x != nil {
 		return x.Evidence
+	}
+	return nil
+}
+
+func (x *Delegate) GetFiles() []byte {
+	if x != nil {
+		return x.Files
 	}
 	return nil
 }
@@ -1945,7 +1961,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xc1\x02\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xd7\x02\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -1961,7 +1977,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06stream\x18\n" +
 	" \x01(\bR\x06stream\x12\x18\n" +
 	"\acomment\x18\v \x01(\fR\acomment\x12\x1a\n" +
-	"\bevidence\x18\f \x01(\fR\bevidence\"\xfd\x01\n" +
+	"\bevidence\x18\f \x01(\fR\bevidence\x12\x14\n" +
+	"\x05files\x18- \x01(\fR\x05files\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\fR\x03job\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1f\n" +
@@ -1979,7 +1996,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xe1\x04\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xf7\x04\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -2004,7 +2021,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\arefused\x18\x12 \x03(\v2\x1a.dominion.fleet.v1.RefusalR\arefused\x12-\n" +
 	"\x12during_maintenance\x18\x13 \x01(\bR\x11duringMaintenance\x12\x16\n" +
 	"\x06rights\x18\x14 \x03(\tR\x06rights\x12\x1a\n" +
-	"\bevidence\x18\x15 \x01(\fR\bevidence\"k\n" +
+	"\bevidence\x18\x15 \x01(\fR\bevidence\x12\x14\n" +
+	"\x05files\x18- \x01(\fR\x05files\"k\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +

@@ -105,7 +105,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	})
 	o.tree = tree.New(co, tree.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
-		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules,
+		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
 	})
 	o.recovery = recovery.New(co, recovery.Parts{Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Presence: o.presence, Tree: o.tree})
 

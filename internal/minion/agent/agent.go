@@ -245,7 +245,7 @@ func (a *Agent) openDir(dir *pki.Dir, key *ecdsa.PrivateKey) (err error) {
 	}
 
 	a.addFeatures(session.FeatureAt, session.FeatureLists, session.FeatureStop, session.FeatureConditions)
-	a.addFeatures(session.FeatureEarlyStreams)
+	a.addFeatures(session.FeatureEarlyStreams, session.FeatureHints)
 	a.dir, a.maintenance = dir, OwnMaintenance{dir}
 	a.stage = download.NewStage(filepath.Join(dir.Path(), dirIncoming.Name))
 	a.verifier.roster.changed, a.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)

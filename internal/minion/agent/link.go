@@ -235,6 +235,7 @@ func (l *Link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) error {
 	a := l.agent
 	if a.schedule != nil && d.order.Early(now) {
+		c.Files = nil // The call is written to the disk, and its files are fetched when it runs.
 		return a.schedule.accept(l, id, c, d)
 	}
 	// Check first, so that a busy machine does not use up the job's only try.
@@ -247,7 +248,7 @@ func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	}
 	w := &Work{
 		link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream,
-		timeout: d.timeout,
+		timeout: d.timeout, hint: c.Files,
 	}
 	l.remember(w)
 	if err := a.workers.add(l.ctx, w); err != nil { // only if several sessions raced for the last slot

@@ -12,7 +12,6 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/modules/download"
 	"dominion/internal/modules/logs"
 	"dominion/internal/sys/tail"
 	"dominion/internal/text/private"
@@ -38,6 +37,7 @@ type Work struct {
 	verdict  verdict
 	states   workStates
 	args     []byte
+	hint     []byte        // hint is Call.files.
 	timeout  time.Duration // zero: none
 	stream   bool
 	recent   [2]tail.Buffer // of a command's stdout and stderr
@@ -310,7 +310,7 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	}
 	w.keepRecent(env)
 	begun := time.Now()
-	output, err := w.verdict.method.Run(download.WithStage(ctx, a.stage), env, w.args)
+	output, err := w.verdict.method.Run(a.withDownloads(ctx, w), env, w.args)
 	took := time.Since(begun)
 	if w.stream {
 		out.close()

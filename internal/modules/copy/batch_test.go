@@ -143,7 +143,7 @@ func TestFileThatFailsInABatchIsNamedAndTheOthersArrive(t *testing.T) {
 	s := newSmallTree(t, false)
 	s.files[*s.entries[4].Digest] = []byte("lies")
 	s.onAsk = func() {
-		if s.requests == 2 { // The walk has seen that nothing has this name.
+		if s.requests == 5 { // The walk has seen that nothing has this name, and its file waits in a batch.
 			_ = os.Mkdir(filepath.Join(s.in.Path, "d002/a"), 0o700)
 		}
 	}

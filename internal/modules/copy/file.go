@@ -47,6 +47,8 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 
 // replace rewrites a file, unless this is a dry run, and records the change.
 func (p *putter) replace(at *place.Place, c change) error {
+	p.forecastFrom(c.entry)
+	defer p.ahead.releaseContent(c.entry)
 	c.to = p.wanted(c.entry, c.old, true)
 	if err := p.compare(at, &c); err != nil {
 		return err
@@ -55,7 +57,7 @@ func (p *putter) replace(at *place.Place, c change) error {
 		return p.addToBatch(at, c)
 	}
 	if !p.in.DryRun {
-		if err := p.write(at, c); err != nil {
+		if err := p.write(at, c, p.ahead.content[*c.entry.Digest]); err != nil {
 			return err
 		}
 	}
@@ -68,15 +70,27 @@ func (p *putter) recordWritten(c change) {
 	p.out.Bytes += c.entry.Size
 }
 
-// same reports whether a file already has the wanted content. Unless the order asks for a checksum, an
-// equal size and mtime are enough.
+// same reports whether a file already has the wanted content.
 func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, error) {
+	if isSame, isKnown := p.sameByStat(info, e); isKnown {
+		return isSame, nil
+	}
+	if isSame, isKnown := p.ahead.recallComparison(e, info); isKnown {
+		return isSame, nil
+	}
+	return p.sameByContent(at, e)
+}
+
+// sameByStat is same without reading the file. Without a checksum, an equal size and mtime are enough.
+func (p *putter) sameByStat(info fs.FileInfo, e *blob.Entry) (isSame, isKnown bool) {
 	if info.Size() != e.Size {
-		return false, nil
+		return false, true
 	}
-	if !p.in.Checksum && info.ModTime().UnixNano() == e.Mtime {
-		return true, nil
-	}
+	isSame = !p.in.Checksum && info.ModTime().UnixNano() == e.Mtime
+	return isSame, isSame
+}
+
+func (p *putter) sameByContent(at *place.Place, e *blob.Entry) (bool, error) {
 	f, _, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return false, err
@@ -131,9 +145,9 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 	return true, nil
 }
 
-// write rewrites a file.
-func (p *putter) write(at *place.Place, c change) error {
-	draft, err := p.writeDraft(at, c.entry)
+// write rewrites a file. content is verified, or nil if it must be fetched.
+func (p *putter) write(at *place.Place, c change, content []byte) error {
+	draft, err := p.writeDraft(at, c.entry, content)
 	if err != nil {
 		return describeFailure("write", at.Path(), err)
 	}
@@ -141,19 +155,21 @@ func (p *putter) write(at *place.Place, c change) error {
 }
 
 // writeDraft returns a draft with the verified content of a file.
-func (p *putter) writeDraft(at *place.Place, e *blob.Entry) (*place.Draft, error) {
-	if e.Size > blob.MaxPacked {
+func (p *putter) writeDraft(at *place.Place, e *blob.Entry, content []byte) (_ *place.Draft, err error) {
+	switch {
+	case content != nil && int64(len(content)) == e.Size:
+	case e.Size > blob.MaxPacked && !p.ahead.keepsInMemory(e):
 		before := p.have
 		return p.source.WriteDraft(p.ctx, at, e, func(have int64) {
 			p.have = before + have
 			p.reportProgress(false)
 		})
+	default:
+		if content, err = p.readWhole(e); err != nil {
+			return nil, err
+		}
 	}
 
-	content, err := p.readSmall(e)
-	if err != nil {
-		return nil, err
-	}
 	draft, err := at.Create()
 	if err != nil {
 		return nil, err

@@ -33,6 +33,7 @@ type putter struct {
 	batch *batch // It is nil if each file is written when the walk meets it.
 
 	source *download.Source
+	ahead  lookahead
 
 	fromParent place.Inheritance // fromParent is what the directory above top passes on.
 
@@ -90,8 +91,10 @@ func (p *putter) put() (err error) {
 		download.RemoveLeftovers(at.Dir)
 	}
 	if len(m.Entries) > blob.MinPack && !p.reports() { // A report lists the changes in the manifest's order.
-		p.batch = newBatch(m)
+		p.batch = newBatch()
 	}
+	p.ahead = lookahead{top: at, entries: m.Entries}
+	defer p.source.Close()
 	defer p.closeAll()
 	for i := range m.Entries {
 		if err := p.ctx.Err(); err != nil {

@@ -113,7 +113,7 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 		c.noDiff = "more than 4 MiB"
 		return nil
 	}
-	fresh, err := p.source.ReadAll(p.ctx, *e.Digest, e.Size)
+	fresh, err := p.readWhole(e)
 	if err != nil {
 		return describeFailure("compare", p.pathOf(e), err)
 	}

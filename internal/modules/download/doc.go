@@ -10,5 +10,7 @@
 // Without the second, the verified part is copied to the destination. With neither, the file is fetched twice: the
 // first pass verifies it and notes a digest for each block, and the second writes only blocks that match.
 //
+// [Shortcuts] save round trips, and their bytes are verified like all others.
+//
 // A part is never moved, so a file always has the group, ACL and label of one that was created at its destination.
 package download

@@ -43,6 +43,10 @@ type Source struct {
 	open          func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
 	buf           []byte
 	createUnnamed func(*place.Place) (*place.Draft, error)
+
+	hinted      map[blob.Digest][]byte
+	hasReadHint bool
+	sequence
 }
 
 // NewSource returns the source of a call. It fails if the call did not come from an overlord.
@@ -55,6 +59,9 @@ func NewSource(env *module.Env) (*Source, error) {
 
 // ReadAll returns the verified content of a file, which is never nil. The caller limits size.
 func (s *Source) ReadAll(ctx context.Context, d blob.Digest, size int64) ([]byte, error) {
+	if content := s.FindHinted(ctx, File{d, size}); content != nil {
+		return content, nil
+	}
 	content := bytes.NewBuffer(make([]byte, 0, min(size, blob.MaxPacked)))
 	if err := s.StorePrivately(ctx, d, size, content); err != nil {
 		return nil, err
@@ -155,17 +162,15 @@ func (s *Source) pull(ctx context.Context, d blob.Digest, have, size int64, w io
 
 // request asks once for a file, and copies at most rest bytes of the response.
 func (s *Source) request(ctx context.Context, d blob.Digest, offset, rest int64, w io.Writer) (n int64, err error) {
-	src, err := s.open(ctx, d.String(), offset)
-	if err != nil {
+	if err := s.seekFile(ctx, File{d, offset + rest}, offset); err != nil {
 		return 0, &TransferError{err}
 	}
-	defer src.Close()
-	defer context.AfterFunc(ctx, func() { src.Close() })()
 
 	for n < rest {
-		k, err := src.Read(s.buf[:min(int64(len(s.buf)), rest-n)])
+		k, err := s.stream.Read(s.buf[:min(int64(len(s.buf)), rest-n)])
 		if k > 0 {
 			if _, err := w.Write(s.buf[:k]); err != nil {
+				s.abandonStream()
 				return n, err
 			}
 			n += int64(k)
@@ -174,8 +179,10 @@ func (s *Source) request(ctx context.Context, d blob.Digest, offset, rest int64,
 			if errors.Is(err, io.EOF) {
 				err = call.Errorf(call.Unavailable, "it ended after %d of %d bytes", offset+n, offset+rest)
 			}
+			s.Close()
 			return n, &TransferError{err}
 		}
 	}
+	s.finishFile()
 	return n, nil
 }

@@ -173,6 +173,14 @@ func (b *sharedBody) Read(p []byte) (int, error) {
 	return n, cmp.Or(b.pace(b.req.share.reading, n), err)
 }
 
+// ChargeBody counts the bytes to which a request's body has expanded as if they had been read.
+func ChargeBody(r *http.Request, bytes int) error {
+	if b, ok := r.Body.(*sharedBody); ok {
+		return b.pace(b.req.share.reading, bytes)
+	}
+	return nil
+}
+
 // ShareInterceptor limits concurrent unary requests and tells a revoked operator why a stream ends.
 type ShareInterceptor struct{}
 

@@ -18,6 +18,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/store/auditindex"
 	"dominion/internal/text/truncate"
+	"dominion/internal/wire/bundle"
 	"dominion/internal/work/callargs"
 )
 
@@ -42,6 +43,9 @@ func (sv *Service) Handler() http.Handler {
 	handle("PUT "+serving.PathFiles+"uploads/{id}", sv.receive)
 	handle("POST "+serving.PathFiles+"uploads/{id}", sv.commit)
 	handle("POST "+serving.PathFiles+"packs/{digest}", sv.repack)
+	handle("PUT "+serving.PathFiles+"blocks/{id}", sv.receiveBlocks)
+	handle("POST "+serving.PathFiles+"missing", sv.findMissing)
+	handle("POST "+serving.PathFiles+"batches/{id}", sv.receiveBatch)
 	return mux
 }
 
@@ -93,6 +97,10 @@ type haveFile struct {
 	Follows bool `json:"follows,omitempty"`
 	// Lacks has the positions of the files that an outline names, and that are not here.
 	Lacks []int `json:"lacks,omitempty"`
+	// Blocks tells a client that asks for files that an upload may be compressed.
+	Blocks bool `json:"blocks,omitempty"`
+	// Missing answers a question for many files.
+	Missing bundle.Answer `json:"missing,omitempty"`
 }
 
 func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -105,7 +113,7 @@ func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
 	// A file that may not fit is uploaded first, so that it fails before any machine has an order.
 	size, err := strconv.ParseInt(r.URL.Query().Get("size"), 10, 64)
 	follows := err == nil && sv.Parent == nil && sv.Blobs.CanHold(size)
-	return haveFile{Have: n, All: ok, Packs: true, Follows: follows}, nil
+	return haveFile{Have: n, All: ok, Packs: true, Follows: follows, Blocks: true}, nil
 }
 
 func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -113,16 +121,23 @@ func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the size is not a number")
 	}
-	return haveFile{Some: sv.Blobs.HasSize(n)}, nil
+	return haveFile{Some: sv.Blobs.HasSize(n), Blocks: true}, nil
+}
+
+// uploadNumber parses the number that a client has chosen for an upload or a batch.
+func uploadNumber(r *http.Request) ([]byte, error) {
+	const size = len(blob.UploadID{})
+	number, err := hex.DecodeString(r.PathValue("id"))
+	if err != nil || len(number) != size {
+		return nil, call.Errorf(call.Invalid, "the upload's number is not %d hexadecimal digits", 2*size)
+	}
+	return number, nil
 }
 
 // uploadID parses the id of an upload. Each operator has a separate namespace of ids.
-func uploadID(r *http.Request) (id blob.UploadID, err error) {
-	b, err := hex.DecodeString(r.PathValue("id"))
-	if err != nil || len(b) != len(id) {
-		return id, call.Errorf(call.Invalid, "the upload's number is not %d hexadecimal digits", 2*len(id))
-	}
-	return blob.UploadOf(caller.From(r.Context()).Name, b), nil
+func uploadID(r *http.Request) (blob.UploadID, error) {
+	number, err := uploadNumber(r)
+	return blob.UploadOf(caller.From(r.Context()).Name, number), err
 }
 
 func (sv *Service) received(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -134,6 +149,14 @@ func (sv *Service) received(_ http.ResponseWriter, r *http.Request) (any, error)
 }
 
 func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) {
+	return sv.appendToUpload(r, readBody(w, r))
+}
+
+func (sv *Service) receiveBlocks(w http.ResponseWriter, r *http.Request) (any, error) {
+	return sv.appendToUpload(r, expandBody(w, r))
+}
+
+func (sv *Service) appendToUpload(r *http.Request, body io.Reader) (any, error) {
 	id, err := uploadID(r)
 	if err != nil {
 		return nil, err
@@ -142,8 +165,8 @@ func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the offset is not a number")
 	}
-	n, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, offset, &idleReader{r.Body, http.NewResponseController(w)})
-	return haveFile{Have: n}, explainNoRoom(err)
+	n, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, offset, body)
+	return haveFile{Have: n}, explainMalformed(explainNoRoom(err))
 }
 
 // ownerOf returns the operator whose share an upload uses. Root on this host has no limit.

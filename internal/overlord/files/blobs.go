@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"dominion/api/fleetpb"
 	"dominion/blob"
@@ -21,6 +22,7 @@ import (
 	"dominion/internal/overlord/core"
 	"dominion/internal/sys/limit"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/bundle"
 	"dominion/internal/wire/session"
 )
 
@@ -51,7 +53,9 @@ type Service struct {
 	streams   limit.Slots[string] // by peer
 	packs     packIndex
 	doubts    doubts
-	repacks   atomic.Int32 // It counts the requests that build a pack.
+	repacks   atomic.Int32  // It counts the requests that build a pack.
+	hints     *rate.Limiter // hints limits their bytes.
+	segments  segments
 
 	mu     sync.Mutex // guards the fields below
 	grants map[grantKey]grant
@@ -64,6 +68,7 @@ func New(co *core.Core, ac *access.Control) *Service {
 		Core: co, access: ac, sentBytes: co.Counter("dominion_blob_sent_bytes_total", "Bytes of files sent to machines and sub-overlords."),
 		buffers: sync.Pool{New: func() any { return new([blobChunk]byte) }},
 		grants:  make(map[grantKey]grant), copies: make(map[blob.Digest]*Copy),
+		hints: rate.NewLimiter(hintRate, hintBurst),
 	}
 }
 
@@ -137,16 +142,68 @@ func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
 	return func() { sv.streams.Free(peer.Name) }, nil
 }
 
-// sendRequested sends the requested file, from the requested offset on.
+// sendRequested sends the requested files in one stream, from the requested offset in the first.
 func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uint64, args []byte) error {
-	var in session.BlobArgs
-	if err := json.Unmarshal(args, &in); err != nil {
-		return call.Errorf(call.Invalid, "arguments: %v", err)
-	}
-	d, err := blob.ParseDigest(in.Digest)
+	in, digests, err := parseBlobArgs(args)
 	if err != nil {
-		return call.Errorf(call.Invalid, "%v", err)
+		return err
 	}
+	if in.Offset == 0 {
+		sv.prefetch(ctx, s.Peer(), digests, in.Job)
+	} else {
+		sv.prefetch(ctx, s.Peer(), digests[1:], in.Job) // The download of the first one resumes too.
+	}
+
+	var stream *session.Stream
+	openStream := func() (_ *session.Stream, err error) {
+		if stream == nil {
+			stream, err = s.Open(ctx, id, session.BlobStream)
+		}
+		return stream, err
+	}
+	for _, d := range digests {
+		if err = sv.sendFile(ctx, s, d, in, openStream); err != nil {
+			break
+		}
+		in.Offset = 0
+	}
+	switch {
+	case stream == nil:
+		return err
+	case err != nil:
+		stream.CloseWithReason("it cannot be sent to its end")
+		return err
+	}
+	return stream.Close()
+}
+
+// parseBlobArgs also returns the digests of all requested files.
+func parseBlobArgs(args []byte) (in session.BlobArgs, digests []blob.Digest, err error) {
+	const mostBytes = 100 * bundle.MaxMore // An empty digest takes more memory than it has bytes.
+	if len(args) > mostBytes {
+		return in, nil, call.Errorf(call.Invalid, "arguments of more than %d bytes", mostBytes)
+	}
+	if err := json.Unmarshal(args, &in); err != nil {
+		return in, nil, call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	if len(in.More) > bundle.MaxMore {
+		return in, nil, call.Errorf(call.Invalid, "more than %d further files", bundle.MaxMore)
+	}
+	for _, text := range append([]string{in.Digest}, in.More...) {
+		d, err := blob.ParseDigest(text)
+		if err != nil {
+			return in, nil, call.Errorf(call.Invalid, "%v", err)
+		}
+		digests = append(digests, d)
+	}
+	return in, digests, nil
+}
+
+// sendFile sends one file if the peer may read it now. A refusal opens no stream.
+func (sv *Service) sendFile(
+	ctx context.Context, s *session.Session, d blob.Digest, in session.BlobArgs,
+	openStream func() (*session.Stream, error),
+) error {
 	file, size, err := sv.openFor(ctx, s.Peer(), d, in.Job)
 	if err != nil {
 		return err
@@ -167,7 +224,11 @@ func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uin
 		case <-over:
 		}
 	}()
-	return sv.send(ctx, s, id, file, size-in.Offset)
+	stream, err := openStream()
+	if err != nil {
+		return err
+	}
+	return sv.send(stream, file, size-in.Offset)
 }
 
 // openFor opens a file if the peer may read it now.
@@ -182,12 +243,8 @@ func (sv *Service) openFor(ctx context.Context, peer pki.Identity, d blob.Digest
 	return sv.OpenNodeFile(ctx, peer.Name, path, d)
 }
 
-// send sends the rest of a file as a stream of a call.
-func (sv *Service) send(ctx context.Context, s *session.Session, id uint64, from io.Reader, rest int64) error {
-	st, err := s.Open(ctx, id, session.BlobStream)
-	if err != nil {
-		return err
-	}
+// send writes the rest of a file to a stream.
+func (sv *Service) send(st *session.Stream, from io.Reader, rest int64) error {
 	buf, _ := sv.buffers.Get().(*[blobChunk]byte)
 	defer sv.buffers.Put(buf)
 	for rest > 0 {
@@ -195,20 +252,18 @@ func (sv *Service) send(ctx context.Context, s *session.Session, id uint64, from
 		if n > 0 {
 			sv.sentBytes.Add(float64(n))                 // first, so that the metric is complete when the peer has the file
 			if _, err := st.Write(buf[:n]); err != nil { // the peer left or closed the stream
-				st.CloseWithReason("not sent")
 				return call.Errorf(call.Cancelled, "%v", err)
 			}
 			rest -= int64(n)
 		}
 		if err != nil && rest > 0 {
-			st.CloseWithReason("it cannot be read to its end")
 			if errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF
 			}
 			return errCutOff(err)
 		}
 	}
-	return st.Close()
+	return nil
 }
 
 // errCutOff returns the error that a machine gets for a file that cannot be read to its end.

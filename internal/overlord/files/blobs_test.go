@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -22,6 +23,7 @@ import (
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/bundle"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
 )
@@ -99,6 +101,9 @@ func TestOnlyTheGrantedSubOverlordReadsANodeFile(t *testing.T) {
 		{"beyond the end", session.BlobArgs{Digest: d, Offset: 7}, call.Invalid},
 		{"before the start", session.BlobArgs{Digest: d, Offset: -1}, call.Invalid},
 		{"another file", session.BlobArgs{Digest: digestOf("other").String()}, call.Denied},
+		{"another file after it", session.BlobArgs{Digest: d, More: []string{digestOf("x").String()}}, call.Denied},
+		{"no digest after it", session.BlobArgs{Digest: d, More: []string{"x"}}, call.Invalid},
+		{"too many", session.BlobArgs{Digest: d, More: slices.Repeat([]string{d}, bundle.MaxMore+1)}, call.Invalid},
 	} {
 		_, err := pull(t, low, tt.in)
 		wantCode(t, tt.name, err, tt.want)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"weak"
 
 	"dominion/blob"
 	"dominion/call"
@@ -40,6 +41,9 @@ type Copy struct {
 	sent      sync.Map    // It has a *sync.Once for each sentFile.
 	readAhead atomic.Bool // The manifest is being read before a machine has asked for a file.
 	unpacked  atomic.Bool // A released client or parent has the files only one by one.
+
+	hinting sync.Mutex         // hinting guards hint, and is held while one is made.
+	hint    weak.Pointer[Hint] // hint is weak, because a job may wait for days.
 }
 
 // listedFile is a file of a manifest, or one of its packs.
@@ -234,7 +238,19 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 }
 
 func (sv *Service) pullFromParent(ctx context.Context, d blob.Digest, offset int64, job string) (io.ReadCloser, error) {
-	args, err := json.Marshal(session.BlobArgs{Digest: d.String(), Offset: offset, Job: job})
+	if r := sv.segments.open(ctx, d, offset); r != nil {
+		return r, nil
+	}
+	return sv.askParent(ctx, []blob.Digest{d}, offset, job)
+}
+
+// askParent returns the bytes of one or more files, from an offset in the first.
+func (sv *Service) askParent(ctx context.Context, list []blob.Digest, offset int64, job string) (io.ReadCloser, error) {
+	in := session.BlobArgs{Digest: list[0].String(), Offset: offset, Job: job}
+	for _, d := range list[1:] {
+		in.More = append(in.More, d.String())
+	}
+	args, err := json.Marshal(in)
 	if err != nil {
 		return nil, fmt.Errorf("encode the question: %w", err)
 	}

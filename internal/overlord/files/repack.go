@@ -70,13 +70,21 @@ func (sv *Service) readSmall(d blob.Digest) []byte {
 	if !ok {
 		return nil
 	}
-	r, err := sv.Blobs.Open(in)
+	return sv.readPart(in, at.Offset, at.Size)
+}
+
+// readPart returns some bytes of a whole file, or nil if they are not here.
+func (sv *Service) readPart(d blob.Digest, offset, size int64) []byte {
+	if _, isHere := sv.Blobs.Has(d); !isHere {
+		return nil
+	}
+	r, err := sv.Blobs.Open(d)
 	if err != nil {
 		return nil
 	}
 	defer r.Close()
-	content := make([]byte, at.Size)
-	if _, err := r.ReadAt(content, at.Offset); err != nil {
+	content := make([]byte, size)
+	if _, err := r.ReadAt(content, offset); err != nil {
 		return nil
 	}
 	return content
@@ -113,22 +121,31 @@ func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
+	return sv.buildPack(r, d, readBody(w, r))
+}
+
+func (sv *Service) buildPack(r *http.Request, d blob.Digest, outline io.Reader) (haveFile, error) {
 	defer sv.repacks.Add(-1)
 	if sv.repacks.Add(1) > maxRepacks {
-		return nil, call.Errorf(call.Busy, "%d packs are being built; upload this one whole", maxRepacks)
+		return haveFile{}, call.Errorf(call.Busy, "%d packs are being built; upload this one whole", maxRepacks)
 	}
-	pack, lacks, err := fillOutline(bufio.NewReader(&idleReader{r.Body, http.NewResponseController(w)}), sv.readSmall)
+	pack, lacks, err := fillOutline(bufio.NewReader(outline), sv.readSmall)
 	if err != nil || len(lacks) > 0 {
 		return haveFile{Lacks: lacks}, err
 	}
+	return haveFile{Have: int64(len(pack)), All: true}, explainNoRoom(sv.keepWhole(r.Context(), ownerOf(r), d, pack))
+}
+
+// keepWhole verifies a file or a pack that is in memory, and stores it.
+func (sv *Service) keepWhole(ctx context.Context, owner string, d blob.Digest, content []byte) error {
 	var id blob.UploadID
 	rand.Read(id[:])
-	size, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, 0, bytes.NewReader(pack))
-	if err == nil {
-		sv.resolveDoubt(r.Context(), d)
-		err = sv.Blobs.Commit(id, d, size)
+	size, err := sv.Blobs.ReceiveFrom(ctx, owner, id, 0, bytes.NewReader(content))
+	if err != nil {
+		return err
 	}
-	return haveFile{Have: size, All: true}, explainNoRoom(err)
+	sv.resolveDoubt(ctx, d)
+	return sv.Blobs.Commit(id, d, size)
 }
 
 // fetchPack is fetch for a pack. A sub-overlord that has most of its files asks only for the others.
@@ -157,29 +174,50 @@ func (sv *Service) costOfLacking(pack *blob.Pack) (cost int64) {
 	return cost
 }
 
-func (sv *Service) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) (err error) {
+func (sv *Service) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) error {
+	contents := make(map[blob.Digest][]byte, len(pack.Files))
+	var lacking []blob.Packed
 	for _, f := range pack.Files {
 		content := sv.readSmall(f.Digest)
 		if content == nil || blob.Digest(sha256.Sum256(content)) != f.Digest { // A damaged disk must not spoil the pack.
-			if content, err = sv.pullSmall(ctx, f, job); err != nil {
-				return err
-			}
+			lacking = append(lacking, f)
 		}
-		if _, err := w.Write(blob.AppendPacked(nil, content)); err != nil {
+		contents[f.Digest] = content
+	}
+
+	for most := len(lacking); len(lacking) > 0; {
+		got, err := sv.pullSmall(ctx, lacking[:most], contents, job)
+		if got == 0 {
 			return err
 		}
+		lacking = lacking[got:]
+		most = min(got, len(lacking)) // A released parent sends one file for each request.
 	}
-	return nil
+	_, err := w.Write(assemblePack(pack, contents))
+	return err
 }
 
-func (sv *Service) pullSmall(ctx context.Context, f blob.Packed, job string) ([]byte, error) {
-	r, err := sv.pullFromParent(ctx, f.Digest, 0, job)
+// pullSmall asks once for some files, and returns how many of them it has added to contents.
+func (sv *Service) pullSmall(
+	ctx context.Context, files []blob.Packed, contents map[blob.Digest][]byte, job string,
+) (int, error) {
+	digests := make([]blob.Digest, len(files))
+	for i, f := range files {
+		digests[i] = f.Digest
+	}
+	r, err := sv.askParent(ctx, digests, 0, job)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
 	defer r.Close()
 	defer context.AfterFunc(ctx, func() { r.Close() })()
-	content := make([]byte, f.Size)
-	_, err = io.ReadFull(r, content)
-	return content, err
+
+	for i, f := range files {
+		content := make([]byte, f.Size)
+		if _, err := io.ReadFull(r, content); err != nil {
+			return i, err
+		}
+		contents[f.Digest] = content
+	}
+	return len(files), nil
 }

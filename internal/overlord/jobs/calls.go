@@ -73,6 +73,7 @@ type streamKey struct{ machine, name string }
 
 // Send implements job's wire.
 func (r *Running) Send(machine string, again bool, shared, part []byte) error {
+	hint := r.copied.LoadHint(r.Run.Plan)
 	r.sending.Lock()
 	defer r.sending.Unlock()
 	if err := r.whyNot(machine); err != nil {
@@ -94,7 +95,7 @@ func (r *Running) Send(machine string, again bool, shared, part []byte) error {
 			id = r.newCallID(s, machine)
 		}
 		sent = true
-		return s.Start(id, r, shared, part)
+		return s.Start(id, r, shared, part, hint.ForCall(s))
 	})
 	if sent && call.CodeOf(err) == call.NoSession {
 		return call.Errorf(call.NoSession, "the connection ended: %v", err)

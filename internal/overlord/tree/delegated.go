@@ -84,7 +84,8 @@ func (l *Link) serveDelegation(ctx context.Context, d agent.Delegation) (events 
 	if err != nil {
 		return nil, err
 	}
-	d.Args = nil // free the memory: the job may run for long
+	l.Files.KeepHint(reading, p, req.Files)
+	d.Args, req.Files = nil, nil // free the memory: the job may run for long
 	r, stored, live, err := l.takeDelegated(answering, d.Parent, p, req.Cancel || withdrawn(ctx))
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/methods"
@@ -40,6 +41,7 @@ type Parts struct {
 	Access    *access.Control
 	Certs     *certs.Manager
 	Events    *events.Keeper
+	Files     *files.Service
 	Hosts     *hosts.Host
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue

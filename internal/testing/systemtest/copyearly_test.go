@@ -3,7 +3,6 @@
 package systemtest_test
 
 import (
-	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -27,11 +26,9 @@ type heldCopy struct {
 // startHeldCopy returns when the machine has written a part of the file.
 func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string) heldCopy {
 	s.t.Helper()
-	c := heldCopy{from: s.write(name, rand.Text()), to: filepath.Join(s.t.TempDir(), name), release: line.HoldAfter(20e6)}
+	c := heldCopy{from: s.write(name, ""), to: filepath.Join(s.t.TempDir(), name), release: line.HoldAfter(20e6)}
 	s.t.Cleanup(c.release)
-	if err := os.Truncate(c.from, 64<<20); err != nil {
-		s.t.Fatal(err)
-	}
+	s.shell("head -c 64M /dev/urandom >" + c.from) // The upload would compress zeros.
 	earlier, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
 	c.command = u.start("copy", "--delegate", c.from, machine+":"+c.to)
 	s.until("the machine has 10 MB", func() bool {

@@ -3,7 +3,6 @@
 package systemtest_test
 
 import (
-	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,7 +35,7 @@ func TestFleetSmallFilesPassEveryVersion(t *testing.T) {
 			top.install(binary("client"))
 			top.root.run("map", "build").exits(0)
 
-			const files, size = 90, 1000
+			const files, size = 90, 2000 // A smaller tree would travel with each order.
 			src := filepath.Join(top.dir, "src")
 			if err := os.MkdirAll(filepath.Join(src, "sub"), 0o755); err != nil {
 				t.Fatal(err)
@@ -97,12 +96,12 @@ func TestFleetOnlyChangedFilesOfATreeTravel(t *testing.T) {
 	top.root.do("map build")
 	_, line := top.behindProxy()
 	alice := top.loginAt(line.Address(), "alice")
-	const files, size = 400, 26 * 500
+	const files, size = 400, 13_000
 	from, to := filepath.Join(top.dir, "src"), filepath.Join(top.dir, "dst")
 	noError(t, os.Mkdir(from, 0o755))
 	changeAndCopy := func(every int) (down, last float64) {
 		for i := 0; i < files; i += every {
-			top.write(fmt.Sprintf("src/%03d", i), strings.Repeat(rand.Text(), size/26))
+			top.write(fmt.Sprintf("src/%03d", i), randomText(size))
 		}
 		alice.run("copy", "--delegate", from, "dc1-1:"+to).exits(0)
 		top.shell("diff -r " + from + " " + to)

@@ -13,6 +13,8 @@ type BlobArgs struct {
 	Offset int64  `json:"offset,omitempty"` // bytes
 	// Job is the order that names the digest; empty for a file from MethodProvisionFile.
 	Job string `json:"job,omitempty"` // call.JobID.String
+	// More has the digests of further files, whose bytes follow in the same stream. A released overlord ignores it.
+	More []string `json:"more,omitempty"`
 }
 
 // MethodProvisionFile asks the parent overlord, by path, for a file that is served to nodes. A

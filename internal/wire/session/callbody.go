@@ -65,7 +65,7 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 
 // copyIfPadded copies the fields of c if they use only the smaller part of a body of size bytes.
 func copyIfPadded(c *fleetpb.Call, size int) {
-	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment, &c.Evidence}
+	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment, &c.Evidence, &c.Files}
 	used := 0
 	for _, f := range fields {
 		used += len(*f)
@@ -110,6 +110,8 @@ func callBytes(c *fleetpb.Call, num protowire.Number, b []byte) bool {
 		c.Comment = b
 	case 12:
 		c.Evidence = b
+	case fieldFiles:
+		c.Files = b
 	case 9:
 		if c.Proof == nil {
 			c.Proof = make([][]byte, 0, 16) // enough for 65,536 machines

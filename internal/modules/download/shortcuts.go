@@ -1,0 +1,172 @@
+package download
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"dominion/blob"
+	"dominion/internal/wire/bundle"
+)
+
+// Shortcuts save the round trips of a call's downloads.
+type Shortcuts struct {
+	// Hint has the files that came with the call. It may be empty.
+	Hint []byte
+	// OpenMany is module.Env.Blob for a file and those that follow it in the same stream. A released overlord sends
+	// only the first.
+	OpenMany func(ctx context.Context, digest string, offset int64, more []string) (io.ReadCloser, error)
+}
+
+type shortcutsKey struct{}
+
+// WithShortcuts returns the context for a call that has shortcuts.
+func WithShortcuts(ctx context.Context, s Shortcuts) context.Context {
+	return context.WithValue(ctx, shortcutsKey{}, s)
+}
+
+func shortcutsOf(ctx context.Context) Shortcuts {
+	s, _ := ctx.Value(shortcutsKey{}).(Shortcuts)
+	return s
+}
+
+// FindHinted returns the verified content of a file that came with the call, or nil. The caller must not change it.
+func (s *Source) FindHinted(ctx context.Context, f File) []byte {
+	if !s.hasReadHint {
+		s.hinted, s.hasReadHint = bundle.ReadHint(shortcutsOf(ctx).Hint), true
+	}
+	if content := s.hinted[f.Digest]; int64(len(content)) == f.Size {
+		return content
+	}
+	return nil
+}
+
+const (
+	// maxSkipped is how many bytes of files that were expected in vain cost less than a new request.
+	maxSkipped = 1 << 20
+	// maxAbandoned limits the streams that are closed with files on the way. After them, each file has its own request.
+	maxAbandoned = 3
+)
+
+// File names a file or a pack.
+type File struct {
+	Digest blob.Digest
+	Size   int64
+}
+
+// sequence is the state of the files that share a request.
+type sequence struct {
+	expected  []File
+	stream    *bufio.Reader // stream is nil if none is open.
+	close     func()        // close ends stream.
+	onStream  int           // onStream counts the files of expected that stream still has.
+	abandoned int
+}
+
+// Expect announces the files that will be read next, in their order, so that one request asks for many. Other reads
+// still succeed. The caller closes the source.
+func (s *Source) Expect(files []File) {
+	s.abandonStream()
+	s.expected = files
+}
+
+// Close ends a stream with files that were expected and not read.
+func (s *Source) Close() {
+	if s.stream != nil {
+		s.close()
+	}
+	s.stream, s.onStream = nil, 0
+}
+
+func (s *Source) abandonStream() {
+	if s.onStream > 0 {
+		s.abandoned++
+	}
+	s.Close()
+}
+
+// seekFile makes stream begin with the bytes of a file from an offset on.
+func (s *Source) seekFile(ctx context.Context, f File, offset int64) error {
+	position := slices.Index(s.expected[:min(len(s.expected), 1+bundle.MaxMore)], f)
+	isOnStream := offset == 0 && position >= 0 && position < s.onStream && s.skipFiles(position)
+	if !isOnStream {
+		s.abandonStream()
+	}
+	if position >= 0 {
+		s.expected = s.expected[position:]
+	}
+	if isOnStream {
+		s.onStream -= position
+		return nil
+	}
+
+	open, more := s.open, []string(nil)
+	if many := shortcutsOf(ctx).OpenMany; many != nil && position >= 0 && s.abandoned < maxAbandoned {
+		more = listFollowers(s.expected)
+		open = func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+			return many(ctx, digest, offset, more)
+		}
+	}
+	src, err := open(ctx, f.Digest.String(), offset)
+	if err != nil {
+		return err
+	}
+
+	stop := context.AfterFunc(ctx, func() { src.Close() })
+	s.stream = bufio.NewReaderSize(src, 1) // The buffer is only for Peek.
+	s.close = func() {
+		stop()
+		src.Close()
+	}
+	if position >= 0 {
+		s.onStream = 1 + len(more)
+	}
+	return nil
+}
+
+// listFollowers returns the digests after the first that fit into its request.
+func listFollowers(files []File) (more []string) {
+	bytes := files[0].Size
+	for _, f := range files[1:] {
+		if bytes += f.Size; bytes > bundle.MaxMoreBytes || len(more) == bundle.MaxMore {
+			break
+		}
+		more = append(more, f.Digest.String())
+	}
+	return more
+}
+
+// skipFiles passes over some files of the stream, and reports whether it goes on after them.
+func (s *Source) skipFiles(count int) bool {
+	var bytes int64
+	for _, f := range s.expected[:count] {
+		bytes += f.Size
+	}
+	if bytes > maxSkipped {
+		return false
+	}
+
+	_, err := s.stream.Discard(int(bytes))
+	if err == nil {
+		_, err = s.stream.Peek(1)
+	}
+	if errors.Is(err, io.EOF) { // The overlord is a released one.
+		s.abandoned = maxAbandoned
+	}
+	if err != nil {
+		s.Close()
+	}
+	return err == nil
+}
+
+// finishFile leaves the stream open if it has further files.
+func (s *Source) finishFile() {
+	if s.onStream > 0 {
+		s.expected, s.onStream = s.expected[1:], s.onStream-1
+	}
+	if s.onStream == 0 {
+		s.Close()
+	}
+}

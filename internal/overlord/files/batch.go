@@ -1,0 +1,102 @@
+package files
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/wire/bundle"
+)
+
+// parallelCommits is how many files of a batch may wait for the disk while the next one arrives.
+const parallelCommits = 8
+
+// findMissing answers which of many files the client must send.
+func (sv *Service) findMissing(w http.ResponseWriter, r *http.Request) (any, error) {
+	var isLastHere bool
+	missing, err := bundle.AnswerQuestion(bufio.NewReader(readBody(w, r)), func(d blob.Digest, isPacked bool) bool {
+		switch {
+		case !isPacked:
+			isLastHere = sv.hasIntact(r.Context(), d)
+		case !isLastHere:
+			_, _, isHere := sv.locate(d)
+			return !isHere
+		}
+		return !isLastHere
+	})
+	return haveFile{Missing: missing, Blocks: true}, explainMalformed(err)
+}
+
+// hasIntact reports whether a file is here, and not known to be damaged.
+func (sv *Service) hasIntact(ctx context.Context, d blob.Digest) bool {
+	sv.resolveDoubt(ctx, d)
+	_, isHere := sv.Blobs.Has(d)
+	return isHere
+}
+
+// receiveBatch stores each file of a batch as soon as it has arrived, so that a cut costs none of them.
+func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, error) {
+	number, err := uploadNumber(r)
+	if err != nil {
+		return nil, err
+	}
+
+	commits, failed := errgroup.WithContext(r.Context())
+	commits.SetLimit(parallelCommits)
+	seen := make(map[blob.Digest]bool)
+	err = bundle.ReadBatch(expandBody(w, r), func(h bundle.Header, content io.Reader) error {
+		switch {
+		case failed.Err() != nil:
+			return context.Cause(failed)
+		case seen[h.Digest] || sv.hasIntact(r.Context(), h.Digest):
+			return nil
+		case h.IsOutline:
+			return sv.receiveOutline(r, h.Digest, content)
+		}
+
+		seen[h.Digest] = true
+		id := blob.UploadOf(caller.From(r.Context()).Name, bundle.UploadNumber(number, h.Digest))
+		if _, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, 0, content); err != nil {
+			return err
+		}
+		commits.Go(func() error { return sv.Blobs.Commit(id, h.Digest, h.Size) })
+		return nil
+	})
+	if notKept := commits.Wait(); notKept != nil {
+		err = notKept
+	}
+	return haveFile{All: true}, explainMalformed(explainNoRoom(err))
+}
+
+func (sv *Service) receiveOutline(r *http.Request, d blob.Digest, outline io.Reader) error {
+	have, err := sv.buildPack(r, d, outline)
+	if err == nil && !have.All {
+		return call.Errorf(call.Conflict, "%d files of the pack %s are no longer here", len(have.Lacks), d)
+	}
+	return err
+}
+
+// readBody returns a request's body with an idle timeout.
+func readBody(w http.ResponseWriter, r *http.Request) io.Reader {
+	return &idleReader{r.Body, http.NewResponseController(w)}
+}
+
+// expandBody is readBody for blocks. Their expanded bytes count against the operator's share, as plain bytes do.
+func expandBody(w http.ResponseWriter, r *http.Request) io.Reader {
+	return bundle.NewExpander(readBody(w, r), func(bytes int) error { return access.ChargeBody(r, bytes) })
+}
+
+func explainMalformed(err error) error {
+	if errors.Is(err, bundle.ErrMalformed) {
+		return call.Errorf(call.Invalid, "the request is %v", err)
+	}
+	return err
+}
