@@ -142,19 +142,23 @@ func TestFileThatBreaksOffIsNotTakenForWhole(t *testing.T) {
 func TestSendingEndsWhenThePeerLeaves(t *testing.T) {
 	t.Parallel()
 	sv, calls := newService(t), make(chan uint64, 1)
-	near, far := sessiontest.Link(t, "minion/web1", nil, func(_ *session.Session, id uint64, _ *fleetpb.Call) { calls <- id })
+	onCall := func(_ *session.Session, id uint64, _ *fleetpb.Call) { calls <- id }
+	near, far := sessiontest.Link(t, "overlord/low", nil, onCall)
 	go func() {
 		if p, err := far.Pull(t.Context(), session.MethodBlob, nil, session.BlobStream); err == nil {
 			p.Close()
 		}
 	}()
 	id, file := <-calls, bytes.NewReader(make([]byte, 4*session.MaxWindow))
-	wantCode(t, "it closes the stream", sv.send(t.Context(), near, id, file, file.Size()), call.Cancelled)
+	stream, err := near.Open(t.Context(), id, session.BlobStream)
+	must(t, err)
+	wantCode(t, "it closes the stream", sv.send(stream, file, file.Size()), call.Cancelled)
 	if file.Len() == 0 {
 		t.Error("the file was read to its end")
 	}
 	near.Close(call.OK, "it leaves")
-	if err := sv.send(t.Context(), near, id, file, 1); err == nil {
+	granted, _ := json.Marshal(session.BlobArgs{Digest: grantFile(sv, fileOf("kernel"), 6)})
+	if err := sv.sendRequested(t.Context(), near, id, granted); call.CodeOf(err) != call.NoSession {
 		t.Error("a file was sent without a session")
 	}
 }

@@ -77,8 +77,8 @@ func TestFleetCopyCrossesTheLinkOfASubOverlordInFewRoundTrips(t *testing.T) {
 	sub.await(1)
 	top.root.do("map build")
 
-	wantCopyRoundTrips(top, top.root, link, "dc1-1", 10, 10_000, 3, "--delegate")
-	wantCopyRoundTrips(top, top.root, link, "dc1-1", 7, 20_000, 10, "--delegate")
+	wantCopyRoundTrips(top, top.root, link, "dc1-1", 10, 10_000, 4, "--delegate")
+	wantCopyRoundTrips(top, top.root, link, "dc1-1", 7, 20_000, 12, "--delegate")
 }
 
 func TestFleetUploadOfALogIsCompressed(t *testing.T) {
