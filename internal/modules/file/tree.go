@@ -10,8 +10,6 @@ import (
 	"path"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/fileop"
@@ -50,7 +48,7 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	if _, err := p.Lstat(); missing(err) {
 		return Removed{}, nil
 	}
-	home, err := mountOf(p.Dir)
+	home, err := place.MountOf(p.Dir)
 	if err != nil {
 		return Removed{}, err
 	}
@@ -69,38 +67,9 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	return Removed{Changed: r.removed > 0, Removed: r.removed}, err
 }
 
-// mount identifies a mount. Linux 5.8 and later report a mount id. On older kernels only the device
-// differs, so a bind mount from the same device goes unnoticed.
-type mount struct {
-	id, device uint64
-}
-
-func mountOf(dir *os.Root) (mount, error) {
-	f, err := dir.Open(".")
-	if err != nil {
-		return mount{}, err
-	}
-	defer f.Close()
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return mount{}, err
-	}
-	var st unix.Statx_t
-	var failed error
-	if err := raw.Control(func(fd uintptr) {
-		failed = unix.Statx(int(fd), "", unix.AT_EMPTY_PATH, unix.STATX_MNT_ID, &st)
-	}); err != nil {
-		return mount{}, err
-	}
-	if failed != nil {
-		return mount{}, fmt.Errorf("look at %s: %w", dir.Name(), failed)
-	}
-	return mount{st.Mnt_id, unix.Mkdev(st.Dev_major, st.Dev_minor)}, nil
-}
-
 // remover removes a tree, or counts what it would remove.
 type remover struct {
-	mount          mount // of the tree's parent directory
+	mount          place.Mount // of the tree's parent directory
 	recursive, dry bool
 	removed        int
 }
@@ -143,7 +112,7 @@ func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error
 		return err
 	}
 	defer dir.Close()
-	here, err := mountOf(dir)
+	here, err := place.MountOf(dir)
 	if err != nil {
 		return err
 	}
