@@ -32,8 +32,8 @@ func NewJob(p *job.Plan) (Job, error) {
 	if d.Reach, d.Via = p.Reach, p.Via; p.Part {
 		d.Names = p.Folded()
 	}
-	if p.Steps != nil {
-		d.Rights = p.Rights()
+	if rights := p.Rights(); p.Steps != nil || len(rights) > 1 {
+		d.Rights = rights
 	}
 	if proto.Size(d) == 0 {
 		return j, nil

@@ -197,7 +197,7 @@ func (v *verifier) versionsOf(method string) []module.Schema {
 
 // request returns the call as the policy sees it. A list of steps is no right itself.
 func (d verdict) request(now time.Time) policy.Request {
-	calls := []policy.Call{policy.CallOf(d.order.Method, d.args)}
+	calls := policy.ListCalls(d.order.Method, d.args)
 	if d.steps != nil {
 		calls = d.steps.Calls()
 	}

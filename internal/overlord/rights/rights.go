@@ -120,6 +120,11 @@ func (a API) CheckPolicy(
 		return connect.NewResponse(&apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{denial}}), nil
 	}
 	d := p.Decide(request, policy.Call{Method: m.Method, Args: m.Args}, machines)
+	for _, implied := range policy.ListCalls(m.Method, m.Args)[1:] {
+		if also := p.Decide(request, implied, machines); also.Denied != nil && d.Denied == nil {
+			d = also
+		}
+	}
 	out := &apipb.CheckPolicyResponse{Notes: a.listNotes(ctx, p, machines)}
 	if p == nil && d.Denied == nil {
 		out.Verdicts = append(out.Verdicts, &apipb.PolicyVerdict{

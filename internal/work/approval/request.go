@@ -85,7 +85,7 @@ func (r *Request) openSchedule(document []byte, trust *pki.Trust) (salt []byte, 
 // DescribeWork returns an order or a schedule as machines will judge it. known has the sorted machines of the fleet.
 func (r *Request) DescribeWork(schemas steps.Catalogue, known []string) roster.Work {
 	w := roster.Work{Machines: r.Names, Schemas: schemas}
-	w.Calls, w.At = []policy.Call{policy.CallOf(r.Method, r.Args)}, time.Now()
+	w.Calls, w.At = policy.ListCalls(r.Method, r.Args), time.Now()
 	if list := r.parseSteps(); list != nil {
 		w.Calls = steps.NewPlan(list, schemas).Calls()
 	}

@@ -117,16 +117,18 @@ func NewPlan(r Request) (*Plan, error) {
 }
 
 // Rights returns the methods that the operator must be allowed to call.
-func (p *Plan) Rights() []string {
-	if p.Steps != nil {
-		return p.Steps.Methods()
+func (p *Plan) Rights() (methods []string) {
+	for _, c := range p.PolicyRequest().Calls {
+		if !slices.Contains(methods, c.Method) {
+			methods = append(methods, c.Method)
+		}
 	}
-	return []string{p.Order.Method}
+	return methods
 }
 
 // PolicyRequest returns the order as a policy sees it, without its operator.
 func (p *Plan) PolicyRequest() policy.Request {
-	r := policy.Request{Calls: []policy.Call{policy.CallOf(p.Order.Method, p.Args)}, Count: p.Order.Count, At: time.Now()}
+	r := policy.Request{Calls: policy.ListCalls(p.Order.Method, p.Args), Count: p.Order.Count, At: time.Now()}
 	if p.Steps != nil {
 		r.Calls = p.Steps.Calls()
 	}

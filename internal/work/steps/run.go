@@ -328,7 +328,7 @@ func (p *Plan) Calls() (calls []policy.Call) {
 		if !runs {
 			args = s.With
 		}
-		calls = append(calls, policy.CallOf(s.Call, args))
+		calls = append(calls, policy.ListCalls(s.Call, args)...)
 	}
 	return calls
 }
