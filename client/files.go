@@ -53,6 +53,8 @@ type SendOptions struct {
 	// Defer lets Send return before a single large file is uploaded, so that machines can read it during its upload.
 	// The caller gives the order and then calls Sent.Finish.
 	Defer bool
+	// Exclude has patterns of files to leave out, as for rsync --exclude.
+	Exclude []string
 }
 
 // Sent is a file or directory uploaded to the overlord, ready for a copy.put order.
@@ -65,6 +67,7 @@ type Sent struct {
 	RegularFiles int      // It counts neither directories nor links.
 
 	deferred *deferredFile // It is nil if Send has uploaded everything.
+	gaps     sourceGaps
 }
 
 // Send uploads a file or a directory tree to the overlord, and resumes if the connection breaks. A file
@@ -125,7 +128,7 @@ type sender struct {
 
 // walk makes the manifest, without digests.
 func (s *sender) walk(top string) error {
-	return filepath.WalkDir(top, func(p string, d fs.DirEntry, err error) error {
+	return s.walkSource(top, func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return s.unreadable(p, err)
 		}

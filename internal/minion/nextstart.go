@@ -19,6 +19,7 @@ import (
 	"dominion/internal/minion/identity"
 	"dominion/internal/minion/rules"
 	"dominion/internal/modules/nextstart"
+	"dominion/internal/modules/prune"
 	"dominion/internal/trust/pki"
 )
 
@@ -28,8 +29,9 @@ const EventStart = rules.OwnPrefix + "start"
 // startCheckEvery is the interval at which the agent notices changes of its files that no order has made.
 const startCheckEvery = time.Minute
 
-// withStartChecker returns a context in which methods can ask about the next start.
+// withStartChecker returns a context in which methods can ask about the next start, and spare the daemon's files.
 func (d *daemon) withStartChecker(ctx context.Context) context.Context {
+	ctx = prune.WithOwnFiles(ctx, d.listOwnFiles)
 	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
 }
 
@@ -41,6 +43,15 @@ func (d *daemon) listStartFiles() []string {
 	}
 	next := cmp.Or(d.nextSettings.Load(), &d.cfg)
 	return []string{file, next.policy, next.Dialer.Proxy.LoginFile}
+}
+
+// listOwnFiles returns the paths that the daemon uses now, and those of its next start.
+func (d *daemon) listOwnFiles() []string {
+	paths := d.listStartFiles()
+	for _, s := range []*settings{&d.cfg, cmp.Or(d.nextSettings.Load(), &d.cfg)} {
+		paths = append(paths, s.State, s.TokenFile, s.policy, s.modulesDir, s.factsDir, s.funcACL)
+	}
+	return paths
 }
 
 // watchNextStart keeps EventStart up to date. ctx comes from withStartChecker.

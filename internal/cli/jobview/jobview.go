@@ -43,6 +43,9 @@ type View struct {
 	Taker    func(*client.Output) error // It receives live output, which is then not shown.
 	Answered func(names []string)       // It is called with the machines that have answered.
 	Reshape  func(*client.Group)        // It changes each group before it is shown.
+	// Discard gets all results before one is shown. If it returns true, none is, because another order follows.
+	Discard func(results []*client.Group) bool
+	held    []*client.Group // held has the results that wait for Discard.
 	// decideStage passes on the answer to a rollout's question. Without it, the view does not ask.
 	decideStage func(ctx context.Context, job *client.Job, stage int, begin bool) error
 
@@ -75,7 +78,12 @@ func (v *View) Read(ctx context.Context, job *client.Job) error {
 		return err
 	})
 	stopMeters()
+	isDiscarded, err := v.releaseResults(job, err)
 	switch {
+	case isDiscarded && err == nil:
+		return nil
+	case isDiscarded:
+		return v.explainBreak(ctx, job, err)
 	case err != nil:
 		_ = v.end(job, "", false) // show the results so far; err is the more useful error
 		return v.explainBreak(ctx, job, err)
@@ -134,6 +142,11 @@ func (v *View) event(job *client.Job, e client.Event) error {
 	case *client.NoRecent:
 		v.Tell("no recent output of %s: %s", target.Readable(e.Machines), e.Reason)
 	case *client.Group:
+		if v.Discard != nil {
+			v.held = append(v.held, e)
+			v.Bar.Show(job.Counts(), "")
+			return nil
+		}
 		if err := v.completeOutput(job, e); err != nil {
 			return err
 		}

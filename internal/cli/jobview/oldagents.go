@@ -25,6 +25,10 @@ var newerFields = []struct{ name, feature string }{
 	{"group", "--owner=USER:GROUP"},
 	{"escaped", escapedNames},
 	{"login", "--login"},
+	{"delete", "--delete"},
+	{"spare", "--delete"},
+	{"exclude", "--exclude-files"},
+	{"match", "wildcards"},
 }
 
 // CheckOverlordKnows returns an error if the arguments use a field that the overlord's schema lacks.

@@ -205,6 +205,17 @@ func (h *rerunHint) transferFlags() (words []string) {
 	if formatValue(h.terms.Find("checksum")) == "true" {
 		words = append(words, "--checksum")
 	}
+	if formatValue(h.terms.Find("delete")) == "true" {
+		words = append(words, "--delete")
+	}
+	for _, a := range []order.Argument{h.terms.Find("spare"), h.terms.Find("exclude")} {
+		if a.Name != "" && a.Values == nil {
+			words = append(words, "--exclude-files", valuePlaceholder)
+		}
+		for _, pattern := range a.Values {
+			words = append(words, "--exclude-files="+shellword.Quote(pattern))
+		}
+	}
 	if mode := h.terms.Find("mode"); mode.Name != "" {
 		words = append(words, "--mode", formatValue(mode))
 	}

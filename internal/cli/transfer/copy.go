@@ -28,7 +28,7 @@ import (
 
 const copyLong = `Copy writes a file, or the content of a directory, to machines. PATH is
 absolute. If it ends with a slash, the source goes into that directory. A
-missing directory is created, but its parent must exist. Nothing is deleted.
+missing directory is created, but its parent must exist.
 
 The file is uploaded to the overlord once, and each machine fetches it from
 there. It appears under its name only when its SHA-256 is right. An interrupted
@@ -39,7 +39,17 @@ holes and symbolic links are kept.
 
 An existing file or directory keeps its mode and owner. A new one gets the
 source's mode, without setuid and setgid, and belongs to the agent's user.
---mode and --owner change that, except for an existing top directory.`
+--mode and --owner change that, except for an existing top directory.
+
+--exclude-files takes the patterns of rsync: *.log is a name at any depth, /tmp
+is at the top of the source, and cache/ is a directory. --exclude, in contrast,
+leaves out machines.
+
+Nothing is deleted without --delete. It removes what the source lacks, after
+everything else has arrived, and needs the right to file.remove too. It spares
+excluded files, mounts and Dominion's own files, and follows no link. It refuses
+an empty source and the system's top directories. If the destination has another
+name than the source, it asks first, unless you give --force.`
 
 func (a *app) copyCmd() *cobra.Command {
 	var (
@@ -59,6 +69,9 @@ func (a *app) copyCmd() *cobra.Command {
   dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
   # Copy a directory, and compare by content
   dominion copy site 'web[01-20]:/srv/www/site' --checksum
+  # Deploy a directory: see what would be deleted, and then do it
+  dominion copy site '@web:/srv/site' --delete --exclude-files /logs/ --dry-run
+  dominion copy site '@web:/srv/site' --delete --exclude-files /logs/
   # Include machines below sub-overlords
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,
 		Args: copyWords,
@@ -77,6 +90,9 @@ func (a *app) copyCmd() *cobra.Command {
 			return err
 		}
 		if err := checkCopyPaths(ctx, words[0], words[1]); err != nil {
+			return err
+		}
+		if err := c.confirmDeletion(ctx); err != nil {
 			return err
 		}
 		if how.DryRun {
@@ -113,9 +129,11 @@ func targetPath(s string) (where, to string, err error) {
 // copying is the state of one copy command.
 type copying struct {
 	*jobview.Ordering
-	from  string
-	in    callargs.PutIn
-	owner bool
+	from    string
+	to      string // to is the clean path of the destination.
+	exclude []string
+	in      callargs.PutIn
+	owner   bool
 
 	sent     *client.Sent
 	unread   int // local files left out after an error
@@ -137,7 +155,7 @@ func (c *copying) setDestination(word string) error {
 		}
 		to = path.Join(to, filepath.Base(name))
 	}
-	c.Request.Target = where
+	c.Request.Target, c.to = where, path.Clean(to)
 	c.in.Path, c.in.Escaped = blob.EscapeName(to)
 	return nil
 }
@@ -171,7 +189,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	// The upload must not count against a time limit, nor outlast the command.
 	overlap := !c.Async && !c.Request.DryRun && opt.Timeout <= 0 && opt.Wait <= 0 && opt.At.IsZero()
 	if c.sent, err = c.Sender.Upload(ctx, c.from, client.SendOptions{
-		Owner: c.owner, Defer: overlap,
+		Owner: c.owner, Defer: overlap, Exclude: c.exclude,
 		Unreadable: func(err error) {
 			c.unread++
 			v.Tell("left out: %v", err)
@@ -181,6 +199,9 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	}
 	if left := c.sent.LeftOutText(); left != "" {
 		v.Tell("left out, because they are neither files, directories nor links: %s", left)
+	}
+	if err := c.spareUnsent(); err != nil {
+		return order.Outcome{}, err
 	}
 	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
 	c.began, c.Feed = time.Now(), c.sent.Finish

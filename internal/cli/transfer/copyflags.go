@@ -1,14 +1,8 @@
 package transfer
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"io/fs"
-	"os"
-	"path"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -17,14 +11,14 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
 	"dominion/internal/modules/copy"
-	"dominion/internal/work/mistake"
-	"dominion/target"
 )
 
 // copyFlags are the flags that only copy has.
 type copyFlags struct {
 	checksum, diff bool
 	mode, owner    string
+	delete         bool
+	exclude        []string
 }
 
 func (f *copyFlags) register(cmd *cobra.Command) {
@@ -34,10 +28,17 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 	fl.StringVar(&f.mode, "mode", "", "set this `MODE` on all files, such as 0644; source means the source's modes")
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
 	fl.Lookup("owner").NoOptDefVal = "true"
+	fl.BoolVar(&f.delete, "delete", false, "after a complete copy, delete the files that the source lacks")
+	registerExcludeFiles(cmd, &f.exclude)
 }
 
 // set validates the flags and applies them to c.
 func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
+	if err := checkExcludeFiles(f.exclude); err != nil {
+		return err
+	}
+	c.in.Delete, c.exclude = f.delete, f.exclude
+
 	// A dry run shows the diff without the field, which an old agent would refuse.
 	c.in.Checksum, c.in.Diff, c.in.Mode = f.checksum, f.diff && !c.Request.DryRun, f.mode
 	if cmd.Flags().Changed("mode") && f.mode != copy.ModeOfSource {
@@ -72,51 +73,8 @@ func copyWords(cmd *cobra.Command, words []string) error {
 func dryCopyLines(output []byte) []string {
 	lines := ui.ResultLines(output)
 	var out copy.PutOut
-	if json.Unmarshal(output, &out) == nil && out.Changed && len(out.Changes) == 0 {
+	if json.Unmarshal(output, &out) == nil && out.Changed && len(out.Changes) == 0 && out.Deleted == 0 {
 		lines = append(lines, "(this agent is too old to show a diff, and it gives existing files the mode of the source)")
 	}
 	return lines
-}
-
-const excludesNoFiles = "--exclude leaves out machines, not files"
-
-// refuseExcludedFiles stops a copy whose --exclude was meant as in rsync and tar, before a file leaves this computer.
-func (c *copying) refuseExcludedFiles(ctx context.Context) error {
-	exclude := c.Request.Options.Exclude
-	if exclude == "" {
-		return nil
-	}
-	if _, err := target.Parse(exclude); err != nil {
-		return cli.Usagef("%s: %v", excludesNoFiles, err)
-	}
-
-	conn := c.Sender.Conn
-	idle, err := mistake.CheckTarget(ctx, c.Request.Target, exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
-	if err != nil || len(idle) == 0 || mistake.IsForced(ctx) {
-		return err
-	}
-	if file := findMatchingFile(c.from, idle); file != "" {
-		return cli.Usagef("nothing was sent: %s, so %s would be copied. Copy a directory without it; "+
-			"to copy everything, add --force", excludesNoFiles, file)
-	}
-	return nil
-}
-
-// findMatchingFile returns the first file or directory below dir whose name matches one of some globs, or "".
-func findMatchingFile(dir string, globs []string) (found string) {
-	// The upload reports what cannot be read.
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(file string, _ fs.DirEntry, _ error) error {
-		file = filepath.Join(dir, file)
-		name := strings.ToLower(filepath.Base(file))
-		matchesName := func(glob string) bool {
-			matches, _ := path.Match(strings.ToLower(glob), name) // A malformed glob matches nothing.
-			return matches
-		}
-		if !slices.ContainsFunc(globs, matchesName) {
-			return nil
-		}
-		found = file
-		return fs.SkipAll
-	})
-	return found
 }

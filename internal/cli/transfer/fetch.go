@@ -4,25 +4,24 @@ import (
 	"cmp"
 	"context"
 	"path"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/fetch"
 	"dominion/internal/front/order"
 	"dominion/internal/modules/copy"
-	"dominion/internal/text/errtext"
-	"dominion/internal/text/phrase"
-	"dominion/module"
 )
 
 const fetchLong = `Fetch copies a file or a directory from machines to DIR/MACHINE/PATH. A file
 appears under its name only when its SHA-256 is right. If you repeat an
-interrupted fetch, files of 1 MiB and more resume.
+interrupted fetch, files of 1 MiB and more resume. Files that are here already,
+with the same content, time and mode, are not sent again.
+
+PATH may have the wildcards of a shell: *, ?, [a-z], and ** for any number of
+directories. Quote it; each machine expands it. --exclude-files takes the
+patterns of rsync. --exclude, in contrast, leaves out machines.
 
 A growing file arrives with the size that it had when its turn came. A file that
 is truncated or overwritten meanwhile is read again. Files in /proc and /sys are
@@ -33,8 +32,9 @@ skipped and reported.`
 
 func (a *app) fetchCmd() *cobra.Command {
 	var (
-		flags jobview.JobFlags
-		how   jobview.OrderFlags
+		flags   jobview.JobFlags
+		how     jobview.OrderFlags
+		exclude []string
 	)
 	cmd := &cobra.Command{
 		Use:   "fetch TARGET:PATH DIR",
@@ -44,6 +44,10 @@ func (a *app) fetchCmd() *cobra.Command {
   dominion fetch '*:/etc/os-release' releases
   # Collect a directory
   dominion fetch 'db[1-3]:/var/log/postgresql' logs
+  # Collect the files that match
+  dominion fetch 'web*:/var/log/nginx/*.log' logs
+  # Leave out the compressed ones
+  dominion fetch 'web*:/var/log/nginx' logs --exclude-files '*.gz'
   # Include machines below sub-overlords
   dominion fetch --delegate 'hv*:/etc/libvirt/qemu' backup`,
 		Args: cli.Args(2, 2, "TARGET:PATH and a directory"),
@@ -63,44 +67,22 @@ func (a *app) fetchCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := checkExcludeFiles(exclude); err != nil {
+			return err
+		}
 		opt.Stream = true
 		opt.Timeout = cmp.Or(opt.Timeout, -1)
-		f := fetch.NewWriter(words[1], path.Clean(from))
-		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{
-			Target: where, Method: copy.MethodGet, Options: opt,
-			Arguments: func(s module.Schema) ([]byte, error) {
-				b, err := f.Arguments()
-				if err != nil {
-					return nil, err
-				}
-				return b, jobview.CheckOverlordKnows(s, b)
-			},
-		})
-		o.View.Taker, o.View.Answered = f.Take, f.Answered
-		defer f.Close()
-		meter := jobview.NewMeter()
-		o.View.Bar.More = func() string {
-			files, bytes := f.Received()
-			return ", " + phrase.Count(files, "file") + ", " + meter.Rate(bytes)
-		}
-		err = o.Follow(ctx, o.Send)
-		f.Close() // The last files may still fail.
-		explainPattern(o.View, f)
-		return judgeFetch(o.View, f, jobview.ExplainOldAgents(err))
+		f := &fetching{from: path.Clean(from), dir: words[1], exclude: exclude, newOrdering: func() *jobview.Ordering {
+			request := order.Request{Target: where, Method: copy.MethodGet, Options: opt}
+			return jobview.NewOrdering(a.App, cmd.CommandPath(), &how, request)
+		}}
+		return f.run(ctx)
 	})
+	registerExcludeFiles(cmd, &exclude)
 	flags.Register(cmd, "give up on a machine after `DURATION` (default: no limit)")
 	how.Register(cmd)
 	cmd.Flags().Lookup("async").Hidden, cmd.Flags().Lookup("dry-run").Hidden = true, true // they are refused
 	return cmd
-}
-
-// explainPattern says why a path with wildcards was not found. A file may really have such a name.
-func explainPattern(v *jobview.View, f *fetch.Writer) {
-	at := strings.IndexAny(f.Path, "*?[{")
-	isMissing := func(g *client.Group) bool { return strings.Contains(g.Detail, errtext.NoSuchFile) }
-	if at >= 0 && slices.ContainsFunc(v.Folder.Groups(), isMissing) {
-		v.Tell("wildcards in a path are not expanded; name one file, or the directory %s", path.Dir(f.Path[:at]))
-	}
 }
 
 // judgeFetch adds the incomplete transfers to the job's outcome.

@@ -28,6 +28,13 @@ type receiver struct {
 	dir  string
 	path string // the requested path, below dir
 
+	selection   copy.Selection
+	variant     string                  // variant tells the notes of different selections apart.
+	hasExpanded bool                    // hasExpanded is for Writer.HasExpanded.
+	local       *localCopy              // local is nil unless the machine was told what is here.
+	screen      func(name string) error // screen is Writer.Screen, and refusal its error.
+	refusal     error
+
 	root *os.Root
 	err  error // once set, further input is ignored
 	done bool  // the end frame has arrived
@@ -179,6 +186,11 @@ var errFrame = errors.New("it sent something that cannot be read")
 // begin starts the file or directory that f describes, or ends the transfer.
 func (r *receiver) begin(f *copy.Frame) (err error) {
 	if f.End {
+		if f.Unchanged {
+			if err := r.checkUnchanged(); err != nil {
+				return err
+			}
+		}
 		r.done = true
 		r.commitReady() // The note may name a file that has shrunk and is among them.
 		r.removeResumeNote("")
@@ -191,15 +203,11 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 	if err := blob.CheckPath(f.Path); err != nil || f.Size < 0 || f.Offset < 0 || f.Offset > f.Size || f.Mode > 0o777 || f.Type != blob.File && f.Type != blob.Dir {
 		return errFrame
 	}
-	if r.root == nil {
-		if err := os.MkdirAll(r.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
-			return err
-		}
-		root, err := os.OpenRoot(r.dir)
-		if err != nil {
-			return err
-		}
-		r.root = root
+	if err := r.admit(f); err != nil {
+		return err
+	}
+	if err := r.openRoot(); err != nil {
+		return err
 	}
 	name := r.name(f.Path)
 	if f.Type == blob.Dir {
@@ -209,6 +217,18 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 	r.frame, r.at, r.left, r.sum = f, f.Offset, f.Size-f.Offset, sha256.New()
 	r.skip(f.Path, r.retryWithRoom(func() error { return r.open(name) }))
 	return nil
+}
+
+// openRoot creates and opens the machine's directory, once.
+func (r *receiver) openRoot() (err error) {
+	if r.root != nil {
+		return nil
+	}
+	if err := os.MkdirAll(r.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
+		return err
+	}
+	r.root, err = os.OpenRoot(r.dir)
+	return err
 }
 
 // name returns the local path of p, relative to the machine's directory.
@@ -299,7 +319,7 @@ func (r *receiver) note() error {
 	r.removeResumeNote(r.frame.Path)
 	r.noted = true
 	text := copy.Resume{Size: r.frame.Size, Mtime: r.frame.Mtime, Path: r.frame.Path}.String()
-	return r.root.WriteFile(notePath(r.path), []byte(text), 0o600)
+	return r.root.WriteFile(notePath(r.path+r.variant), []byte(text), 0o600)
 }
 
 // removeResumeNote removes the note. It removes the noted part too, unless that belongs to the file
@@ -308,10 +328,10 @@ func (r *receiver) removeResumeNote(keep string) {
 	if r.root == nil {
 		return
 	}
-	if n, ok := readNote(r.root, r.path); ok && n.Path != keep {
+	if n, ok := readNote(r.root, r.path+r.variant); ok && n.Path != keep {
 		_ = removePart(r.root, partOf(r.name(n.Path))) // a file that arrived has no part
 	}
-	_ = r.root.Remove(notePath(r.path)) // small files leave no note
+	_ = r.root.Remove(notePath(r.path + r.variant)) // small files leave no note
 }
 
 func readNote(root *os.Root, asked string) (n copy.Resume, ok bool) {
@@ -323,13 +343,13 @@ func readNote(root *os.Root, asked string) (n copy.Resume, ok bool) {
 }
 
 // resumeOf returns the position from which a machine should resume.
-func resumeOf(dir, asked string) (text string, ok bool) {
+func resumeOf(dir, asked, variant string) (text string, ok bool) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return "", false
 	}
 	defer root.Close()
-	n, ok := readNote(root, asked)
+	n, ok := readNote(root, asked+variant)
 	if !ok {
 		return "", false
 	}

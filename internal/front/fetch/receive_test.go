@@ -94,7 +94,7 @@ func TestReceive(t *testing.T) {
 		t.Errorf("cut: %q", r.Problem())
 	}
 	r.close()
-	text, ok := resumeOf(filepath.Join(dir, "m1"), "/srv/www")
+	text, ok := resumeOf(filepath.Join(dir, "m1"), "/srv/www", "")
 	at, err := copy.ParseResume(text)
 	if !ok || err != nil || at.Path != "d/big" || at.Offset < 900_000 || at.Size != int64(len(big)) {
 		t.Fatalf("resume %q, %v, %v", text, ok, err)
@@ -108,7 +108,7 @@ func TestReceive(t *testing.T) {
 	if got := everything(t, dir); !slices.Equal(got, []string{"m1/srv/www/d/big", "m1/srv/www/none"}) {
 		t.Errorf("after it went on there are %q", got)
 	}
-	if _, ok := resumeOf(filepath.Join(dir, "m1"), "/srv/www"); ok {
+	if _, ok := resumeOf(filepath.Join(dir, "m1"), "/srv/www", ""); ok {
 		t.Error("it is to go on, and is whole")
 	}
 }

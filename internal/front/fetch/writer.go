@@ -25,6 +25,14 @@ type Writer struct {
 	bytes    int64 // received so far
 	files    int
 	waiting  int // So many descriptors are open for files that wait for their sync.
+
+	// Screen sees the path of each file and directory before it is written. Its error ends the fetch. It may be nil.
+	Screen func(name string) error
+
+	match     string
+	exclude   []string
+	selection copy.Selection
+	local     map[string]*localCopy // local has the results of ReadLocalCopies, by machine.
 }
 
 // NewWriter returns a writer that stores files under the path that they have on the machine.
@@ -35,9 +43,12 @@ func NewWriter(dir, path string) *Writer {
 // maxResume limits the resume positions in an order's arguments, in bytes.
 const maxResume = 256 << 10
 
+// maxResumeKeys is the limit of the field resume.
+const maxResumeKeys = 10_000
+
 // Arguments returns the arguments of copy.get, with a resume position for each interrupted machine.
 func (f *Writer) Arguments() ([]byte, error) {
-	var in copy.GetIn
+	in := copy.GetIn{Match: f.match, Exclude: f.exclude, Resume: make(map[string]string)}
 	in.Path, in.Escaped = blob.EscapeName(f.Path)
 	if err := os.MkdirAll(f.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
 		return nil, err
@@ -52,14 +63,22 @@ func (f *Writer) Arguments() ([]byte, error) {
 		if err != nil || name != e.Name() || !e.IsDir() {
 			continue
 		}
-		text, ok := resumeOf(filepath.Join(f.dir, name), f.As)
-		if length += len(name) + len(text) + 8; !ok || length > maxResume {
+		text, ok := resumeOf(filepath.Join(f.dir, name), f.As, f.describeSelection())
+		if !ok {
 			continue
 		}
-		if in.Resume == nil {
-			in.Resume = make(map[string]string)
+		if length += 2*len(name) + len(text) + haveText; length > maxResume {
+			break
 		}
 		in.Resume[name] = text
+		if f.local != nil { // Without this the machine would skip earlier files, even if they have changed.
+			in.Resume[copy.HaveKey(name)] = copy.Have{Large: 1, Run: 1}.String()
+		}
+	}
+	for name, c := range f.local {
+		if len(in.Resume) < maxResumeKeys {
+			in.Resume[copy.HaveKey(name)] = c.have
+		}
 	}
 	b, err := json.Marshal(in)
 	if err != nil {
@@ -69,16 +88,13 @@ func (f *Writer) Arguments() ([]byte, error) {
 }
 
 // Take writes a machine's output to disk. Errors are kept for the end, so the other machines go on.
+// Only that of Screen is returned.
 func (f *Writer) Take(o *client.Output) error {
 	if o.Stream != "stdout" {
 		return nil
 	}
 	f.bytes += int64(len(o.Data))
-	r := f.machines[o.Machine]
-	if r == nil {
-		r = newReceiver(f.dir, o.Machine, f.As)
-		f.machines[o.Machine] = r
-	}
+	r := f.receiverOf(o.Machine)
 	if o.Dropped > 0 {
 		r.fail(fmt.Errorf("%d bytes were lost on the way", o.Dropped))
 	}
@@ -91,17 +107,26 @@ func (f *Writer) Take(o *client.Output) error {
 		}
 		f.waiting = 0
 	}
-	return nil
+	return r.refusal
 }
 
 // Answered notes the machines that claim to have sent everything. If the connection to the overlord broke
 // early, nothing may have arrived from them, and that has to be reported.
 func (f *Writer) Answered(names []string) {
 	for _, name := range names {
-		if f.machines[name] == nil {
-			f.machines[name] = newReceiver(f.dir, name, f.As)
-		}
+		f.receiverOf(name)
 	}
+}
+
+// receiverOf creates a machine's receiver if necessary. Its result may arrive before its output.
+func (f *Writer) receiverOf(machine string) *receiver {
+	r := f.machines[machine]
+	if r == nil {
+		r = newReceiver(f.dir, machine, f.As)
+		r.selection, r.variant, r.local, r.screen = f.selection, f.describeSelection(), f.local[machine], f.Screen
+		f.machines[machine] = r
+	}
+	return r
 }
 
 // Close closes the open files, and removes partial ones that cannot be resumed.

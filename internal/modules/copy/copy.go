@@ -2,13 +2,15 @@
 //
 // put writes the files that a manifest lists (package blob). It fetches the manifest and each changed file
 // by digest from the overlord that delivered the call. Package download verifies them, and resumes an
-// interrupted transfer. The small files of a tree are fetched and synced in batches.
+// interrupted transfer. The small files of a tree are fetched and synced in batches. Package prune deletes what
+// the manifest lacks, if the order asks for that.
 //
 // get sends files as live output: see Frame.
 package copy
 
 import (
 	"dominion/internal/modules/nextstart"
+	"dominion/internal/modules/prune"
 	"dominion/module"
 )
 
@@ -37,6 +39,7 @@ type PutOut struct {
 	Diff        string   `json:"diff,omitempty" doc:"unified diff of text files up to 4 MiB; with dry_run or diff only"`
 	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
 	Failed      []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
+	prune.Report
 	nextstart.Notice
 }
 

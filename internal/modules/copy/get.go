@@ -25,17 +25,24 @@ import (
 // GetIn is the input of get.
 type GetIn struct {
 	Path    string            `json:"path" doc:"the file, or the directory" required:"true" pattern:"/.*" max:"4095"`
-	Resume  map[string]string `json:"resume,omitempty" doc:"where each machine resumes, by its name: OFFSET SIZE MTIME PATH of a partly fetched file; earlier files are skipped" max:"10000"`
+	Resume  map[string]string `json:"resume,omitempty" doc:"where each machine resumes, by its name: OFFSET SIZE MTIME PATH of a partly fetched file; earlier files are skipped. The key have/NAME has sums of the files that need not be sent" max:"10000"`
 	Escaped bool              `json:"escaped,omitempty" doc:"path is not UTF-8: %XX stands for each invalid byte and each percent sign"`
+
+	// Releases up to 0.3.0 refuse the following fields, and so send nothing.
+
+	Match   string   `json:"match,omitempty" doc:"send only the paths below the directory that match these wildcards, such as *.log; a file with exactly this name comes first" max:"4095"`
+	Exclude []string `json:"exclude,omitempty" doc:"patterns of paths to leave out, as for rsync --exclude" max:"1000"`
 }
 
 // GetOut is the output of get.
 type GetOut struct {
-	Files   int      `json:"files" doc:"number of files sent"`
+	Files   int      `json:"files" doc:"number of files that were sent or are unchanged"`
 	Bytes   int64    `json:"bytes" doc:"their bytes"`
 	LeftOut []string `json:"left_out,omitempty" doc:"the first links, devices and other special files, which are not sent"`
 	More    int      `json:"more_left_out,omitempty" doc:"how many others were left out"`
 	Failed  []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
+
+	Unchanged int `json:"unchanged,omitempty" doc:"how many of the files the receiver had already"`
 }
 
 // Frame is the header of each file or directory in the live output of get. It is sent as a varint with the
@@ -56,6 +63,8 @@ type Frame struct {
 	Gap bool `json:"gap,omitempty"`
 	// End is set in the last frame, which describes no file.
 	End bool `json:"end,omitempty"`
+	// Unchanged is set in the last frame if files were left out because of a Have.
+	Unchanged bool `json:"unchanged,omitempty"`
 }
 
 // MaxFrame is the size limit of a Frame's JSON, in bytes.
@@ -66,7 +75,8 @@ const (
 	maxDepth   = 200
 	maxInDir   = 200_000
 	maxLeftOut = 20
-	maxReads   = 3 // attempts to read a file that keeps changing
+	maxTried   = 1_000_000 // names that wildcards are tried on in vain
+	maxReads   = 3         // attempts to read a file that keeps changing
 )
 
 // Resume is the position from which get continues. GetIn holds it as text.
@@ -107,6 +117,12 @@ type getter struct {
 	out    GetOut
 	failed failures
 	buf    []byte
+
+	selection Selection
+	found     int // found counts the entries that the selection has, and tried those that it lacks.
+	tried     int
+	have      *Have // have is nil if the receiver has not said what it has.
+	unchanged map[entryID]bool
 }
 
 func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
@@ -114,41 +130,86 @@ func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
 		return GetOut{}, call.Errorf(call.Invalid, "files are sent as live output, and nobody is reading it; use dominion fetch")
 	}
 	g := &getter{ctx: ctx, to: bufio.NewWriterSize(env.Stdout, 32<<10), buf: make([]byte, 64<<10)}
-	if text, ok := in.Resume[env.Machine]; ok {
-		r, err := ParseResume(text)
-		if err != nil {
-			return GetOut{}, err
-		}
-		g.resume = &r
+	if err := g.readArguments(in, env.Machine); err != nil {
+		return GetOut{}, err
 	}
 	at, err := follow(in.Path, in.Escaped)
 	if err != nil {
 		return GetOut{}, err
 	}
 	defer at.Close()
+	name := "."
+	if literal, err := g.selection.findLiteral(at); err != nil {
+		return GetOut{}, err
+	} else if literal != nil {
+		defer literal.Close()
+		at, name = literal, in.Match
+	}
 	info, err := at.Lstat()
 	if err != nil {
 		return GetOut{}, err
 	}
-	if info.IsDir() {
-		err = g.tree(at, info)
-	} else {
-		err = g.file(at, ".")
-	}
+
+	err = g.top(at, name, info)
 	g.out.Failed = g.failed.named
 	if err != nil && endsCall(ctx, err) {
 		return g.out, err
 	}
-	return g.out, cmp.Or(g.frame(Frame{Path: ".", End: true}), g.to.Flush(), err, g.failed.err())
+	end := Frame{Path: ".", End: true, Unchanged: g.out.Unchanged > 0}
+	return g.out, cmp.Or(g.frame(end), g.to.Flush(), err, g.failed.err())
 }
 
-func (g *getter) tree(at *place.Place, info fs.FileInfo) error {
+func (g *getter) readArguments(in GetIn, machine string) (err error) {
+	from, _ := blob.UnescapeName(in.Path, in.Escaped) // follow reports the error.
+	if g.selection, err = NewSelection(from, in.Match, in.Exclude); err != nil {
+		return call.Errorf(call.Invalid, "%v", err)
+	}
+	if text, ok := in.Resume[machine]; ok {
+		r, err := ParseResume(text)
+		if err != nil {
+			return err
+		}
+		g.resume = &r
+	}
+	if h, err := ParseHave(in.Resume[HaveKey(machine)]); err == nil { // A later version is only a hint too.
+		g.have = &h
+	}
+	return nil
+}
+
+// top sends the file or directory that the order names. name is its path in frames.
+func (g *getter) top(at *place.Place, name string, info fs.FileInfo) error {
+	expands := name == "." && g.selection.glob != nil
+	if !expands && !g.selection.Admits(name, info.IsDir()) {
+		return nil
+	}
+	if g.have != nil {
+		g.unchanged = g.have.findUnchanged(g.ctx, g.selection, at, name)
+	}
+	if !expands && !info.IsDir() {
+		return g.file(at, name)
+	}
+
 	dir, err := at.Directory()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	return g.dir(dir, ".", info, 0)
+	if err := g.dir(dir, name, info, 0); err != nil || !expands {
+		return err
+	}
+	switch {
+	case g.tried > maxTried:
+		return call.Errorf(call.Failed, "the wildcards were tried on more than %d other files; narrow them", maxTried)
+	case g.found == 0 && g.failed.count == 0:
+		return call.Errorf(call.Failed, "nothing in %s matches %s", printable(at.Path()), g.selection.pattern)
+	}
+	return nil
+}
+
+// isUnchanged reports whether the receiver has an entry already.
+func (g *getter) isUnchanged(path string, info fs.FileInfo) bool {
+	return len(g.unchanged) > 0 && g.unchanged[g.have.identifyCopy(path, info)]
 }
 
 // dir sends a directory and its contents, in manifest order.
@@ -156,7 +217,7 @@ func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) err
 	if depth > maxDepth {
 		return call.Errorf(call.Failed, "%s: directories are nested more than %d deep", path, maxDepth)
 	}
-	if !g.beforeResume(path) || path == "." {
+	if g.selection.Admits(path, true) && !g.isUnchanged(path, info) && (!g.beforeResume(path) || path == ".") {
 		if err := g.frame(Frame{Path: path, Type: blob.Dir, Mode: unixMode(info.Mode()), Sticky: info.Mode()&fs.ModeSticky != 0, Mtime: info.ModTime().UnixNano()}); err != nil {
 			return err
 		}
@@ -166,6 +227,9 @@ func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) err
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	for _, name := range names {
+		if g.tried > maxTried {
+			break
+		}
 		sub := name
 		if path != "." {
 			sub = path + "/" + name
@@ -196,6 +260,8 @@ func (g *getter) one(dir *os.Root, name, path string, depth int) error {
 		return err
 	case strings.HasPrefix(name, place.DraftPrefix): // still being written
 		return nil
+	case !g.selects(path, info):
+		return nil
 	case info.IsDir():
 		sub, err := at.Directory()
 		if err != nil {
@@ -212,6 +278,21 @@ func (g *getter) one(dir *os.Root, name, path string, depth int) error {
 		g.out.More++
 	}
 	return nil
+}
+
+// selects reports whether an entry is sent, entered, or reported as left out.
+func (g *getter) selects(path string, info fs.FileInfo) bool {
+	isWanted, mayLead := g.selection.judge(path, info.IsDir())
+	if isWanted {
+		g.found++
+		return true
+	}
+	if g.selection.glob == nil {
+		return false
+	}
+	g.tried++
+	// A shell would follow a link on the way, except for **.
+	return mayLead && (info.IsDir() || info.Mode().Type() == fs.ModeSymlink && !g.selection.glob.IsRecursive())
 }
 
 // list returns the names in a directory, sorted.
@@ -232,9 +313,9 @@ func list(dir *os.Root) ([]string, error) {
 	return names, nil
 }
 
-// beforeResume reports whether a path sorts before the resume position.
+// beforeResume reports whether a path sorts before the resume position. A Have knows better which files are there.
 func (g *getter) beforeResume(path string) bool {
-	return g.resume != nil && blob.Compare(path, g.resume.Path) < 0
+	return g.resume != nil && g.have == nil && blob.Compare(path, g.resume.Path) < 0
 }
 
 // file sends a file, and sends it again if it was truncated or overwritten meanwhile.
@@ -263,6 +344,12 @@ func (g *getter) once(at *place.Place, path string) error {
 	content, err := blob.ContentOf(f, info)
 	if err != nil {
 		return err
+	}
+	if !content.Buffered && g.isUnchanged(path, info) {
+		g.out.Files++
+		g.out.Unchanged++
+		g.out.Bytes += content.Size()
+		return nil
 	}
 	fr := Frame{Path: path, Type: blob.File, Mode: unixMode(info.Mode()), Mtime: info.ModTime().UnixNano(), Size: content.Size(), Sparse: blob.Sparse(info)}
 	if r := g.resume; r != nil && r.Path == path && r.Size == fr.Size && r.Mtime == fr.Mtime && r.Offset <= fr.Size && !content.Buffered {

@@ -35,6 +35,8 @@ type putter struct {
 	source *download.Source
 	ahead  lookahead
 
+	deletion *deletion // deletion is nil unless the order deletes.
+
 	fromParent place.Inheritance // fromParent is what the directory above top passes on.
 
 	top      string // in.Path, with links resolved
@@ -62,7 +64,7 @@ type level struct {
 
 func put(ctx context.Context, env *module.Env, in callargs.PutIn) (PutOut, error) {
 	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10), owners: make(map[blob.Owner]access)}
-	err := p.put()
+	err := p.putAndDelete()
 	p.out.Failed = p.failed.named
 	return p.out, err
 }
@@ -84,6 +86,9 @@ func (p *putter) put() (err error) {
 	}
 	defer at.Close()
 	p.top = at.Path()
+	if err := p.prepareDeletion(at, m); err != nil {
+		return err
+	}
 	if p.fromParent, err = place.ReadInheritance(at.Dir); err != nil {
 		return fmt.Errorf("read the default ACL for %s: %w", p.top, err)
 	}
@@ -155,6 +160,9 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 		if at, err = place.In(dir.root, path.Base(e.Path)); err != nil {
 			return err
 		}
+	}
+	if p.isBlocked(at, e) {
+		return p.postpone(e)
 	}
 	switch e.Type {
 	case blob.Dir:

@@ -18,4 +18,9 @@ type PutIn struct {
 	Owner   string `json:"owner,omitempty" doc:"owner of files and directories, by name or number" max:"256"`
 	Group   string `json:"group,omitempty" doc:"their group, by name or number" max:"256"`
 	Escaped bool   `json:"escaped,omitempty" doc:"path is not UTF-8: %XX stands for each invalid byte and each percent sign"`
+
+	// Releases up to 0.3.0 refuse the following fields, and so change nothing.
+
+	Delete bool     `json:"delete,omitempty" doc:"after a complete copy, delete what the manifest lacks; this needs the right to file.remove too"`
+	Spare  []string `json:"spare,omitempty" doc:"patterns of paths that delete leaves alone, as for rsync --exclude" max:"1000"`
 }

@@ -217,6 +217,9 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 	if s.With, err = r.readArguments(n, m["with"], s.Call, own); err != nil {
 		return err
 	}
+	if err := r.checkDeletion(s, m["copy"]); err != nil {
+		return err
+	}
 	r.list.Steps = append(r.list.Steps, s)
 	return nil
 }

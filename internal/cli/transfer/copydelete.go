@@ -1,0 +1,92 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/cli"
+	"dominion/internal/front/ui"
+	"dominion/internal/modules/prune"
+	"dominion/internal/text/shellword"
+	"dominion/internal/work/mistake"
+)
+
+// confirmDeletion checks a copy with --delete before anything is sent, and names the directory that it prunes.
+func (c *copying) confirmDeletion(ctx context.Context) error {
+	if !c.in.Delete {
+		return nil
+	}
+	info, err := os.Stat(c.from)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return cli.Usagef("--delete needs a directory as the source, and %s is none", c.from)
+	}
+	if err := prune.CheckPath(c.to); err != nil {
+		return cli.Usagef("--delete: %s", call.DetailOf(err))
+	}
+	whole, err := filepath.Abs(c.from)
+	if err != nil {
+		return err
+	}
+	if !mistake.IsForced(ctx) {
+		if err := checkPatternStarts(c.exclude, whole, c.to); err != nil {
+			return err
+		}
+	}
+
+	name := filepath.Base(whole)
+	if c.Request.DryRun {
+		c.View.Tell("--delete would remove from %s what %s lacks", c.to, c.from)
+		return nil
+	}
+	c.View.Tell("--delete removes from %s what %s lacks", c.to, c.from)
+	if name == path.Base(c.to) || mistake.IsForced(ctx) {
+		return nil
+	}
+
+	below := shellword.Quote(path.Join(c.to, name))
+	question := fmt.Sprintf("The files go directly into %s, not into %s. Delete all others there?", c.to, below)
+	return c.View.App.AskYes(ctx, ui.EscapeLine(question), ui.EscapeLine(fmt.Sprintf(
+		"%s has another name than the source. Add --force if you mean it, or write the destination as %s", c.to, below)))
+}
+
+// checkPatternStarts refuses a pattern that begins with the path of the source or the destination. It would spare
+// nothing, because patterns apply to the paths below these directories.
+func checkPatternStarts(patterns []string, source, to string) error {
+	name := filepath.Base(source)
+	for _, pattern := range patterns {
+		for _, start := range []string{to, source, "/" + name, name} {
+			rest, found := strings.CutPrefix(pattern, start+"/")
+			first, _, _ := strings.Cut(strings.TrimPrefix(start, "/"), "/")
+			if _, err := os.Lstat(filepath.Join(source, first)); !found || rest == "" || err == nil {
+				continue
+			}
+			return cli.Usagef("--exclude-files %s would spare nothing, since patterns begin inside the directory; "+
+				"write %s, or add --force", shellword.Quote(pattern), shellword.Quote("/"+rest))
+		}
+	}
+	return nil
+}
+
+// spareUnsent keeps the machines from deleting what the source has, although it was not sent.
+func (c *copying) spareUnsent() (err error) {
+	if !c.in.Delete {
+		return nil
+	}
+	if c.unread > 0 {
+		c.View.Tell("nothing is deleted, because %s could not be read completely", c.from)
+		c.in.Delete = false
+		return nil
+	}
+	if c.in.Spare, err = c.sent.SparePatterns(); err != nil {
+		return cli.Usagef("--delete: %s; nothing was changed", call.DetailOf(err))
+	}
+	return nil
+}

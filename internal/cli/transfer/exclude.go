@@ -1,0 +1,104 @@
+package transfer
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+	"dominion/internal/cli/jobview"
+	"dominion/internal/text/filepattern"
+	"dominion/internal/text/shellword"
+	"dominion/internal/work/mistake"
+	"dominion/target"
+)
+
+const excludesNoFiles = "--exclude leaves out machines, not files"
+
+// registerExcludeFiles adds --exclude-files.
+func registerExcludeFiles(cmd *cobra.Command, to *[]string) {
+	const name = "exclude-files"
+	cmd.Flags().StringArrayVar(to, name, nil, "leave out the files that match `PATTERN`, as in rsync; may be repeated")
+	examples := cobra.FixedCompletions([]string{".git/", "node_modules/", "*.log"}, cobra.ShellCompDirectiveNoFileComp)
+	if err := cmd.RegisterFlagCompletionFunc(name, examples); err != nil {
+		panic(err) // The flag exists.
+	}
+}
+
+func checkExcludeFiles(patterns []string) error {
+	if _, err := filepattern.ParseExcludes(patterns); err != nil {
+		return cli.Usagef("--exclude-files: %v", err)
+	}
+	return nil
+}
+
+// findIdleExclusions returns the parts of --exclude that match no machine, and so may be meant as in rsync and tar.
+func findIdleExclusions(ctx context.Context, o *jobview.Ordering) ([]string, error) {
+	exclude := o.Request.Options.Exclude
+	if exclude == "" {
+		return nil, nil
+	}
+	if _, err := target.Parse(exclude); err != nil {
+		return nil, cli.Usagef("%s: %v; for files, write --exclude-files", excludesNoFiles, err)
+	}
+	conn := o.Sender.Conn
+	return mistake.CheckTarget(ctx, o.Request.Target, exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
+}
+
+// refuseExcludedFiles stops a copy whose --exclude was meant for files, before a file leaves this computer.
+func (c *copying) refuseExcludedFiles(ctx context.Context) error {
+	idle, err := findIdleExclusions(ctx, c.Ordering)
+	if err != nil || len(idle) == 0 {
+		return err
+	}
+	if c.in.Delete { // Only the machines may have such files. --force is no consent, since it also confirms the name.
+		return cli.Usagef("nothing was sent: %s, and no machine matches %s, so files of that name would be deleted. "+
+			"Write --exclude-files %[2]s, or leave it out", excludesNoFiles, shellword.Quote(idle[0]))
+	}
+	if mistake.IsForced(ctx) {
+		return nil
+	}
+	if file := findMatchingFile(c.from, idle); file != "" {
+		return cli.Usagef("nothing was sent: %s, so %s would be copied. Write --exclude-files; "+
+			"to copy everything, add --force", excludesNoFiles, file)
+	}
+	return nil
+}
+
+// screenExcludedFiles returns the function that stops a fetch at the first file for which its --exclude was meant.
+func screenExcludedFiles(idle []string) func(file string) error {
+	return func(file string) error {
+		if !matchesName(idle, file) {
+			return nil
+		}
+		return cli.Usagef("stopped: %s, so /%s would be fetched. Write --exclude-files; "+
+			"to fetch everything, add --force", excludesNoFiles, file)
+	}
+}
+
+// findMatchingFile returns the first file or directory below dir whose name matches one of some globs, or "".
+func findMatchingFile(dir string, globs []string) (found string) {
+	// The upload reports what cannot be read.
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(file string, _ fs.DirEntry, _ error) error {
+		if file = filepath.Join(dir, file); !matchesName(globs, file) {
+			return nil
+		}
+		found = file
+		return fs.SkipAll
+	})
+	return found
+}
+
+func matchesName(globs []string, file string) bool {
+	name := strings.ToLower(filepath.Base(file))
+	return slices.ContainsFunc(globs, func(glob string) bool {
+		matches, _ := path.Match(strings.ToLower(glob), name) // A malformed glob matches nothing.
+		return matches
+	})
+}

@@ -1,0 +1,147 @@
+// Package prune deletes from a directory what the manifest of a copy lacks.
+//
+// It works through open directories, so it follows no symbolic link, even one that is swapped in meanwhile. It leaves
+// alone what a pattern spares, mounts, the drafts of copies, Dominion's own files and the system's directories.
+package prune
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/sys/place"
+	"dominion/internal/text/filepattern"
+)
+
+// Report is a part of the answer of a copy. Its paths are relative to Pruned.
+type Report struct {
+	Pruned       string   `json:"pruned,omitempty" doc:"the directory in which delete works, with links resolved"`
+	Deleted      int      `json:"deleted,omitempty" doc:"number of files, directories and links that were deleted, or would be"`
+	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"their first paths below that directory; one with a final slash stands for a directory and all in it"`
+	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"how many other paths that list would have"`
+	Spared       []string `json:"spared,omitempty" doc:"the first 20 mounts and files of Dominion that were not deleted, with the reasons"`
+}
+
+// Tree is the destination of one copy.
+type Tree struct {
+	Report Report
+
+	children map[string]map[string]blob.Type // children has the names in each directory of the manifest.
+	spare    filepattern.Excludes
+	guard    guard
+	listed   int // listed counts the bytes of Report.DeletedPaths.
+}
+
+// NewTree checks that a copy may delete in its destination. It changes nothing.
+func NewTree(ctx context.Context, top *place.Place, m *blob.Manifest, spare []string) (*Tree, error) {
+	patterns, err := filepattern.ParseExcludes(spare)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "field spare: %v", err)
+	}
+	if m.Entries[0].Type != blob.Dir {
+		return nil, call.Errorf(call.Invalid, "delete needs a directory as the source")
+	}
+	if !slices.ContainsFunc(m.Entries, func(e blob.Entry) bool { return e.Type != blob.Dir }) {
+		return nil, call.Errorf(call.Invalid, "the source has no files, so delete would empty the destination")
+	}
+
+	info, err := top.Lstat()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	t := &Tree{children: make(map[string]map[string]blob.Type), spare: patterns, guard: newGuard(ctx)}
+	if err := t.guard.checkTop(top.Path(), info); err != nil {
+		return nil, err
+	}
+
+	for _, e := range m.Entries {
+		if e.Type == blob.Dir {
+			t.children[e.Path] = make(map[string]blob.Type)
+		}
+		if e.Path != "." {
+			t.children[path.Dir(e.Path)][path.Base(e.Path)] = e.Type
+		}
+	}
+	t.Report.Pruned = printable(top.Path())
+	return t, nil
+}
+
+// IsObstacle reports whether an existing file must be deleted before an entry of some type can take its name.
+func IsObstacle(existing fs.FileMode, entry blob.Type) bool {
+	switch entry {
+	case blob.Dir:
+		return !existing.IsDir()
+	case blob.Link:
+		return !existing.IsRegular() && existing.Type() != fs.ModeSymlink
+	}
+	return !existing.IsRegular()
+}
+
+// Preview adds to the report what DeleteObstacles and DeleteExtra would delete.
+func (t *Tree) Preview(ctx context.Context, top *place.Place) error {
+	if _, err := top.Lstat(); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return (&walk{Tree: t, obstacles: true, extra: true, isDry: true}).run(ctx, top)
+}
+
+// DeleteObstacles deletes the files for which IsObstacle is true. If one of them must stay, it deletes none.
+func (t *Tree) DeleteObstacles(ctx context.Context, top *place.Place) error {
+	unreported := *t
+	unreported.Report = Report{Pruned: t.Report.Pruned}
+	if err := (&walk{Tree: &unreported, obstacles: true, isDry: true}).run(ctx, top); err != nil {
+		return fmt.Errorf("%w; nothing was deleted", err)
+	}
+	return (&walk{Tree: t, obstacles: true}).run(ctx, top)
+}
+
+// DeleteExtra deletes the names that the manifest lacks. The copy must be complete.
+func (t *Tree) DeleteExtra(ctx context.Context, top *place.Place) error {
+	return (&walk{Tree: t, extra: true}).run(ctx, top)
+}
+
+// Limits of a report.
+const (
+	maxListed = 16 << 10 // maxListed counts the bytes of DeletedPaths.
+	maxSpared = 20
+)
+
+func (t *Tree) noteDeleted(name string) {
+	t.Report.Deleted++
+	if t.listed >= maxListed {
+		t.Report.MoreDeleted++
+		return
+	}
+	name = printable(name)
+	t.Report.DeletedPaths = append(t.Report.DeletedPaths, name)
+	t.listed += len(name)
+}
+
+func (t *Tree) noteSpared(name, why string) {
+	line := fmt.Sprintf("%.1000s: %s", printable(name), why)
+	if len(t.Report.Spared) < maxSpared && !slices.Contains(t.Report.Spared, line) {
+		t.Report.Spared = append(t.Report.Spared, line)
+	}
+}
+
+// mark is the length of the list of deleted paths at one time.
+type mark struct{ paths, more, bytes int }
+
+func (t *Tree) markList() mark {
+	return mark{len(t.Report.DeletedPaths), t.Report.MoreDeleted, t.listed}
+}
+
+// cutList drops the content of a deleted directory from the list, so that it cannot crowd out other paths.
+func (t *Tree) cutList(m mark) {
+	t.Report.DeletedPaths, t.Report.MoreDeleted, t.listed = t.Report.DeletedPaths[:m.paths], m.more, m.bytes
+}
+
+func printable(name string) string {
+	name, _ = blob.EscapeName(name)
+	return name
+}
