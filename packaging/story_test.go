@@ -187,10 +187,11 @@ func dailyWork() []page {
 		path:   "docs/files.md",
 		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
 		notes: map[string]note{
-			"--dry-run":      {says: "+hello"},
-			"fetch":          {after: "test -e logs/web1/var/log/nginx/error.log"},
-			"pipefail":       {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
-			"openssl passwd": {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
+			"motd' --dry-run": {says: "+hello"},
+			"nginx' logs":     {after: "test -e logs/web1/var/log/nginx/error.log"},
+			"--delete":        {before: "dominion run web1 -- touch /srv/site/old.html"},
+			"pipefail":        {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
+			"openssl passwd":  {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
 	}, {
 		path:   "docs/shell.md",
