@@ -69,8 +69,9 @@ func (a *app) copyCmd() *cobra.Command {
   dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
   # Copy a directory, and compare by content
   dominion copy site 'web[01-20]:/srv/www/site' --checksum
-  # Deploy a directory: see what would be deleted, and then do it
+  # See what a deployment would delete
   dominion copy site '@web:/srv/site' --delete --exclude-files /logs/ --dry-run
+  # Deploy a directory, and keep the machines' logs
   dominion copy site '@web:/srv/site' --delete --exclude-files /logs/
   # Include machines below sub-overlords
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,

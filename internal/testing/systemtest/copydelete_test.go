@@ -143,7 +143,9 @@ func TestFleetCopyDeleteSparesMountsAndOwnFiles(t *testing.T) {
 		"old/bind: something is mounted", "shared: something is mounted", "single: something is mounted",
 		"tmp: something is mounted", "state: Dominion's own", "minion.yaml: Dominion's own", "agent.log: Dominion's own")
 	s.shell("test -e data/kept; test -e srv/site/state/root.crt; ln -s srv/site/state link")
-	s.root.ends(3, "copy site m01:"+s.dir+"/link --delete --force").tells("has Dominion's own files")
+	refused := s.root.ends(3, "copy site m01:"+s.dir+"/link --delete --force --exclude-files *.log -o json")
+	refused.tells("has Dominion's own files")
+	s.root.run("job", "rerun", refused.readKey("job")).tells("--delete --exclude-files='*.log'")
 	s.shell("test ! -e srv/site/state/index")
 }
 

@@ -96,7 +96,8 @@ func FuzzPattern(f *testing.F) {
 				t.Fatalf("error %v does not wrap ErrPattern", err)
 			}
 		}
-		if list.Covers(path, true); g != nil {
+		list.Covers(path, true)
+		if g != nil {
 			g.Match(path)
 		}
 

@@ -25,6 +25,6 @@ func (r *fileReader) checkDeletion(s Step, source *yaml.Node) error {
 	if name := filepath.Base(from); name == "." || name == path.Base(put.Path) {
 		return nil
 	}
-	return mistakeAt(source, "copy", fmt.Errorf("this deletes all in %s that %s lacks; if you mean that, write %s/.",
-		put.Path, from, filepath.Clean(from)))
+	return mistakeAt(source, "copy", fmt.Errorf("this deletes all in %s that %s lacks; if you mean that, write %s",
+		put.Path, from, filepath.Clean(from)+"/."))
 }
