@@ -97,6 +97,7 @@ type Hello struct {
 	Checkpoints    [][]byte `protobuf:"bytes,7,rep,name=checkpoints,proto3" json:"checkpoints,omitempty"`                    // minion: the newest remembered checkpoint (signed note) of each log id
 	FactsDigest    []byte   `protobuf:"bytes,8,opt,name=facts_digest,json=factsDigest,proto3" json:"facts_digest,omitempty"` // minion: SHA-256 of its facts, JSON; empty: none
 	Offer          []byte   `protobuf:"bytes,13,opt,name=offer,proto3" json:"offer,omitempty"`                               // minion: SHA-256 of what it offers beside its agent's methods (session.offer), JSON; empty: nothing
+	Paced          bool     `protobuf:"varint,40,opt,name=paced,proto3" json:"paced,omitempty"`                              // both sides: it follows docs/protocol/flow.md
 	Cluster        bool     `protobuf:"varint,12,opt,name=cluster,proto3" json:"cluster,omitempty"`                          // minion: it holds a snapshot of cluster data, or the header of one
 	// The overlord's part.
 	Revocations       []byte          `protobuf:"bytes,9,opt,name=revocations,proto3" json:"revocations,omitempty"`                                       // the signed list, when the minion's number is older, or its digest differs
@@ -200,6 +201,13 @@ func (x *Hello) GetOffer() []byte {
 		return x.Offer
 	}
 	return nil
+}
+
+func (x *Hello) GetPaced() bool {
+	if x != nil {
+		return x.Paced
+	}
+	return false
 }
 
 func (x *Hello) GetCluster() bool {
@@ -399,6 +407,7 @@ type Call struct {
 	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; only the evidence signs it
 	Evidence      []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                            // an encoded Evidence, for a machine with a roster
 	Files         []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                  // an unsigned hint with the manifest and the small files of copy.put
+	Credit        uint32                 `protobuf:"varint,40,opt,name=credit,proto3" json:"credit,omitempty"`                               // bytes that the callee's streams for this call may send before any CREDIT
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -522,6 +531,13 @@ func (x *Call) GetFiles() []byte {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *Call) GetCredit() uint32 {
+	if x != nil {
+		return x.Credit
+	}
+	return 0
 }
 
 // Order is what an operator signs. It is encoded with ascending field numbers
@@ -1116,7 +1132,8 @@ func (x *Ack) GetJobs() [][]byte {
 type Open struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CallId        uint64                 `protobuf:"varint,1,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // "stdout", "stderr", "result"; of a delegation "order", "events", "output"
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`      // "stdout", "stderr", "result"; of a delegation "order", "events", "output"
+	Credit        uint32                 `protobuf:"varint,3,opt,name=credit,proto3" json:"credit,omitempty"` // the part of Call.credit that this stream begins with
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,6 +1182,119 @@ func (x *Open) GetName() string {
 	return ""
 }
 
+func (x *Open) GetCredit() uint32 {
+	if x != nil {
+		return x.Credit
+	}
+	return 0
+}
+
+// Mark asks when the stream data before it has arrived.
+type Mark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"` // bytes of DATA and PACKED that the session has sent
+	Window        uint32                 `protobuf:"varint,2,opt,name=window,proto3" json:"window,omitempty"` // the window that a stream needs to fill the link; 0: the usual one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mark) Reset() {
+	*x = Mark{}
+	mi := &file_fleetpb_fleet_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mark) ProtoMessage() {}
+
+func (x *Mark) ProtoReflect() protoreflect.Message {
+	mi := &file_fleetpb_fleet_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mark.ProtoReflect.Descriptor instead.
+func (*Mark) Descriptor() ([]byte, []int) {
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Mark) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Mark) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
+}
+
+// Arrival answers a Mark.
+type Arrival struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`                  // the Mark's
+	ClockUs       uint64                 `protobuf:"varint,2,opt,name=clock_us,json=clockUs,proto3" json:"clock_us,omitempty"` // the receiver's steady clock, from any origin
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Arrival) Reset() {
+	*x = Arrival{}
+	mi := &file_fleetpb_fleet_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Arrival) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Arrival) ProtoMessage() {}
+
+func (x *Arrival) ProtoReflect() protoreflect.Message {
+	mi := &file_fleetpb_fleet_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
+func (*Arrival) Descriptor() ([]byte, []int) {
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Arrival) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Arrival) GetClockUs() uint64 {
+	if x != nil {
+		return x.ClockUs
+	}
+	return 0
+}
+
 // Credit lets the opener of a stream send that many bytes more.
 type Credit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1175,7 +1305,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[11]
+	mi := &file_fleetpb_fleet_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1317,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[11]
+	mi := &file_fleetpb_fleet_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1330,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{11}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Credit) GetBytes() uint32 {
@@ -1220,7 +1350,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[12]
+	mi := &file_fleetpb_fleet_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1362,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[12]
+	mi := &file_fleetpb_fleet_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1375,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{12}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Close) GetReason() string {
@@ -1265,7 +1395,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[13]
+	mi := &file_fleetpb_fleet_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1407,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[13]
+	mi := &file_fleetpb_fleet_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1420,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{13}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Cancel) GetReason() string {
@@ -1310,7 +1440,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[14]
+	mi := &file_fleetpb_fleet_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1322,7 +1452,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[14]
+	mi := &file_fleetpb_fleet_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1335,7 +1465,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{14}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Ping) GetToken() uint64 {
@@ -1357,7 +1487,7 @@ type Goaway struct {
 
 func (x *Goaway) Reset() {
 	*x = Goaway{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[15]
+	mi := &file_fleetpb_fleet_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1499,7 @@ func (x *Goaway) String() string {
 func (*Goaway) ProtoMessage() {}
 
 func (x *Goaway) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[15]
+	mi := &file_fleetpb_fleet_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1512,7 @@ func (x *Goaway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Goaway.ProtoReflect.Descriptor instead.
 func (*Goaway) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{15}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Goaway) GetCode() uint32 {
@@ -1418,7 +1548,7 @@ type RevocationList struct {
 
 func (x *RevocationList) Reset() {
 	*x = RevocationList{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[16]
+	mi := &file_fleetpb_fleet_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1560,7 @@ func (x *RevocationList) String() string {
 func (*RevocationList) ProtoMessage() {}
 
 func (x *RevocationList) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[16]
+	mi := &file_fleetpb_fleet_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1573,7 @@ func (x *RevocationList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationList.ProtoReflect.Descriptor instead.
 func (*RevocationList) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{16}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RevocationList) GetNumber() uint64 {
@@ -1481,7 +1611,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[17]
+	mi := &file_fleetpb_fleet_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1623,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[17]
+	mi := &file_fleetpb_fleet_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1636,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{17}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Revoked) GetSerial() []byte {
@@ -1556,7 +1686,7 @@ type Signed struct {
 
 func (x *Signed) Reset() {
 	*x = Signed{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[18]
+	mi := &file_fleetpb_fleet_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1698,7 @@ func (x *Signed) String() string {
 func (*Signed) ProtoMessage() {}
 
 func (x *Signed) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[18]
+	mi := &file_fleetpb_fleet_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1711,7 @@ func (x *Signed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signed.ProtoReflect.Descriptor instead.
 func (*Signed) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{18}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Signed) GetBody() []byte {
@@ -1612,7 +1742,7 @@ type LogKey struct {
 
 func (x *LogKey) Reset() {
 	*x = LogKey{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[19]
+	mi := &file_fleetpb_fleet_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1754,7 @@ func (x *LogKey) String() string {
 func (*LogKey) ProtoMessage() {}
 
 func (x *LogKey) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[19]
+	mi := &file_fleetpb_fleet_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1767,7 @@ func (x *LogKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogKey.ProtoReflect.Descriptor instead.
 func (*LogKey) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{19}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LogKey) GetLogId() string {
@@ -1685,7 +1815,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[20]
+	mi := &file_fleetpb_fleet_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1827,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[20]
+	mi := &file_fleetpb_fleet_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1840,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{20}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Recovery) GetLogId() string {
@@ -1780,7 +1910,7 @@ type ClusterHeader struct {
 
 func (x *ClusterHeader) Reset() {
 	*x = ClusterHeader{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[21]
+	mi := &file_fleetpb_fleet_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1922,7 @@ func (x *ClusterHeader) String() string {
 func (*ClusterHeader) ProtoMessage() {}
 
 func (x *ClusterHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[21]
+	mi := &file_fleetpb_fleet_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1935,7 @@ func (x *ClusterHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHeader.ProtoReflect.Descriptor instead.
 func (*ClusterHeader) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{21}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClusterHeader) GetCluster() string {
@@ -1877,7 +2007,7 @@ type ClusterSigned struct {
 
 func (x *ClusterSigned) Reset() {
 	*x = ClusterSigned{}
-	mi := &file_fleetpb_fleet_proto_msgTypes[22]
+	mi := &file_fleetpb_fleet_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2019,7 @@ func (x *ClusterSigned) String() string {
 func (*ClusterSigned) ProtoMessage() {}
 
 func (x *ClusterSigned) ProtoReflect() protoreflect.Message {
-	mi := &file_fleetpb_fleet_proto_msgTypes[22]
+	mi := &file_fleetpb_fleet_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2032,7 @@ func (x *ClusterSigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSigned.ProtoReflect.Descriptor instead.
 func (*ClusterSigned) Descriptor() ([]byte, []int) {
-	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{22}
+	return file_fleetpb_fleet_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClusterSigned) GetHeader() []byte {
@@ -1930,7 +2060,7 @@ var File_fleetpb_fleet_proto protoreflect.FileDescriptor
 
 const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x13fleetpb/fleet.proto\x12\x11dominion.fleet.v1\"\xc8\x04\n" +
+	"\x13fleetpb/fleet.proto\x12\x11dominion.fleet.v1\"\xde\x04\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bfeatures\x18\x01 \x03(\tR\bfeatures\x12#\n" +
 	"\ragent_version\x18\x02 \x01(\tR\fagentVersion\x12\x17\n" +
@@ -1941,7 +2071,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x10journal_birth_ms\x18\x06 \x01(\x03R\x0ejournalBirthMs\x12 \n" +
 	"\vcheckpoints\x18\a \x03(\fR\vcheckpoints\x12!\n" +
 	"\ffacts_digest\x18\b \x01(\fR\vfactsDigest\x12\x14\n" +
-	"\x05offer\x18\r \x01(\fR\x05offer\x12\x18\n" +
+	"\x05offer\x18\r \x01(\fR\x05offer\x12\x14\n" +
+	"\x05paced\x18( \x01(\bR\x05paced\x12\x18\n" +
 	"\acluster\x18\f \x01(\bR\acluster\x12 \n" +
 	"\vrevocations\x18\t \x01(\fR\vrevocations\x125\n" +
 	"\blog_head\x18\n" +
@@ -1961,7 +2092,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xd7\x02\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xef\x02\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -1978,7 +2109,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	" \x01(\bR\x06stream\x12\x18\n" +
 	"\acomment\x18\v \x01(\fR\acomment\x12\x1a\n" +
 	"\bevidence\x18\f \x01(\fR\bevidence\x12\x14\n" +
-	"\x05files\x18- \x01(\fR\x05files\"\xfd\x01\n" +
+	"\x05files\x18- \x01(\fR\x05files\x12\x16\n" +
+	"\x06credit\x18( \x01(\rR\x06credit\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\fR\x03job\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1f\n" +
@@ -2043,10 +2175,17 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06STORED\x10\x03\x12\f\n" +
 	"\bFINISHED\x10\x04\x12\n" +
 	"\n" +
-	"\x06ENDING\x10\x05\"3\n" +
+	"\x06ENDING\x10\x05\"K\n" +
 	"\x04Open\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\x04R\x06callId\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x1e\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06credit\x18\x03 \x01(\rR\x06credit\"6\n" +
+	"\x04Mark\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x16\n" +
+	"\x06window\x18\x02 \x01(\rR\x06window\"<\n" +
+	"\aArrival\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x19\n" +
+	"\bclock_us\x18\x02 \x01(\x04R\aclockUs\"\x1e\n" +
 	"\x06Credit\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\rR\x05bytes\"\x1f\n" +
 	"\x05Close\x12\x16\n" +
@@ -2120,7 +2259,7 @@ func file_fleetpb_fleet_proto_rawDescGZIP() []byte {
 }
 
 var file_fleetpb_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_fleetpb_fleet_proto_goTypes = []any{
 	(Ack_State)(0),         // 0: dominion.fleet.v1.Ack.State
 	(*Hello)(nil),          // 1: dominion.fleet.v1.Hello
@@ -2134,18 +2273,20 @@ var file_fleetpb_fleet_proto_goTypes = []any{
 	(*Branch)(nil),         // 9: dominion.fleet.v1.Branch
 	(*Ack)(nil),            // 10: dominion.fleet.v1.Ack
 	(*Open)(nil),           // 11: dominion.fleet.v1.Open
-	(*Credit)(nil),         // 12: dominion.fleet.v1.Credit
-	(*Close)(nil),          // 13: dominion.fleet.v1.Close
-	(*Cancel)(nil),         // 14: dominion.fleet.v1.Cancel
-	(*Ping)(nil),           // 15: dominion.fleet.v1.Ping
-	(*Goaway)(nil),         // 16: dominion.fleet.v1.Goaway
-	(*RevocationList)(nil), // 17: dominion.fleet.v1.RevocationList
-	(*Revoked)(nil),        // 18: dominion.fleet.v1.Revoked
-	(*Signed)(nil),         // 19: dominion.fleet.v1.Signed
-	(*LogKey)(nil),         // 20: dominion.fleet.v1.LogKey
-	(*Recovery)(nil),       // 21: dominion.fleet.v1.Recovery
-	(*ClusterHeader)(nil),  // 22: dominion.fleet.v1.ClusterHeader
-	(*ClusterSigned)(nil),  // 23: dominion.fleet.v1.ClusterSigned
+	(*Mark)(nil),           // 12: dominion.fleet.v1.Mark
+	(*Arrival)(nil),        // 13: dominion.fleet.v1.Arrival
+	(*Credit)(nil),         // 14: dominion.fleet.v1.Credit
+	(*Close)(nil),          // 15: dominion.fleet.v1.Close
+	(*Cancel)(nil),         // 16: dominion.fleet.v1.Cancel
+	(*Ping)(nil),           // 17: dominion.fleet.v1.Ping
+	(*Goaway)(nil),         // 18: dominion.fleet.v1.Goaway
+	(*RevocationList)(nil), // 19: dominion.fleet.v1.RevocationList
+	(*Revoked)(nil),        // 20: dominion.fleet.v1.Revoked
+	(*Signed)(nil),         // 21: dominion.fleet.v1.Signed
+	(*LogKey)(nil),         // 22: dominion.fleet.v1.LogKey
+	(*Recovery)(nil),       // 23: dominion.fleet.v1.Recovery
+	(*ClusterHeader)(nil),  // 24: dominion.fleet.v1.ClusterHeader
+	(*ClusterSigned)(nil),  // 25: dominion.fleet.v1.ClusterSigned
 }
 var file_fleetpb_fleet_proto_depIdxs = []int32{
 	3,  // 0: dominion.fleet.v1.Hello.log_head:type_name -> dominion.fleet.v1.LogHead
@@ -2154,7 +2295,7 @@ var file_fleetpb_fleet_proto_depIdxs = []int32{
 	8,  // 3: dominion.fleet.v1.Delegate.refused:type_name -> dominion.fleet.v1.Refusal
 	9,  // 4: dominion.fleet.v1.Branch.below:type_name -> dominion.fleet.v1.Branch
 	0,  // 5: dominion.fleet.v1.Ack.state:type_name -> dominion.fleet.v1.Ack.State
-	18, // 6: dominion.fleet.v1.RevocationList.entries:type_name -> dominion.fleet.v1.Revoked
+	20, // 6: dominion.fleet.v1.RevocationList.entries:type_name -> dominion.fleet.v1.Revoked
 	7,  // [7:7] is the sub-list for method output_type
 	7,  // [7:7] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
@@ -2173,7 +2314,7 @@ func file_fleetpb_fleet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fleetpb_fleet_proto_rawDesc), len(file_fleetpb_fleet_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -102,3 +102,9 @@ func (o *outputs) drop(s *session.Session) {
 		}
 	}
 }
+
+// ExpectsStreams implements session.StreamWaiter.
+func (r *Running) ExpectsStreams() bool { return r.Run.Plan.Stream }
+
+// ExpectsStreams implements session.StreamWaiter. Results that take a while come as a stream.
+func (*hopCall) ExpectsStreams() bool { return true }

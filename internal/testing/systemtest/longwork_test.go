@@ -53,11 +53,12 @@ func (s *site) untilFile(name string) string {
 func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	t.Parallel()
 	s, _ := startMixedSite(t)
-	megabytes, pause := night.Or(12, 50), night.Or("0", "1.2")
+	// The flood must exceed all windows on its way, even if a busy host passes for a distant one and compresses it.
+	megabytes, pause := night.Or(24, 50), night.Or("0", "1.2")
 	const last = "\nthe last line\n"
 	flood := func(name string) string {
 		return "echo begun; " + s.untilFile("go") + fmt.Sprintf(
-			"for i in $(seq %d); do yes $(printf %%0999d $i) | head -c 1000000; sleep %s; done; ",
+			"for i in $(seq %d); do base64 -w 999 /dev/urandom | head -c 1000000; sleep %s; done; ",
 			megabytes, pause) + fmt.Sprintf("printf '%s'; touch %s/%s", last, s.dir, name)
 	}
 	hasEnded := func(name string) bool { _, err := os.Stat(filepath.Join(s.dir, name)); return err == nil }

@@ -129,5 +129,7 @@ func callNumber(c *fleetpb.Call, num protowire.Number, v uint64) {
 		c.LeafIndex = v
 	case 10:
 		c.Stream = protowire.DecodeBool(v)
+	case creditField:
+		c.Credit = uint32(v)
 	}
 }

@@ -27,6 +27,7 @@ func sampleCall() *fleetpb.Call {
 func FuzzDecodeCall(f *testing.F) {
 	whole := encode(sampleCall())
 	f.Add(whole)
+	f.Add(encode(&fleetpb.Call{Credit: MaxWindow}))
 	f.Add(append(bytes.Clone(whole), encode(&fleetpb.Call{Method: "a.b", Proof: [][]byte{nil}})...))
 	f.Add(protowire.AppendTag(nil, 1, protowire.VarintType))
 	f.Add([]byte{0x08, 1, 0x12, 0, 0x1b, 0x1c, 0x0a, 1, 0xff})

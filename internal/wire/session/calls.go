@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,8 +56,13 @@ func (s *Session) start(t Type, id uint64, w Waiter, parts ...[]byte) error {
 	if id == 0 {
 		return call.Errorf(call.Invalid, "call id 0 is reserved")
 	}
-	if err := s.wait(id, waiting{w, t == TypePing}); err != nil {
+	advance := s.reserveAdvance(w, parts)
+	if err := s.wait(id, waiting{Waiter: w, ping: t == TypePing, advance: int32(advance)}); err != nil {
+		s.pool.release(advance)
 		return err
+	}
+	if advance > 0 {
+		parts = append(slices.Clip(parts), encode(&fleetpb.Call{Credit: uint32(advance)}))
 	}
 	if err := s.write(t, id, parts...); errors.Is(err, errTooLarge) && s.Forget(id) {
 		return call.Errorf(call.Invalid, "%v", err)
@@ -87,9 +93,11 @@ func (s *Session) wait(id uint64, w waiting) error {
 // call was still pending.
 func (s *Session) Forget(id uint64) bool {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, ok := s.waiters[id]
+	w, ok := s.waiters[id]
 	delete(s.waiters, id)
+	s.mu.Unlock()
+
+	s.pool.release(int(w.advance))
 	return ok
 }
 

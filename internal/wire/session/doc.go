@@ -24,8 +24,12 @@
 //	PING     10  any     anything       64 B      both
 //	PONG     11  as PING as PING        64 B      the receiver of PING
 //	GOAWAY   12  0       Goaway         1 KiB     both
-//	         128 to 255  anything       64 KiB    nobody yet; read and dropped
+//	MARK     128 0       Mark           64 KiB    both, between stream data
+//	ARRIVAL  129 0       Arrival        64 KiB    the receiver of MARK
+//	RETURN   130 stream  Credit         64 KiB    the sender of OPEN
+//	PACKED   131 stream  a zstd frame   64 KiB    the sender of OPEN
+//	         132 to 255  anything       64 KiB    nobody yet; read and dropped
 //
-// docs/protocol/session.md adds the exchange, limits and versions; DESIGN.md
+// docs/protocol/session.md and flow.md add the exchange, limits and versions; DESIGN.md
 // beside this file says how the package implements them.
 package session

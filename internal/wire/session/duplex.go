@@ -57,7 +57,7 @@ func newDuplex(in, out *Stream, window int) *Duplex {
 func (st *Stream) setMaxWindow(n int) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.maxWindow = n
+	st.maxWindow, st.maxLongWindow = n, n
 }
 
 // Attach calls MethodAttach, and returns once the peer has accepted. ctx bounds only this wait. A refusal

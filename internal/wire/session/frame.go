@@ -31,6 +31,12 @@ const (
 	TypeGoaway Type = 12
 
 	FirstSkipped Type = 0x80
+
+	// These types are dropped too, unless the peer's HELLO has paced.
+	TypeMark    Type = 0x80
+	TypeArrival Type = 0x81
+	TypeReturn  Type = 0x82
+	TypePacked  Type = 0x83
 )
 
 // Limits of the wire format, in bytes. Source: docs/protocol/session.md.
@@ -56,6 +62,7 @@ var ErrProtocol = errors.New("session protocol error")
 var typeNames = [...]string{
 	TypeHello: "HELLO", TypeCall: "CALL", TypeResult: "RESULT", TypeAck: "ACK", TypeOpen: "OPEN", TypeData: "DATA",
 	TypeCredit: "CREDIT", TypeClose: "CLOSE", TypeCancel: "CANCEL", TypePing: "PING", TypePong: "PONG", TypeGoaway: "GOAWAY",
+	TypeMark: "MARK", TypeArrival: "ARRIVAL", TypeReturn: "RETURN", TypePacked: "PACKED",
 }
 
 // String returns the name in the protocol document.

@@ -54,6 +54,10 @@ func FuzzSession(f *testing.F) {
 	f.Add(frame(TypeGoaway, 0, encode(&fleetpb.Goaway{Code: 20, RetryAfterMs: 1 << 63})))
 	f.Add(frame(TypeCredit, 2, encode(&fleetpb.Credit{Bytes: 100})))
 	f.Add(frame(200, 2, []byte("future"))[:15])
+	f.Add(frame(TypeMark, 0, encode(&fleetpb.Mark{Offset: 1 << 63, Window: 1 << 31})))
+	f.Add(frame(TypeArrival, 0, encode(&fleetpb.Arrival{ClockUs: 1 << 63})))
+	f.Add(bytes.Join([][]byte{open, frame(TypePacked, 1, packZeros(1000)), frame(TypeReturn, 1, []byte{8, 1})}, nil))
+	f.Add(frame(TypeOpen, 1, encode(&fleetpb.Open{CallId: 9, Name: "stdout", Credit: MinWindow})))
 	ca := newAuthority(f)
 	o, m := ca.options(f, "overlord/main", pki.Minion), ca.options(f, "minion/web1", pki.Overlord)
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -85,7 +89,7 @@ func FuzzSession(f *testing.F) {
 		}
 		done := make(chan error, 1)
 		go func() { done <- s.Serve(t.Context()) }()
-		_, _ = mc.Write(append(frame(TypeHello, 0, nil), b...))
+		_, _ = mc.Write(append(pacedHello(), b...))
 		_ = mc.CloseWrite()
 		_, _ = io.Copy(io.Discard, mc)
 		_ = mc.Close()

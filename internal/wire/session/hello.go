@@ -103,7 +103,7 @@ func (s *Session) sayHello(peer *fleetpb.Hello) error {
 	}
 	b, err := proto.Marshal(mine)
 	if err == nil {
-		err = s.send(TypeHello, 0, b)
+		err = s.send(TypeHello, 0, b, encode(&fleetpb.Hello{Paced: true}))
 	}
 	if err != nil {
 		return fmt.Errorf("send HELLO: %w", err)

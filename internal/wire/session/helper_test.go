@@ -189,6 +189,12 @@ func pair(t testing.TB, overlord, minion *Options, reverse bool) *fleet {
 	} else {
 		mc, oc = connect(t, m, o)
 	}
+	return serveBoth(t, oc, mc, overlord, minion)
+}
+
+// serveBoth makes a session of the overlord's and the minion's end of a connection.
+func serveBoth(t testing.TB, oc, mc *tls.Conn, overlord, minion *Options) *fleet {
+	t.Helper()
 	overlord.Answer = true
 	f := &fleet{overErr: make(chan error, 1), minErr: make(chan error, 1)}
 	ready := make(chan struct{}, 2)

@@ -4,20 +4,27 @@ import (
 	"cmp"
 	"container/list"
 	"sync"
+
+	"dominion/internal/wire/compress"
 )
 
 // Windows of streams, in bytes.
 const (
-	MaxWindow   = 256 << 10 // largest window of one stream
-	MinWindow   = 32 << 10  // initial window of a stream
-	DefaultPool = 256 << 20 // all windows of a process
+	MaxWindow     = 256 << 10 // largest window of one stream, unless the sender asks for more
+	MaxLongWindow = 8 << 20   // largest window of one stream on a long link
+	MinWindow     = 32 << 10  // initial window of a stream
+	DefaultPool   = 256 << 20 // all windows of a process
 )
 
 // Pool bounds the memory of all streams of a process. An incoming stream holds a part of the pool, its
 // window, until it ends. A window starts at MinWindow and doubles with use, as long as a quarter of the
 // pool stays free for new streams. If the pool is empty, a stream queues without credit, so its sender
 // waits too. A queued stream holds nothing, so it blocks no other stream.
+//
+// Windows for long links and advances for calls come only from what is spare: the first half and the first quarter.
 type Pool struct {
+	compression *compress.Budget // compression is shared by the streams that the process sends.
+
 	mu    sync.Mutex
 	size  int
 	free  int
@@ -28,7 +35,7 @@ type Pool struct {
 func NewPool(size int) *Pool {
 	size = cmp.Or(size, DefaultPool)
 	size = max(size, MaxWindow)
-	return &Pool{size: size, free: size}
+	return &Pool{compression: compress.NewBudget(), size: size, free: size}
 }
 
 // Free returns the bytes that no stream holds, and the number of streams that wait.
@@ -62,14 +69,37 @@ func (p *Pool) grow(n int) bool {
 	return true
 }
 
-// end frees the held bytes of st, removes it from the queue, and grants windows to queued streams.
+// takeSpare takes up to n bytes, of those that are free beyond the given quarters of the pool. It takes at most a
+// quarter of them, so that later streams get some too. The result is zero or at least MinWindow.
+func (p *Pool) takeSpare(n, quartersKept int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n = min(n, (p.free-p.size/4*quartersKept)/4)
+	if n < MinWindow {
+		return 0
+	}
+	p.free -= n
+	return n
+}
+
+// end removes st from the queue, and frees the bytes that it held.
 func (p *Pool) end(st *Stream, held int) {
 	p.mu.Lock()
 	if st.turn != nil {
 		p.queue.Remove(st.turn)
 		st.turn = nil
 	}
-	p.free += held
+	p.mu.Unlock()
+	p.release(held)
+}
+
+// release frees n bytes, and grants windows to queued streams. The caller holds no lock.
+func (p *Pool) release(n int) {
+	if n == 0 {
+		return
+	}
+	p.mu.Lock()
+	p.free += n
 	var next []*Stream
 	for p.free >= MinWindow && p.queue.Len() > 0 {
 		st := p.queue.Remove(p.queue.Front()).(*Stream)

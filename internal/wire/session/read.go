@@ -104,7 +104,7 @@ func (s *Session) handle(h Header, body []byte, pooled *[bufSize]byte) (kept boo
 	case TypeHello:
 		return false, fmt.Errorf("%w: a second HELLO", ErrProtocol)
 	default:
-		s.stats.Skipped.Add(1)
+		return false, s.handlePaced(h, body)
 	}
 	return false, nil
 }
@@ -118,6 +118,9 @@ func (s *Session) onAnswer(h Header, body []byte) {
 		ok = false
 	}
 	s.mu.Unlock()
+	if ok {
+		s.pool.release(int(w.advance))
+	}
 	switch {
 	case !ok:
 		if h.ID != 0 { // 0 is the heartbeat's id
@@ -149,9 +152,9 @@ func (s *Session) onCall(id uint64, body []byte) error {
 		refusal = call.Busy
 	default:
 		if s.inbound == nil {
-			s.inbound = make(map[uint64]struct{})
+			s.inbound = make(map[uint64]int)
 		}
-		s.inbound[id] = struct{}{}
+		s.inbound[id] = s.acceptAdvance(c)
 	}
 	s.mu.Unlock()
 	switch refusal {

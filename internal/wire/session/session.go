@@ -124,6 +124,9 @@ type Session struct {
 	streamsIn  atomic.Int32 // incoming streams that have not returned their window
 	streamsOut atomic.Int32
 
+	wantedWindow atomic.Int32          // wantedWindow is the window of the peer's last MARK.
+	pacer        atomic.Pointer[pacer] // pacer is nil until this side sends stream data.
+
 	mu         sync.Mutex // guards the fields below
 	ready      bool       // HELLO was exchanged
 	leaving    bool       // either side sent GOAWAY: no new calls
@@ -131,7 +134,7 @@ type Session struct {
 	err        error      // why it ended or ends
 	gone       *Goaway    // the peer's GOAWAY
 	waiters    map[uint64]waiting
-	inbound    map[uint64]struct{} // unanswered calls of the peer
+	inbound    map[uint64]int // unanswered calls of the peer, with the advance that no stream has taken
 	streams    map[uint64]*Stream
 	attaching  map[uint64]chan<- *Stream // by the peer's call; see AcceptAttach
 	calls      uint64                    // ids used by Call
@@ -143,7 +146,8 @@ type Session struct {
 
 type waiting struct {
 	Waiter
-	ping bool
+	ping    bool
+	advance int32 // advance is the part of the pool that the call holds for streams to come.
 }
 
 // New makes a session of a connection whose handshake is complete and whose
@@ -359,6 +363,7 @@ func (s *Session) teardown(err error) error {
 		st.fail(lost)
 	}
 	for id, w := range waiters {
+		s.pool.release(int(w.advance))
 		w.Lost(s, id, lost)
 	}
 	if ready {

@@ -8,11 +8,13 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
+	"dominion/internal/wire/compress"
 )
 
 // dataChunk is the payload of a DATA frame. With the header it fills exactly one TLS record, so it takes
@@ -41,6 +43,8 @@ type Stream struct {
 	done   chan struct{} // closed at the end
 	turn   *list.Element // in the pool's queue; guarded by the pool's mutex
 
+	encoder compress.Encoder // encoder belongs to the goroutine that writes.
+
 	mu        sync.Mutex // guards the fields below
 	err       error      // why it ended; io.EOF if orderly
 	credit    int        // bytes that may still be sent or received
@@ -51,6 +55,11 @@ type Stream struct {
 	consumed  int // read and not yet granted again
 	chunks    []chunk
 	released  bool // the window went back to the pool
+
+	maxLongWindow int         // maxLongWindow replaces maxWindow as far as the sender asks for it.
+	wasDrained    bool        // wasDrained reports whether the reader has emptied the buffer since the last grant.
+	spent         int         // spent is what a sender has written since quiet was set.
+	quiet         *time.Timer // quiet runs while a sender has more credit than MaxWindow.
 }
 
 // chunk is a pooled frame buffer with bytes not yet read.
@@ -60,7 +69,10 @@ type chunk struct {
 }
 
 func newStream(s *Session, id, callID uint64, name string, sender bool) *Stream {
-	return &Stream{s: s, id: id, callID: callID, name: name, sender: sender, maxWindow: MaxWindow, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	return &Stream{
+		s: s, id: id, callID: callID, name: name, sender: sender, maxWindow: MaxWindow, maxLongWindow: MaxLongWindow,
+		wake: make(chan struct{}, 1), done: make(chan struct{}),
+	}
 }
 
 // ID returns the stream's id in the session. It is odd if the dialling side opened the stream.
@@ -75,7 +87,7 @@ func (st *Stream) Name() string { return st.name }
 // Session returns the session that carries the stream.
 func (st *Stream) Session() *Session { return st.s }
 
-// Open opens a stream to the peer for call callID. Write blocks until the peer grants credit. When ctx
+// Open opens a stream to the peer for call callID. Write blocks while the stream has no credit. When ctx
 // ends, the stream and a blocked Write end with its cause. The caller must Close the stream. Errors have
 // code NoSession, or Busy if too many streams are open.
 func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream, error) {
@@ -92,11 +104,13 @@ func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream
 		return nil, &call.Error{Code: call.Busy, Node: s.peer.Name, Detail: fmt.Sprintf("%d streams are open", s.limits.Streams)}
 	}
 	st := newStream(s, s.nextStream, callID, name, true)
+	st.credit = s.takeAdvance(callID, name)
+	open := &fleetpb.Open{CallId: callID, Name: truncate.Bytes(name, MaxName), Credit: uint32(st.credit)}
 	s.nextStream += 2
 	s.addStream(st)
 	s.streamsOut.Add(1)
 	// Send under the mutex, so that ids reach the peer in order.
-	err := s.send(TypeOpen, st.id, encode(&fleetpb.Open{CallId: callID, Name: truncate.Bytes(name, MaxName)}))
+	err := s.send(TypeOpen, st.id, encode(open))
 	s.mu.Unlock()
 	if err != nil {
 		s.fail(err)
@@ -105,6 +119,7 @@ func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream
 	stop := context.AfterFunc(ctx, func() { st.end(context.Cause(ctx), "cancelled") })
 	st.mu.Lock()
 	st.stop = stop
+	st.watchQuiet()
 	st.mu.Unlock()
 	return st, nil
 }
@@ -163,6 +178,11 @@ func (s *Session) onOpen(id uint64, body []byte) error {
 	full := s.streamsIn.Load() >= int32(s.limits.Streams)
 	st := newStream(s, id, m.CallId, m.Name, false)
 	if !full {
+		st.window = s.claimAdvance(m)
+		st.credit = st.window
+		full = st.window < int(m.Credit)
+	}
+	if !full {
 		s.addStream(st)
 		s.streamsIn.Add(1)
 	}
@@ -170,7 +190,8 @@ func (s *Session) onOpen(id uint64, body []byte) error {
 	s.mu.Unlock()
 	if full {
 		s.stats.Busy.Add(1)
-		_ = s.write(TypeClose, id, encode(&fleetpb.Close{Reason: fmt.Sprintf("busy: %d streams are open", s.limits.Streams)}))
+		reason := fmt.Sprintf("busy: %d streams are open, or no memory is free", s.limits.Streams)
+		_ = s.write(TypeClose, id, encode(&fleetpb.Close{Reason: reason}))
 		return nil
 	}
 	s.handOver(w, st)
@@ -192,8 +213,9 @@ func (st *Stream) Accept() {
 		return
 	}
 	st.accepted = true
+	hasAdvance := st.window > 0
 	st.mu.Unlock()
-	if st.s.pool.begin(st) {
+	if !hasAdvance && st.s.pool.begin(st) {
 		st.granted()
 	}
 }
@@ -226,10 +248,15 @@ func (s *Session) onCredit(id uint64, body []byte) error {
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if !st.sender || m.Bytes == 0 || m.Bytes > MaxDuplexWindow || st.credit+int(m.Bytes) > st.maxWindow {
+	most := st.maxWindow
+	if s.isPaced() {
+		most = st.maxLongWindow
+	}
+	if !st.sender || m.Bytes == 0 || m.Bytes > MaxDuplexWindow || st.credit+int(m.Bytes) > most {
 		return fmt.Errorf("%w: CREDIT of %d bytes for stream %d", ErrProtocol, m.Bytes, id)
 	}
 	st.credit += int(m.Bytes)
+	st.watchQuiet()
 	st.signal()
 	return nil
 }
@@ -284,13 +311,14 @@ func (st *Stream) Read(p []byte) (int, error) {
 	for len(p) > 0 {
 		st.mu.Lock()
 		n := st.take(p)
-		grant := st.creditToGrant(n)
+		grant, freed := st.creditToGrant(n)
 		err := st.err
 		held, over := st.takeWindowIfDrained()
 		st.mu.Unlock()
 		if over {
 			st.release(held)
 		}
+		st.s.pool.release(freed)
 		if grant > 0 {
 			st.grant(grant)
 		}
@@ -322,23 +350,6 @@ func (st *Stream) take(p []byte) int {
 	return n
 }
 
-// creditToGrant returns the credit to grant after n bytes were read. The caller holds st.mu.
-func (st *Stream) creditToGrant(n int) int {
-	st.consumed += n
-	if n == 0 || st.err != nil || st.consumed < st.window/2 {
-		return 0
-	}
-	grant := st.consumed
-	st.consumed = 0
-	// The reader waits for the sender: a larger window lets it send more at once.
-	if len(st.chunks) == 0 && 2*st.window <= st.maxWindow && st.s.pool.grow(st.window) {
-		grant += st.window
-		st.window *= 2
-	}
-	st.credit += grant
-	return grant
-}
-
 // takeWindowIfDrained reports, only once, that an incoming stream has ended and is drained, and returns the window that
 // it held. The caller holds st.mu.
 func (st *Stream) takeWindowIfDrained() (held int, over bool) {
@@ -367,11 +378,16 @@ func (st *Stream) write(p []byte, piece int) (int, error) {
 	}
 	written := 0
 	for written < len(p) {
-		n, err := st.spend(min(len(p)-written, piece))
+		size, send := piece, st.sendData
+		if st.shouldPack() {
+			size, send = MaxData, st.sendPacked
+		}
+
+		n, err := st.spend(min(len(p)-written, size))
 		if err != nil {
 			return written, err
 		}
-		if err := st.sendData(p[written : written+n]); err != nil {
+		if err := send(p[written : written+n]); err != nil {
 			return written, err
 		}
 		written += n
@@ -391,6 +407,7 @@ func (st *Stream) spend(n int) (int, error) {
 			defer st.mu.Unlock()
 			n = min(n, st.credit)
 			st.credit -= n
+			st.spent += n
 			return n, nil
 		}
 		st.mu.Unlock()
@@ -402,16 +419,44 @@ func (st *Stream) spend(n int) (int, error) {
 }
 
 func (st *Stream) sendData(p []byte) error {
-	tokens := st.s.wire.tokens()
-	select {
-	case <-tokens:
-		defer st.s.wire.giveRoom()
-		return st.s.writeData(st.id, p)
-	case <-st.done:
-		st.mu.Lock()
-		defer st.mu.Unlock()
-		return st.err
+	if err := st.awaitTurn(); err != nil {
+		return err
 	}
+	defer st.s.wire.giveRoom()
+	if !st.s.isPaced() {
+		return st.s.writeData(st.id, p)
+	}
+
+	for len(p) > 0 {
+		room, err := st.awaitRoom()
+		if err != nil {
+			return err
+		}
+		n := min(len(p), max(room, dataChunk))
+		if err := st.s.writeData(st.id, p[:n]); err != nil {
+			return err
+		}
+		st.s.noteSent(n, n)
+		p = p[n:]
+	}
+	return nil
+}
+
+// awaitTurn takes the wire's token for DATA, unless the stream ends first.
+func (st *Stream) awaitTurn() error {
+	select {
+	case <-st.s.wire.tokens():
+		return nil
+	case <-st.done:
+		return st.cause()
+	}
+}
+
+// cause returns why the stream has ended, or nil.
+func (st *Stream) cause() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.err
 }
 
 // Close ends the stream and never fails. If the sender closes, the peer reads the remaining data and then
@@ -455,6 +500,9 @@ func (st *Stream) finish(err error, discard bool) (first bool) {
 	if first = st.err == nil; first {
 		st.err = err
 		close(st.done)
+	}
+	if st.quiet != nil {
+		st.quiet.Stop()
 	}
 	if discard {
 		for _, c := range st.chunks {

@@ -342,9 +342,10 @@ func TestCloseWhileWaitingForThePool(t *testing.T) {
 	in[2].CloseWithReason("done")
 }
 
+// Between released peers, that is. Others may grow further.
 func TestWindowGrowsWithUse(t *testing.T) {
 	h, streams := accepting(1)
-	f := pair(t, &Options{Handler: h}, &Options{}, false)
+	f := pair(t, &Options{Handler: h, Ready: forgetPaced}, &Options{Ready: forgetPaced}, false)
 	out := must(f.minion.Open(t.Context(), 1, "stdout"))(t)
 	in := receive(t, streams, "stream")
 	go func() {
