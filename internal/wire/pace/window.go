@@ -25,7 +25,8 @@ const (
 )
 
 const (
-	targetQueue = 80 * time.Millisecond // is how long a byte may wait in front of the link
+	targetQueue = 50 * time.Millisecond // is how long a byte may wait in front of the link
+	emptyQueue  = 20 * time.Millisecond // is the wait below which the link may have room
 	nearRTT     = 5 * time.Millisecond  // is the round trip below which the CPU is the limit, and not the link
 	minIdle     = 20 * time.Millisecond
 )
@@ -144,7 +145,7 @@ func (w *Window) learn(now time.Duration, m mark, arrival time.Duration) {
 	queue := min(max(delay-w.baseDelay, 0), rtt)
 
 	w.adjustLimit(m, rtt, queue)
-	if m.inFirstFlight && m.inFlight >= firstFlight*3/4 && queue < targetQueue/2 {
+	if m.inFirstFlight && m.inFlight >= firstFlight*3/4 && queue < targetQueue {
 		// The spread of the first flight shows the link's rate.
 		carried := scale(int(m.offset-w.first.offset), w.baseRTT, max(arrival-w.firstArrival, time.Microsecond))
 		w.limit = max(w.limit, min(carried, w.largest))
@@ -167,7 +168,7 @@ func (w *Window) adjustLimit(m mark, rtt, queue time.Duration) {
 	switch {
 	case queue > targetQueue:
 		w.limit = min(w.limit, fitting)
-	case queue > targetQueue/4:
+	case queue > emptyQueue:
 		w.limit = max(w.limit, fitting)
 	default:
 		w.limit = max(w.limit, fitting, 2*m.inFlight)
