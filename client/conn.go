@@ -250,9 +250,12 @@ func openContext(oc *Context) (*Conn, error) {
 		h := newHosts(d, addresses, cfg)
 		tr.DialTLSContext, active = h.dial, func() string { return h.addrs[h.good.Load()] }
 	}
+	uploads := newUploads(func(ctx context.Context) (net.Conn, error) { return d.HTTP(ctx, active(), cfg, "http/1.1") })
 	alert := func(ctx context.Context) error { return readAlert(ctx, d, active(), cfg) }
 	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: addresses, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
+		c.transports.uploads = uploads
+		c.transports.distance.timeDials(tr)
 		c.shelveRosters(oc)
 		if oc.Overlord == oc.home {
 			c.transports.onAnnounced = func(announced string) { learnAddresses(oc.dir, oc.home, addresses, active(), announced) }
@@ -293,7 +296,10 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	opts := []connect.ClientOption{
 		connect.WithReadMaxBytes(maxMessage), connect.WithInterceptors(checker, mapper),
 		connect.WithHTTPGet(), connect.WithHTTPGetMaxURLSize(maxURL, true),
-		connect.WithAcceptCompression("gzip", nil, nil), // results are streamed, and mostly local
+		connect.WithAcceptCompression("gzip", nil, nil), // It is slower than most links.
+	}
+	if !c.Local() {
+		opts = append(opts, acceptCompressedAnswers())
 	}
 	c.Fleet = apipbconnect.NewFleetServiceClient(hc, base, opts...)
 	c.Admin = apipbconnect.NewAdminServiceClient(hc, base, opts...)

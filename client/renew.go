@@ -227,6 +227,9 @@ type transports struct {
 	announced   atomic.Value
 	roster      atomic.Pointer[string] // It is the last roster.Header, and nil before the first answer.
 
+	uploads  *uploads // uploads is nil on the socket.
+	distance distance
+
 	mu     sync.Mutex
 	newest *http.Transport
 	former []*http.Transport // these may still carry streams
@@ -245,7 +248,7 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 	t.mu.Lock()
 	newest := t.newest
 	t.mu.Unlock()
-	resp, err := newest.RoundTrip(r)
+	resp, err := t.send(newest, r)
 	if err == nil && resp.StatusCode == http.StatusOK && strings.HasPrefix(r.URL.Path, "/dominion.") {
 		t.roster.Store(new(resp.Header.Get(roster.Header)))
 	}
@@ -263,6 +266,7 @@ func (t *transports) renew() {
 	defer t.mu.Unlock()
 	t.former = append(t.former, t.newest)
 	t.newest = t.newest.Clone()
+	t.uploads.renew()
 	for _, old := range t.former {
 		old.CloseIdleConnections()
 	}
@@ -276,4 +280,5 @@ func (t *transports) CloseIdleConnections() {
 		old.CloseIdleConnections()
 	}
 	t.newest.CloseIdleConnections()
+	t.uploads.closeIdle()
 }

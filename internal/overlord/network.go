@@ -136,6 +136,7 @@ func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
 		connect.WithInterceptors(reading.Guard{Access: o.access}, connect.UnaryInterceptorFunc(o.recovery.WitnessRequests)),
+		serving.CompressAnswers(),
 	}
 	mux := http.NewServeMux()
 	mux.Handle(o.Registrar.Handler())
@@ -156,8 +157,9 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle("GET "+install.Path, o.hosts.Installer(d))
 	mux.Handle("GET "+install.Path+"/", o.hosts.Installer(d))
 	o.nodes.SetConnLimit(d)
+	handler := serving.WithArrivals(serving.WithStallLimit(o.routeByCaller(mux), serving.StallTimeout))
 	return &http.Server{
-		Handler: serving.WithStallLimit(o.routeByCaller(mux), serving.StallTimeout), ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
+		Handler: handler, ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
 		HTTP2:             serving.HTTP2(),
 		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: serving.MaxHeaderBytes, ErrorLog: serving.QuietLog(o.Log),
 	}

@@ -1,0 +1,229 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dominion/internal/wire/pace"
+)
+
+const (
+	// largeUpload is the size from which a connection of its own saves more round trips than its handshakes take.
+	largeUpload = 1 << 20
+	// The overlord has reportWait for each report of an arrival, and then storeWait for its answer.
+	reportWait = 45 * time.Second
+	storeWait  = 10 * time.Minute
+	// idleUpload is how long a connection waits for the next upload. It has no pings that would notice a break.
+	idleUpload = 10 * time.Second
+)
+
+// uploads sends large request bodies over HTTP/1.1 connections of their own, at the pace of the link. The small window
+// of HTTP/2 does not slow them, and orders, heartbeats and cancellations do not wait behind them.
+type uploads struct {
+	// isOffered tells whether the overlord reports arrivals. It is nil before the first answer.
+	isOffered atomic.Pointer[bool]
+
+	mu         sync.Mutex
+	transports []*http.Transport // The last of the transports dials with the newest certificate.
+}
+
+func newUploads(dial func(context.Context) (net.Conn, error)) *uploads {
+	tr := &http.Transport{DisableCompression: true, IdleConnTimeout: idleUpload}
+	tr.DialTLSContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		conn, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &watchedConn{Conn: conn}, nil
+	}
+	return &uploads{transports: []*http.Transport{tr}}
+}
+
+// renew makes later uploads use new connections. u may be nil.
+func (u *uploads) renew() {
+	if u == nil {
+		return
+	}
+	u.closeIdle()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.transports = append(u.transports, u.transports[0].Clone())
+}
+
+// closeIdle closes the connections that carry no upload. u may be nil.
+func (u *uploads) closeIdle() {
+	if u == nil {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, tr := range u.transports {
+		tr.CloseIdleConnections()
+	}
+}
+
+// send sends a request with a body. A small one, and any for a released overlord, goes over the shared transport.
+func (u *uploads) send(shared *http.Transport, r *http.Request) (*http.Response, error) {
+	if r.ContentLength > 0 && r.ContentLength < largeUpload {
+		return shared.RoundTrip(r)
+	}
+
+	head := new(bytes.Buffer)
+	size, err := head.ReadFrom(io.LimitReader(r.Body, largeUpload))
+	if err != nil {
+		_ = r.Body.Close()
+		return nil, err
+	}
+	whole := struct {
+		io.Reader
+		io.Closer
+	}{head, r.Body}
+	if size == largeUpload {
+		whole.Reader = io.MultiReader(head, r.Body)
+	}
+	r = r.Clone(r.Context())
+	r.Body = whole
+
+	if size < largeUpload || !u.findOffer(shared, r) {
+		return shared.RoundTrip(r)
+	}
+	return u.sendPaced(r)
+}
+
+// findOffer reports whether the overlord reports arrivals. It asks only if upload is the first request.
+func (u *uploads) findOffer(shared *http.Transport, upload *http.Request) bool {
+	if known := u.isOffered.Load(); known != nil {
+		return *known
+	}
+
+	where := *upload.URL
+	where.Path, where.RawPath, where.RawQuery = pathFiles, "", ""
+	question, err := http.NewRequestWithContext(upload.Context(), http.MethodHead, where.String(), nil)
+	if err != nil {
+		return false
+	}
+	resp, err := shared.RoundTrip(question)
+	if err != nil {
+		return false // The upload will fail in the same way.
+	}
+	defer resp.Body.Close()
+
+	isOffered := resp.Header.Get(pace.OfferHeader) == "1"
+	u.isOffered.Store(&isOffered)
+	return isOffered
+}
+
+// sendPaced may change r.
+func (u *uploads) sendPaced(r *http.Request) (*http.Response, error) {
+	u.mu.Lock()
+	tr := u.transports[len(u.transports)-1]
+	u.mu.Unlock()
+
+	ctx, cancel := context.WithCancelCause(r.Context())
+	sending, stopSending := context.WithCancel(ctx)
+	body := &pacedBody{ReadCloser: r.Body, sender: pace.NewBulkSender(), stopped: sending.Done()}
+	body.silence = time.AfterFunc(reportWait, func() { cancel(errors.New("it has been silent during an upload")) })
+	defer body.silence.Stop()
+
+	trace := &httptrace.ClientTrace{
+		Got1xxResponse: body.takeReport,
+		GotConn: func(info httptrace.GotConnInfo) {
+			// After a break, the transport waits for the body's Read before it returns the error.
+			if conn, ok := info.Conn.(*watchedConn); ok {
+				conn.onClose.Store(&stopSending)
+			}
+		},
+	}
+	r = r.WithContext(httptrace.WithClientTrace(ctx, trace))
+	r.Body, r.GetBody = body, nil
+	r.Header.Set(pace.OfferHeader, "1")
+
+	resp, err := tr.RoundTrip(r)
+	if err != nil {
+		stopSending()
+		cancel(err)
+		return nil, err
+	}
+	resp.Body = &answerBody{ReadCloser: resp.Body, cancel: cancel}
+	return resp, nil
+}
+
+// watchedConn tells the upload that uses it when the transport closes it.
+type watchedConn struct {
+	net.Conn
+	onClose atomic.Pointer[context.CancelFunc]
+}
+
+// Close implements net.Conn.
+func (c *watchedConn) Close() error {
+	if onClose := c.onClose.Load(); onClose != nil {
+		(*onClose)()
+	}
+	return c.Conn.Close()
+}
+
+// pacedBody yields its bytes as fast as the overlord reports their arrival.
+type pacedBody struct {
+	io.ReadCloser
+	sender  *pace.Sender
+	stopped <-chan struct{}
+	silence *time.Timer
+	isSent  atomic.Bool
+
+	unmarked int // unmarked is the bytes since the last multiple of pace.ReportEvery.
+}
+
+// Read implements io.Reader.
+func (b *pacedBody) Read(p []byte) (int, error) {
+	if b.unmarked == 0 && b.sender.AwaitRoom(b.stopped) == 0 {
+		return 0, errors.New("the connection has ended during an upload")
+	}
+
+	n, err := b.ReadCloser.Read(p[:min(len(p), pace.ReportEvery-b.unmarked)])
+	b.unmarked += n
+	if b.unmarked == pace.ReportEvery { // Marks may only stand where the overlord reports.
+		b.sender.Send(b.unmarked)
+		b.unmarked = 0
+	}
+	if err != nil {
+		b.isSent.Store(true)
+		b.silence.Reset(storeWait)
+	}
+	return n, err
+}
+
+func (b *pacedBody) takeReport(_ int, header textproto.MIMEHeader) error {
+	offset, arrival, err := pace.ParseArrival(header.Get(pace.ArrivalHeader))
+	if err != nil {
+		return err
+	}
+	if !b.sender.Confirm(offset, arrival) {
+		return fmt.Errorf("%w: %d bytes were not sent", pace.ErrMalformed, offset)
+	}
+	if !b.isSent.Load() {
+		b.silence.Reset(reportWait)
+	}
+	return nil
+}
+
+// answerBody releases the context of its request.
+type answerBody struct {
+	io.ReadCloser
+	cancel context.CancelCauseFunc
+}
+
+// Close implements io.Closer.
+func (b *answerBody) Close() error {
+	defer b.cancel(nil)
+	return b.ReadCloser.Close()
+}
