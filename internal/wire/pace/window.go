@@ -166,7 +166,7 @@ func (w *Window) learn(now time.Duration, m mark, arrival time.Duration) {
 func (w *Window) adjustLimit(m mark, rtt, queue time.Duration) {
 	fitting := scale(m.inFlight, rtt-queue+targetQueue, rtt)
 	switch {
-	case queue > targetQueue:
+	case queue > targetQueue && w.queuedFor > w.baseRTT/2: // A burst or a busy moment makes a queue that passes.
 		w.limit = min(w.limit, fitting)
 	case queue > emptyQueue:
 		w.limit = max(w.limit, fitting)

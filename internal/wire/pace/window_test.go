@@ -79,6 +79,14 @@ func TestLinkIsFilledButNotItsQueue(t *testing.T) {
 	(&model{there: 75 * ms, back: 75 * ms, megabits: 1}).wantFullAndShort(t, time.Second)
 }
 
+// On a very long link the end of each burst queues, although the link is idle between the bursts.
+func TestBurstsDoNotStopTheGrowth(t *testing.T) {
+	m := &model{Window: Window{isBulk: true}, there: 500 * ms, back: 500 * ms, megabits: 50}
+	if took, _ := m.transfer(t, 100); took > 25*time.Second {
+		t.Errorf("100 MB took %s; want at most 25 s, of which the link needs 16", took)
+	}
+}
+
 func TestNextTransferUsesWhatWasLearnt(t *testing.T) {
 	m := &model{Window: Window{isBulk: true}, there: 25 * ms, back: 25 * ms, megabits: 10_000}
 	first, _ := m.transfer(t, 16)
