@@ -134,7 +134,7 @@ func TestFleetLargeCopyResumes(t *testing.T) {
 			}
 			got, least := line.received.Load(), tt.passes*size
 			t.Logf("the agent has received %d bytes for a file of %d", got, size)
-			most := least + size/100 + 2<<20 // These are for TLS, and for the bytes that were on their way.
+			most := least + size/100 + 10<<20 // These are for TLS, and for a window of up to 8 MiB that was on its way.
 			if got < least || got > most {
 				t.Errorf("want %d to %d bytes", least, most)
 			}
