@@ -95,6 +95,9 @@ type Conn struct {
 	RosterPreview apipbconnect.RosterPreviewServiceClient
 	Cleanup       apipbconnect.CleanupServiceClient
 
+	// Groups needs an overlord of level 4.
+	Groups apipbconnect.GroupServiceClient
+
 	where   string
 	state   string     // set if connected through the socket in this directory
 	context *Context   // set if connected with an operator's context
@@ -313,6 +316,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Backups = apipbconnect.NewBackupServiceClient(hc, base, opts...)
 	c.watchers = apipbconnect.NewWatcherServiceClient(hc, base, opts...)
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
+	c.Groups = apipbconnect.NewGroupServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.ScheduleControl = apipbconnect.NewScheduleControlServiceClient(hc, base, opts...)

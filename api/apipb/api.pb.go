@@ -122,7 +122,7 @@ func (x SetGroupRequest_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetGroupRequest_Mode.Descriptor instead.
 func (SetGroupRequest_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{44, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{49, 0}
 }
 
 type EnrolRequest struct {
@@ -372,7 +372,8 @@ func (x *EnrolResponse) GetRootHost() string {
 
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Brief         bool                   `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"` // only level, delegate_views, sub_overlords and strict_orders are wanted; they need no store
+	Brief         bool                   `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"`   // only level, delegate_views, sub_overlords and strict_orders are wanted; they need no store
+	Census        *CensusRequest         `protobuf:"bytes,60,opt,name=census,proto3" json:"census,omitempty"` // count the machines too; also with brief
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +415,13 @@ func (x *StatusRequest) GetBrief() bool {
 	return false
 }
 
+func (x *StatusRequest) GetCensus() *CensusRequest {
+	if x != nil {
+		return x.Census
+	}
+	return nil
+}
+
 type StatusResponse struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -450,8 +458,11 @@ type StatusResponse struct {
 	SubOverlords     uint64                 `protobuf:"varint,61,opt,name=sub_overlords,json=subOverlords,proto3" json:"sub_overlords,omitempty"`    // directly below it
 	StrictOrders     bool                   `protobuf:"varint,62,opt,name=strict_orders,json=strictOrders,proto3" json:"strict_orders,omitempty"`    // clients refuse a change with a likely mistake, unless it is forced
 	Hosts            []string               `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"`                                       // HOST:PORT of each host of this overlord, if it knows of several
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The answer to StatusRequest.census. It is absent below level 4, for a caller who may not list machines, and after
+	// an error. The lists of FleetService and TreeService then give the machines or the reason.
+	Census        *Census `protobuf:"bytes,63,opt,name=census,proto3" json:"census,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -722,6 +733,403 @@ func (x *StatusResponse) GetHosts() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetCensus() *Census {
+	if x != nil {
+		return x.Census
+	}
+	return nil
+}
+
+type CensusRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Delegate      *bool                  `protobuf:"varint,1,opt,name=delegate,proto3,oneof" json:"delegate,omitempty"` // count the machines at every level; absent: as delegate_views says
+	Groups        bool                   `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"`           // with groups and the keys of labels
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CensusRequest) Reset() {
+	*x = CensusRequest{}
+	mi := &file_apipb_api_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CensusRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CensusRequest) ProtoMessage() {}
+
+func (x *CensusRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CensusRequest.ProtoReflect.Descriptor instead.
+func (*CensusRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CensusRequest) GetDelegate() bool {
+	if x != nil && x.Delegate != nil {
+		return *x.Delegate
+	}
+	return false
+}
+
+func (x *CensusRequest) GetGroups() bool {
+	if x != nil {
+		return x.Groups
+	}
+	return false
+}
+
+// Census is a list of machines without their details. Its size depends on how much they differ.
+type Census struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Delegate      bool                   `protobuf:"varint,1,opt,name=delegate,proto3" json:"delegate,omitempty"` // it has the machines at every level
+	Classes       []*MachineClass        `protobuf:"bytes,2,rep,name=classes,proto3" json:"classes,omitempty"`
+	Summary       *TreeSummary           `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`                      // with delegate as in TreeService.Minions, or else as from TreeService.Summary
+	LabelKeys     []string               `protobuf:"bytes,4,rep,name=label_keys,json=labelKeys,proto3" json:"label_keys,omitempty"` // sorted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Census) Reset() {
+	*x = Census{}
+	mi := &file_apipb_api_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Census) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Census) ProtoMessage() {}
+
+func (x *Census) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Census.ProtoReflect.Descriptor instead.
+func (*Census) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Census) GetDelegate() bool {
+	if x != nil {
+		return x.Delegate
+	}
+	return false
+}
+
+func (x *Census) GetClasses() []*MachineClass {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+func (x *Census) GetSummary() *TreeSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+func (x *Census) GetLabelKeys() []string {
+	if x != nil {
+		return x.LabelKeys
+	}
+	return nil
+}
+
+// MachineClass has the machines that agree in all its fields. These mean the same as in TreeMinion and Minion.
+type MachineClass struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // folded
+	Via           string                 `protobuf:"bytes,2,opt,name=via,proto3" json:"via,omitempty"`
+	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	Unreachable   bool                   `protobuf:"varint,4,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Overlord      bool                   `protobuf:"varint,5,opt,name=overlord,proto3" json:"overlord,omitempty"`
+	Cloned        bool                   `protobuf:"varint,6,opt,name=cloned,proto3" json:"cloned,omitempty"`
+	Refusing      bool                   `protobuf:"varint,7,opt,name=refusing,proto3" json:"refusing,omitempty"`
+	InMaintenance bool                   `protobuf:"varint,8,opt,name=in_maintenance,json=inMaintenance,proto3" json:"in_maintenance,omitempty"`
+	AgentVersion  string                 `protobuf:"bytes,9,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
+	Groups        []string               `protobuf:"bytes,10,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MachineClass) Reset() {
+	*x = MachineClass{}
+	mi := &file_apipb_api_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MachineClass) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MachineClass) ProtoMessage() {}
+
+func (x *MachineClass) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MachineClass.ProtoReflect.Descriptor instead.
+func (*MachineClass) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MachineClass) GetNames() string {
+	if x != nil {
+		return x.Names
+	}
+	return ""
+}
+
+func (x *MachineClass) GetVia() string {
+	if x != nil {
+		return x.Via
+	}
+	return ""
+}
+
+func (x *MachineClass) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
+}
+
+func (x *MachineClass) GetUnreachable() bool {
+	if x != nil {
+		return x.Unreachable
+	}
+	return false
+}
+
+func (x *MachineClass) GetOverlord() bool {
+	if x != nil {
+		return x.Overlord
+	}
+	return false
+}
+
+func (x *MachineClass) GetCloned() bool {
+	if x != nil {
+		return x.Cloned
+	}
+	return false
+}
+
+func (x *MachineClass) GetRefusing() bool {
+	if x != nil {
+		return x.Refusing
+	}
+	return false
+}
+
+func (x *MachineClass) GetInMaintenance() bool {
+	if x != nil {
+		return x.InMaintenance
+	}
+	return false
+}
+
+func (x *MachineClass) GetAgentVersion() string {
+	if x != nil {
+		return x.AgentVersion
+	}
+	return ""
+}
+
+func (x *MachineClass) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type TreeSummary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Below         uint64                 `protobuf:"varint,1,opt,name=below,proto3" json:"below,omitempty"`        // machines that only sub-overlords have
+	Overlords     []*TreeOverlord        `protobuf:"bytes,2,rep,name=overlords,proto3" json:"overlords,omitempty"` // the sub-overlords, parents first
+	Notices       []*Notice              `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"`     // about the map; they replace those of that subject in StatusResponse
+	Missing       string                 `protobuf:"bytes,4,opt,name=missing,proto3" json:"missing,omitempty"`     // folded; machines to which the map has no route
+	Conflicts     string                 `protobuf:"bytes,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // folded; names that machines with different keys share
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeSummary) Reset() {
+	*x = TreeSummary{}
+	mi := &file_apipb_api_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeSummary) ProtoMessage() {}
+
+func (x *TreeSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeSummary.ProtoReflect.Descriptor instead.
+func (*TreeSummary) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TreeSummary) GetBelow() uint64 {
+	if x != nil {
+		return x.Below
+	}
+	return 0
+}
+
+func (x *TreeSummary) GetOverlords() []*TreeOverlord {
+	if x != nil {
+		return x.Overlords
+	}
+	return nil
+}
+
+func (x *TreeSummary) GetNotices() []*Notice {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
+func (x *TreeSummary) GetMissing() string {
+	if x != nil {
+		return x.Missing
+	}
+	return ""
+}
+
+func (x *TreeSummary) GetConflicts() string {
+	if x != nil {
+		return x.Conflicts
+	}
+	return ""
+}
+
+type TreeOverlord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`          // such as dc1/rack1
+	Machines      uint64                 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"` // directly below it; with a problem, those of the map
+	Connected     uint64                 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why its machines are unreachable; empty: it answered
+	Brief         bool                   `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`    // it gave only names and states: it or one above is older, or was restored
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeOverlord) Reset() {
+	*x = TreeOverlord{}
+	mi := &file_apipb_api_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeOverlord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeOverlord) ProtoMessage() {}
+
+func (x *TreeOverlord) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeOverlord.ProtoReflect.Descriptor instead.
+func (*TreeOverlord) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TreeOverlord) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *TreeOverlord) GetMachines() uint64 {
+	if x != nil {
+		return x.Machines
+	}
+	return 0
+}
+
+func (x *TreeOverlord) GetConnected() uint64 {
+	if x != nil {
+		return x.Connected
+	}
+	return 0
+}
+
+func (x *TreeOverlord) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *TreeOverlord) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
+}
+
 // Notice says whether something that an administrator sets up is in force.
 type Notice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -734,7 +1142,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_apipb_api_proto_msgTypes[5]
+	mi := &file_apipb_api_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +1154,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[5]
+	mi := &file_apipb_api_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +1167,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{5}
+	return file_apipb_api_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Notice) GetSubject() string {
@@ -799,7 +1207,7 @@ type CertificateEnd struct {
 
 func (x *CertificateEnd) Reset() {
 	*x = CertificateEnd{}
-	mi := &file_apipb_api_proto_msgTypes[6]
+	mi := &file_apipb_api_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +1219,7 @@ func (x *CertificateEnd) String() string {
 func (*CertificateEnd) ProtoMessage() {}
 
 func (x *CertificateEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[6]
+	mi := &file_apipb_api_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +1232,7 @@ func (x *CertificateEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateEnd.ProtoReflect.Descriptor instead.
 func (*CertificateEnd) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{6}
+	return file_apipb_api_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CertificateEnd) GetKind() string {
@@ -889,7 +1297,7 @@ type Parent struct {
 
 func (x *Parent) Reset() {
 	*x = Parent{}
-	mi := &file_apipb_api_proto_msgTypes[7]
+	mi := &file_apipb_api_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -901,7 +1309,7 @@ func (x *Parent) String() string {
 func (*Parent) ProtoMessage() {}
 
 func (x *Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[7]
+	mi := &file_apipb_api_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -914,7 +1322,7 @@ func (x *Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parent.ProtoReflect.Descriptor instead.
 func (*Parent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{7}
+	return file_apipb_api_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Parent) GetName() string {
@@ -962,7 +1370,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_apipb_api_proto_msgTypes[8]
+	mi := &file_apipb_api_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1382,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[8]
+	mi := &file_apipb_api_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1395,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{8}
+	return file_apipb_api_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ResolveRequest) GetTarget() string {
@@ -1078,7 +1486,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_apipb_api_proto_msgTypes[9]
+	mi := &file_apipb_api_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1498,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[9]
+	mi := &file_apipb_api_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1511,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{9}
+	return file_apipb_api_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResolveResponse) GetNames() string {
@@ -1239,7 +1647,7 @@ type Maintenance struct {
 
 func (x *Maintenance) Reset() {
 	*x = Maintenance{}
-	mi := &file_apipb_api_proto_msgTypes[10]
+	mi := &file_apipb_api_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1659,7 @@ func (x *Maintenance) String() string {
 func (*Maintenance) ProtoMessage() {}
 
 func (x *Maintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[10]
+	mi := &file_apipb_api_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1672,7 @@ func (x *Maintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Maintenance.ProtoReflect.Descriptor instead.
 func (*Maintenance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{10}
+	return file_apipb_api_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Maintenance) GetMachines() string {
@@ -1317,7 +1725,7 @@ type MinionsRequest struct {
 
 func (x *MinionsRequest) Reset() {
 	*x = MinionsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[11]
+	mi := &file_apipb_api_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1737,7 @@ func (x *MinionsRequest) String() string {
 func (*MinionsRequest) ProtoMessage() {}
 
 func (x *MinionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[11]
+	mi := &file_apipb_api_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1750,7 @@ func (x *MinionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinionsRequest.ProtoReflect.Descriptor instead.
 func (*MinionsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{11}
+	return file_apipb_api_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MinionsRequest) GetTarget() string {
@@ -1405,7 +1813,7 @@ type MinionsResponse struct {
 
 func (x *MinionsResponse) Reset() {
 	*x = MinionsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[12]
+	mi := &file_apipb_api_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1825,7 @@ func (x *MinionsResponse) String() string {
 func (*MinionsResponse) ProtoMessage() {}
 
 func (x *MinionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[12]
+	mi := &file_apipb_api_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1838,7 @@ func (x *MinionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinionsResponse.ProtoReflect.Descriptor instead.
 func (*MinionsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{12}
+	return file_apipb_api_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MinionsResponse) GetMinions() []*Minion {
@@ -1480,7 +1888,7 @@ type Minion struct {
 
 func (x *Minion) Reset() {
 	*x = Minion{}
-	mi := &file_apipb_api_proto_msgTypes[13]
+	mi := &file_apipb_api_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1900,7 @@ func (x *Minion) String() string {
 func (*Minion) ProtoMessage() {}
 
 func (x *Minion) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[13]
+	mi := &file_apipb_api_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1913,7 @@ func (x *Minion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Minion.ProtoReflect.Descriptor instead.
 func (*Minion) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{13}
+	return file_apipb_api_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Minion) GetName() string {
@@ -1644,7 +2052,7 @@ type SetMinionRequest struct {
 
 func (x *SetMinionRequest) Reset() {
 	*x = SetMinionRequest{}
-	mi := &file_apipb_api_proto_msgTypes[14]
+	mi := &file_apipb_api_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +2064,7 @@ func (x *SetMinionRequest) String() string {
 func (*SetMinionRequest) ProtoMessage() {}
 
 func (x *SetMinionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[14]
+	mi := &file_apipb_api_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +2077,7 @@ func (x *SetMinionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMinionRequest.ProtoReflect.Descriptor instead.
 func (*SetMinionRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{14}
+	return file_apipb_api_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetMinionRequest) GetName() string {
@@ -1694,7 +2102,7 @@ type SetMinionResponse struct {
 
 func (x *SetMinionResponse) Reset() {
 	*x = SetMinionResponse{}
-	mi := &file_apipb_api_proto_msgTypes[15]
+	mi := &file_apipb_api_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +2114,7 @@ func (x *SetMinionResponse) String() string {
 func (*SetMinionResponse) ProtoMessage() {}
 
 func (x *SetMinionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[15]
+	mi := &file_apipb_api_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +2127,7 @@ func (x *SetMinionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMinionResponse.ProtoReflect.Descriptor instead.
 func (*SetMinionResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{15}
+	return file_apipb_api_proto_rawDescGZIP(), []int{20}
 }
 
 type ModulesRequest struct {
@@ -1731,7 +2139,7 @@ type ModulesRequest struct {
 
 func (x *ModulesRequest) Reset() {
 	*x = ModulesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[16]
+	mi := &file_apipb_api_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +2151,7 @@ func (x *ModulesRequest) String() string {
 func (*ModulesRequest) ProtoMessage() {}
 
 func (x *ModulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[16]
+	mi := &file_apipb_api_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +2164,7 @@ func (x *ModulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModulesRequest.ProtoReflect.Descriptor instead.
 func (*ModulesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{16}
+	return file_apipb_api_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ModulesRequest) GetName() string {
@@ -1780,7 +2188,7 @@ type ModulesResponse struct {
 
 func (x *ModulesResponse) Reset() {
 	*x = ModulesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[17]
+	mi := &file_apipb_api_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +2200,7 @@ func (x *ModulesResponse) String() string {
 func (*ModulesResponse) ProtoMessage() {}
 
 func (x *ModulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[17]
+	mi := &file_apipb_api_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +2213,7 @@ func (x *ModulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModulesResponse.ProtoReflect.Descriptor instead.
 func (*ModulesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{17}
+	return file_apipb_api_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ModulesResponse) GetModules() []byte {
@@ -1840,7 +2248,7 @@ type OfferedMethod struct {
 
 func (x *OfferedMethod) Reset() {
 	*x = OfferedMethod{}
-	mi := &file_apipb_api_proto_msgTypes[18]
+	mi := &file_apipb_api_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +2260,7 @@ func (x *OfferedMethod) String() string {
 func (*OfferedMethod) ProtoMessage() {}
 
 func (x *OfferedMethod) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[18]
+	mi := &file_apipb_api_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +2273,7 @@ func (x *OfferedMethod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferedMethod.ProtoReflect.Descriptor instead.
 func (*OfferedMethod) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{18}
+	return file_apipb_api_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OfferedMethod) GetSchema() []byte {
@@ -1901,7 +2309,7 @@ type DisabledModule struct {
 
 func (x *DisabledModule) Reset() {
 	*x = DisabledModule{}
-	mi := &file_apipb_api_proto_msgTypes[19]
+	mi := &file_apipb_api_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2321,7 @@ func (x *DisabledModule) String() string {
 func (*DisabledModule) ProtoMessage() {}
 
 func (x *DisabledModule) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[19]
+	mi := &file_apipb_api_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2334,7 @@ func (x *DisabledModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisabledModule.ProtoReflect.Descriptor instead.
 func (*DisabledModule) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{19}
+	return file_apipb_api_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DisabledModule) GetName() string {
@@ -1971,7 +2379,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[20]
+	mi := &file_apipb_api_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2391,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[20]
+	mi := &file_apipb_api_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2404,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{20}
+	return file_apipb_api_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PingRequest) GetTarget() string {
@@ -2052,7 +2460,7 @@ type PingEvent struct {
 
 func (x *PingEvent) Reset() {
 	*x = PingEvent{}
-	mi := &file_apipb_api_proto_msgTypes[21]
+	mi := &file_apipb_api_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2472,7 @@ func (x *PingEvent) String() string {
 func (*PingEvent) ProtoMessage() {}
 
 func (x *PingEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[21]
+	mi := &file_apipb_api_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2485,7 @@ func (x *PingEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingEvent.ProtoReflect.Descriptor instead.
 func (*PingEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{21}
+	return file_apipb_api_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PingEvent) GetPongs() []*Pong {
@@ -2116,7 +2524,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_apipb_api_proto_msgTypes[22]
+	mi := &file_apipb_api_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2536,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[22]
+	mi := &file_apipb_api_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2549,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{22}
+	return file_apipb_api_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Pong) GetMachine() string {
@@ -2206,7 +2614,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_apipb_api_proto_msgTypes[23]
+	mi := &file_apipb_api_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2626,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[23]
+	mi := &file_apipb_api_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2639,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{23}
+	return file_apipb_api_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Counts) GetTargeted() uint64 {
@@ -2293,7 +2701,7 @@ type CallRequest struct {
 
 func (x *CallRequest) Reset() {
 	*x = CallRequest{}
-	mi := &file_apipb_api_proto_msgTypes[24]
+	mi := &file_apipb_api_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2305,7 +2713,7 @@ func (x *CallRequest) String() string {
 func (*CallRequest) ProtoMessage() {}
 
 func (x *CallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[24]
+	mi := &file_apipb_api_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2318,7 +2726,7 @@ func (x *CallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRequest.ProtoReflect.Descriptor instead.
 func (*CallRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{24}
+	return file_apipb_api_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CallRequest) GetOrder() []byte {
@@ -2443,7 +2851,7 @@ type RollOutRequest struct {
 
 func (x *RollOutRequest) Reset() {
 	*x = RollOutRequest{}
-	mi := &file_apipb_api_proto_msgTypes[25]
+	mi := &file_apipb_api_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2863,7 @@ func (x *RollOutRequest) String() string {
 func (*RollOutRequest) ProtoMessage() {}
 
 func (x *RollOutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[25]
+	mi := &file_apipb_api_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2876,7 @@ func (x *RollOutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollOutRequest.ProtoReflect.Descriptor instead.
 func (*RollOutRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{25}
+	return file_apipb_api_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RollOutRequest) GetCall() *CallRequest {
@@ -2497,7 +2905,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_apipb_api_proto_msgTypes[26]
+	mi := &file_apipb_api_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2917,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[26]
+	mi := &file_apipb_api_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2930,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{26}
+	return file_apipb_api_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WatchRequest) GetJob() string {
@@ -2567,7 +2975,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[27]
+	mi := &file_apipb_api_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2987,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[27]
+	mi := &file_apipb_api_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +3000,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{27}
+	return file_apipb_api_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobsRequest) GetJob() string {
@@ -2646,7 +3054,7 @@ type JobsResponse struct {
 
 func (x *JobsResponse) Reset() {
 	*x = JobsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[28]
+	mi := &file_apipb_api_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +3066,7 @@ func (x *JobsResponse) String() string {
 func (*JobsResponse) ProtoMessage() {}
 
 func (x *JobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[28]
+	mi := &file_apipb_api_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +3079,7 @@ func (x *JobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsResponse.ProtoReflect.Descriptor instead.
 func (*JobsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{28}
+	return file_apipb_api_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobsResponse) GetJobs() []*Job {
@@ -2717,7 +3125,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_apipb_api_proto_msgTypes[29]
+	mi := &file_apipb_api_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +3137,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[29]
+	mi := &file_apipb_api_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +3150,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{29}
+	return file_apipb_api_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Job) GetJob() string {
@@ -2958,7 +3366,7 @@ type CallEvent struct {
 
 func (x *CallEvent) Reset() {
 	*x = CallEvent{}
-	mi := &file_apipb_api_proto_msgTypes[30]
+	mi := &file_apipb_api_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3378,7 @@ func (x *CallEvent) String() string {
 func (*CallEvent) ProtoMessage() {}
 
 func (x *CallEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[30]
+	mi := &file_apipb_api_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3391,7 @@ func (x *CallEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEvent.ProtoReflect.Descriptor instead.
 func (*CallEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{30}
+	return file_apipb_api_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CallEvent) GetEvent() isCallEvent_Event {
@@ -3099,7 +3507,7 @@ type Accepted struct {
 
 func (x *Accepted) Reset() {
 	*x = Accepted{}
-	mi := &file_apipb_api_proto_msgTypes[31]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3519,7 @@ func (x *Accepted) String() string {
 func (*Accepted) ProtoMessage() {}
 
 func (x *Accepted) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[31]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3532,7 @@ func (x *Accepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accepted.ProtoReflect.Descriptor instead.
 func (*Accepted) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{31}
+	return file_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Accepted) GetJob() string {
@@ -3169,7 +3577,7 @@ type Recent struct {
 
 func (x *Recent) Reset() {
 	*x = Recent{}
-	mi := &file_apipb_api_proto_msgTypes[32]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3589,7 @@ func (x *Recent) String() string {
 func (*Recent) ProtoMessage() {}
 
 func (x *Recent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[32]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3602,7 @@ func (x *Recent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recent.ProtoReflect.Descriptor instead.
 func (*Recent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{32}
+	return file_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Recent) GetMachines() string {
@@ -3244,7 +3652,7 @@ type Output struct {
 
 func (x *Output) Reset() {
 	*x = Output{}
-	mi := &file_apipb_api_proto_msgTypes[33]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3256,7 +3664,7 @@ func (x *Output) String() string {
 func (*Output) ProtoMessage() {}
 
 func (x *Output) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[33]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3269,7 +3677,7 @@ func (x *Output) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Output.ProtoReflect.Descriptor instead.
 func (*Output) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{33}
+	return file_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Output) GetMachine() string {
@@ -3316,7 +3724,7 @@ type ResultGroup struct {
 
 func (x *ResultGroup) Reset() {
 	*x = ResultGroup{}
-	mi := &file_apipb_api_proto_msgTypes[34]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3736,7 @@ func (x *ResultGroup) String() string {
 func (*ResultGroup) ProtoMessage() {}
 
 func (x *ResultGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[34]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3749,7 @@ func (x *ResultGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultGroup.ProtoReflect.Descriptor instead.
 func (*ResultGroup) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{34}
+	return file_apipb_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ResultGroup) GetNames() string {
@@ -3412,7 +3820,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3424,7 +3832,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3437,7 +3845,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Progress) GetCounts() *Counts {
@@ -3478,7 +3886,7 @@ type Closed struct {
 
 func (x *Closed) Reset() {
 	*x = Closed{}
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3898,7 @@ func (x *Closed) String() string {
 func (*Closed) ProtoMessage() {}
 
 func (x *Closed) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3911,7 @@ func (x *Closed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closed.ProtoReflect.Descriptor instead.
 func (*Closed) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Closed) GetCounts() *Counts {
@@ -3529,7 +3937,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3949,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3962,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CancelRequest) GetJob() string {
@@ -3576,7 +3984,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3996,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +4009,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CancelResponse) GetRunning() string {
@@ -3648,7 +4056,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +4068,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3673,7 +4081,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Unreached) GetJob() string {
@@ -3735,7 +4143,7 @@ type GroupsRequest struct {
 
 func (x *GroupsRequest) Reset() {
 	*x = GroupsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3747,7 +4155,7 @@ func (x *GroupsRequest) String() string {
 func (*GroupsRequest) ProtoMessage() {}
 
 func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3760,7 +4168,7 @@ func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsRequest.ProtoReflect.Descriptor instead.
 func (*GroupsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupsRequest) GetName() string {
@@ -3790,7 +4198,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3802,7 +4210,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3815,7 +4223,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Group) GetName() string {
@@ -3863,7 +4271,7 @@ type GroupsResponse struct {
 
 func (x *GroupsResponse) Reset() {
 	*x = GroupsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +4283,7 @@ func (x *GroupsResponse) String() string {
 func (*GroupsResponse) ProtoMessage() {}
 
 func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +4296,7 @@ func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsResponse.ProtoReflect.Descriptor instead.
 func (*GroupsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GroupsResponse) GetGroups() []*Group {
@@ -3918,7 +4326,7 @@ type GroupSource struct {
 
 func (x *GroupSource) Reset() {
 	*x = GroupSource{}
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3930,7 +4338,7 @@ func (x *GroupSource) String() string {
 func (*GroupSource) ProtoMessage() {}
 
 func (x *GroupSource) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3943,7 +4351,7 @@ func (x *GroupSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSource.ProtoReflect.Descriptor instead.
 func (*GroupSource) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupSource) GetName() string {
@@ -3987,7 +4395,7 @@ type SetGroupRequest struct {
 
 func (x *SetGroupRequest) Reset() {
 	*x = SetGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4407,7 @@ func (x *SetGroupRequest) String() string {
 func (*SetGroupRequest) ProtoMessage() {}
 
 func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4420,7 @@ func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetGroupRequest) GetName() string {
@@ -4062,7 +4470,7 @@ type SetGroupResponse struct {
 
 func (x *SetGroupResponse) Reset() {
 	*x = SetGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4482,7 @@ func (x *SetGroupResponse) String() string {
 func (*SetGroupResponse) ProtoMessage() {}
 
 func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4495,7 @@ func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetGroupResponse) GetGroup() *Group {
@@ -4127,7 +4535,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4139,7 +4547,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4152,7 +4560,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -4170,7 +4578,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4590,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4603,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 type BuildMapRequest struct {
@@ -4210,7 +4618,7 @@ type BuildMapRequest struct {
 
 func (x *BuildMapRequest) Reset() {
 	*x = BuildMapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4630,7 @@ func (x *BuildMapRequest) String() string {
 func (*BuildMapRequest) ProtoMessage() {}
 
 func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4643,7 @@ func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapRequest.ProtoReflect.Descriptor instead.
 func (*BuildMapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BuildMapRequest) GetAppend() bool {
@@ -4277,7 +4685,7 @@ type BuildMapEvent struct {
 
 func (x *BuildMapEvent) Reset() {
 	*x = BuildMapEvent{}
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4697,7 @@ func (x *BuildMapEvent) String() string {
 func (*BuildMapEvent) ProtoMessage() {}
 
 func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4710,7 @@ func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapEvent.ProtoReflect.Descriptor instead.
 func (*BuildMapEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BuildMapEvent) GetLine() string {
@@ -4334,7 +4742,7 @@ type MapRequest struct {
 
 func (x *MapRequest) Reset() {
 	*x = MapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4346,7 +4754,7 @@ func (x *MapRequest) String() string {
 func (*MapRequest) ProtoMessage() {}
 
 func (x *MapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4359,7 +4767,7 @@ func (x *MapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapRequest.ProtoReflect.Descriptor instead.
 func (*MapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 type MapResponse struct {
@@ -4372,7 +4780,7 @@ type MapResponse struct {
 
 func (x *MapResponse) Reset() {
 	*x = MapResponse{}
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4384,7 +4792,7 @@ func (x *MapResponse) String() string {
 func (*MapResponse) ProtoMessage() {}
 
 func (x *MapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4397,7 +4805,7 @@ func (x *MapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapResponse.ProtoReflect.Descriptor instead.
 func (*MapResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MapResponse) GetMap() *FleetMap {
@@ -4426,7 +4834,7 @@ type FleetMap struct {
 
 func (x *FleetMap) Reset() {
 	*x = FleetMap{}
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4438,7 +4846,7 @@ func (x *FleetMap) String() string {
 func (*FleetMap) ProtoMessage() {}
 
 func (x *FleetMap) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4451,7 +4859,7 @@ func (x *FleetMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FleetMap.ProtoReflect.Descriptor instead.
 func (*FleetMap) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FleetMap) GetRoot() *MapNode {
@@ -4489,7 +4897,7 @@ type MapNode struct {
 
 func (x *MapNode) Reset() {
 	*x = MapNode{}
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4501,7 +4909,7 @@ func (x *MapNode) String() string {
 func (*MapNode) ProtoMessage() {}
 
 func (x *MapNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4514,7 +4922,7 @@ func (x *MapNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapNode.ProtoReflect.Descriptor instead.
 func (*MapNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MapNode) GetName() string {
@@ -4569,7 +4977,7 @@ type MapConflict struct {
 
 func (x *MapConflict) Reset() {
 	*x = MapConflict{}
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4581,7 +4989,7 @@ func (x *MapConflict) String() string {
 func (*MapConflict) ProtoMessage() {}
 
 func (x *MapConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4594,7 +5002,7 @@ func (x *MapConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapConflict.ProtoReflect.Descriptor instead.
 func (*MapConflict) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MapConflict) GetName() string {
@@ -4623,7 +5031,7 @@ type ClusterChanged struct {
 
 func (x *ClusterChanged) Reset() {
 	*x = ClusterChanged{}
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4635,7 +5043,7 @@ func (x *ClusterChanged) String() string {
 func (*ClusterChanged) ProtoMessage() {}
 
 func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4648,7 +5056,7 @@ func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChanged.ProtoReflect.Descriptor instead.
 func (*ClusterChanged) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ClusterChanged) GetSerial() uint64 {
@@ -4680,7 +5088,7 @@ type ClusterShowRequest struct {
 
 func (x *ClusterShowRequest) Reset() {
 	*x = ClusterShowRequest{}
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +5100,7 @@ func (x *ClusterShowRequest) String() string {
 func (*ClusterShowRequest) ProtoMessage() {}
 
 func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +5113,7 @@ func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 type ClusterShowResponse struct {
@@ -4730,7 +5138,7 @@ type ClusterShowResponse struct {
 
 func (x *ClusterShowResponse) Reset() {
 	*x = ClusterShowResponse{}
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +5150,7 @@ func (x *ClusterShowResponse) String() string {
 func (*ClusterShowResponse) ProtoMessage() {}
 
 func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +5163,7 @@ func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowResponse.ProtoReflect.Descriptor instead.
 func (*ClusterShowResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ClusterShowResponse) GetExists() bool {
@@ -4872,7 +5280,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5292,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5305,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ClusterNode) GetName() string {
@@ -4972,7 +5380,7 @@ type ClusterCandidate struct {
 
 func (x *ClusterCandidate) Reset() {
 	*x = ClusterCandidate{}
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5392,7 @@ func (x *ClusterCandidate) String() string {
 func (*ClusterCandidate) ProtoMessage() {}
 
 func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5405,7 @@ func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCandidate.ProtoReflect.Descriptor instead.
 func (*ClusterCandidate) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterCandidate) GetName() string {
@@ -5058,7 +5466,7 @@ type ClusterSetMasterRequest struct {
 
 func (x *ClusterSetMasterRequest) Reset() {
 	*x = ClusterSetMasterRequest{}
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5070,7 +5478,7 @@ func (x *ClusterSetMasterRequest) String() string {
 func (*ClusterSetMasterRequest) ProtoMessage() {}
 
 func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5083,7 +5491,7 @@ func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetMasterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetMasterRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterSetMasterRequest) GetNode() string {
@@ -5103,7 +5511,7 @@ type ClusterSetCandidatesRequest struct {
 
 func (x *ClusterSetCandidatesRequest) Reset() {
 	*x = ClusterSetCandidatesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5523,7 @@ func (x *ClusterSetCandidatesRequest) String() string {
 func (*ClusterSetCandidatesRequest) ProtoMessage() {}
 
 func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5536,7 @@ func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetCandidatesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetCandidatesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterSetCandidatesRequest) GetNodes() []string {
@@ -5157,7 +5565,7 @@ type ClusterSetNodeRequest struct {
 
 func (x *ClusterSetNodeRequest) Reset() {
 	*x = ClusterSetNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5577,7 @@ func (x *ClusterSetNodeRequest) String() string {
 func (*ClusterSetNodeRequest) ProtoMessage() {}
 
 func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5590,7 @@ func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterSetNodeRequest) GetNode() string {
@@ -5222,7 +5630,7 @@ type ClusterRemoveNodeRequest struct {
 
 func (x *ClusterRemoveNodeRequest) Reset() {
 	*x = ClusterRemoveNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5234,7 +5642,7 @@ func (x *ClusterRemoveNodeRequest) String() string {
 func (*ClusterRemoveNodeRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5247,7 +5655,7 @@ func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterRemoveNodeRequest) GetNode() string {
@@ -5266,7 +5674,7 @@ type ClusterInstancesRequest struct {
 
 func (x *ClusterInstancesRequest) Reset() {
 	*x = ClusterInstancesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5278,7 +5686,7 @@ func (x *ClusterInstancesRequest) String() string {
 func (*ClusterInstancesRequest) ProtoMessage() {}
 
 func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5291,7 +5699,7 @@ func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClusterInstancesRequest) GetName() string {
@@ -5311,7 +5719,7 @@ type ClusterInstancesResponse struct {
 
 func (x *ClusterInstancesResponse) Reset() {
 	*x = ClusterInstancesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5323,7 +5731,7 @@ func (x *ClusterInstancesResponse) String() string {
 func (*ClusterInstancesResponse) ProtoMessage() {}
 
 func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5336,7 +5744,7 @@ func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesResponse.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClusterInstancesResponse) GetInstances() []*ClusterInstance {
@@ -5369,7 +5777,7 @@ type ClusterInstance struct {
 
 func (x *ClusterInstance) Reset() {
 	*x = ClusterInstance{}
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5381,7 +5789,7 @@ func (x *ClusterInstance) String() string {
 func (*ClusterInstance) ProtoMessage() {}
 
 func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5394,7 +5802,7 @@ func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstance.ProtoReflect.Descriptor instead.
 func (*ClusterInstance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClusterInstance) GetName() string {
@@ -5463,7 +5871,7 @@ type ClusterNIC struct {
 
 func (x *ClusterNIC) Reset() {
 	*x = ClusterNIC{}
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5883,7 @@ func (x *ClusterNIC) String() string {
 func (*ClusterNIC) ProtoMessage() {}
 
 func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5896,7 @@ func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNIC.ProtoReflect.Descriptor instead.
 func (*ClusterNIC) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{67}
+	return file_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterNIC) GetIp() string {
@@ -5521,7 +5929,7 @@ type ClusterInstanceRequest struct {
 
 func (x *ClusterInstanceRequest) Reset() {
 	*x = ClusterInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5533,7 +5941,7 @@ func (x *ClusterInstanceRequest) String() string {
 func (*ClusterInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5546,7 +5954,7 @@ func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{68}
+	return file_apipb_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClusterInstanceRequest) GetName() string {
@@ -5614,7 +6022,7 @@ type ClusterRemoveInstanceRequest struct {
 
 func (x *ClusterRemoveInstanceRequest) Reset() {
 	*x = ClusterRemoveInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5626,7 +6034,7 @@ func (x *ClusterRemoveInstanceRequest) String() string {
 func (*ClusterRemoveInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5639,7 +6047,7 @@ func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{69}
+	return file_apipb_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClusterRemoveInstanceRequest) GetName() string {
@@ -5660,7 +6068,7 @@ type ClusterImportRequest struct {
 
 func (x *ClusterImportRequest) Reset() {
 	*x = ClusterImportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5672,7 +6080,7 @@ func (x *ClusterImportRequest) String() string {
 func (*ClusterImportRequest) ProtoMessage() {}
 
 func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5685,7 +6093,7 @@ func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterImportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterImportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{70}
+	return file_apipb_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterImportRequest) GetData() []byte {
@@ -5717,7 +6125,7 @@ type ClusterExportRequest struct {
 
 func (x *ClusterExportRequest) Reset() {
 	*x = ClusterExportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5729,7 +6137,7 @@ func (x *ClusterExportRequest) String() string {
 func (*ClusterExportRequest) ProtoMessage() {}
 
 func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5742,7 +6150,7 @@ func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{71}
+	return file_apipb_api_proto_rawDescGZIP(), []int{76}
 }
 
 type ClusterExportResponse struct {
@@ -5755,7 +6163,7 @@ type ClusterExportResponse struct {
 
 func (x *ClusterExportResponse) Reset() {
 	*x = ClusterExportResponse{}
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5767,7 +6175,7 @@ func (x *ClusterExportResponse) String() string {
 func (*ClusterExportResponse) ProtoMessage() {}
 
 func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5780,7 +6188,7 @@ func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExportResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{72}
+	return file_apipb_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ClusterExportResponse) GetData() []byte {
@@ -5805,7 +6213,7 @@ type ClusterShowKeyRequest struct {
 
 func (x *ClusterShowKeyRequest) Reset() {
 	*x = ClusterShowKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +6225,7 @@ func (x *ClusterShowKeyRequest) String() string {
 func (*ClusterShowKeyRequest) ProtoMessage() {}
 
 func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +6238,7 @@ func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{73}
+	return file_apipb_api_proto_rawDescGZIP(), []int{78}
 }
 
 type ClusterKeyResponse struct {
@@ -5842,7 +6250,7 @@ type ClusterKeyResponse struct {
 
 func (x *ClusterKeyResponse) Reset() {
 	*x = ClusterKeyResponse{}
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5854,7 +6262,7 @@ func (x *ClusterKeyResponse) String() string {
 func (*ClusterKeyResponse) ProtoMessage() {}
 
 func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5867,7 +6275,7 @@ func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterKeyResponse.ProtoReflect.Descriptor instead.
 func (*ClusterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{74}
+	return file_apipb_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ClusterKeyResponse) GetKey() []byte {
@@ -5886,7 +6294,7 @@ type ClusterRotateKeyRequest struct {
 
 func (x *ClusterRotateKeyRequest) Reset() {
 	*x = ClusterRotateKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5898,7 +6306,7 @@ func (x *ClusterRotateKeyRequest) String() string {
 func (*ClusterRotateKeyRequest) ProtoMessage() {}
 
 func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5911,7 +6319,7 @@ func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{75}
+	return file_apipb_api_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ClusterRotateKeyRequest) GetKey() []byte {
@@ -5931,7 +6339,7 @@ type CertsRequest struct {
 
 func (x *CertsRequest) Reset() {
 	*x = CertsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5943,7 +6351,7 @@ func (x *CertsRequest) String() string {
 func (*CertsRequest) ProtoMessage() {}
 
 func (x *CertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5956,7 +6364,7 @@ func (x *CertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsRequest.ProtoReflect.Descriptor instead.
 func (*CertsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{76}
+	return file_apipb_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CertsRequest) GetPendingOnly() bool {
@@ -5983,7 +6391,7 @@ type CertsResponse struct {
 
 func (x *CertsResponse) Reset() {
 	*x = CertsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6403,7 @@ func (x *CertsResponse) String() string {
 func (*CertsResponse) ProtoMessage() {}
 
 func (x *CertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6416,7 @@ func (x *CertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsResponse.ProtoReflect.Descriptor instead.
 func (*CertsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{77}
+	return file_apipb_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CertsResponse) GetPending() []*PendingRequest {
@@ -6041,7 +6449,7 @@ type PendingRequest struct {
 
 func (x *PendingRequest) Reset() {
 	*x = PendingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6053,7 +6461,7 @@ func (x *PendingRequest) String() string {
 func (*PendingRequest) ProtoMessage() {}
 
 func (x *PendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6066,7 +6474,7 @@ func (x *PendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRequest.ProtoReflect.Descriptor instead.
 func (*PendingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{78}
+	return file_apipb_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PendingRequest) GetName() string {
@@ -6142,7 +6550,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6154,7 +6562,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6167,7 +6575,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{79}
+	return file_apipb_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Cert) GetName() string {
@@ -6244,7 +6652,7 @@ type SignCertRequest struct {
 
 func (x *SignCertRequest) Reset() {
 	*x = SignCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6256,7 +6664,7 @@ func (x *SignCertRequest) String() string {
 func (*SignCertRequest) ProtoMessage() {}
 
 func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6269,7 +6677,7 @@ func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertRequest.ProtoReflect.Descriptor instead.
 func (*SignCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{80}
+	return file_apipb_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SignCertRequest) GetName() string {
@@ -6303,7 +6711,7 @@ type SignCertResponse struct {
 
 func (x *SignCertResponse) Reset() {
 	*x = SignCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6723,7 @@ func (x *SignCertResponse) String() string {
 func (*SignCertResponse) ProtoMessage() {}
 
 func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6736,7 @@ func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertResponse.ProtoReflect.Descriptor instead.
 func (*SignCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{81}
+	return file_apipb_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SignCertResponse) GetSigned() []string {
@@ -6355,7 +6763,7 @@ type RejectCertRequest struct {
 
 func (x *RejectCertRequest) Reset() {
 	*x = RejectCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6367,7 +6775,7 @@ func (x *RejectCertRequest) String() string {
 func (*RejectCertRequest) ProtoMessage() {}
 
 func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6380,7 +6788,7 @@ func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertRequest.ProtoReflect.Descriptor instead.
 func (*RejectCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{82}
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RejectCertRequest) GetName() string {
@@ -6406,7 +6814,7 @@ type RejectCertResponse struct {
 
 func (x *RejectCertResponse) Reset() {
 	*x = RejectCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6418,7 +6826,7 @@ func (x *RejectCertResponse) String() string {
 func (*RejectCertResponse) ProtoMessage() {}
 
 func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6431,7 +6839,7 @@ func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertResponse.ProtoReflect.Descriptor instead.
 func (*RejectCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{83}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RejectCertResponse) GetRejected() []string {
@@ -6457,7 +6865,7 @@ type RevokeCertRequest struct {
 
 func (x *RevokeCertRequest) Reset() {
 	*x = RevokeCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6469,7 +6877,7 @@ func (x *RevokeCertRequest) String() string {
 func (*RevokeCertRequest) ProtoMessage() {}
 
 func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6482,7 +6890,7 @@ func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{84}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RevokeCertRequest) GetName() string {
@@ -6556,7 +6964,7 @@ type RevokeCertResponse struct {
 
 func (x *RevokeCertResponse) Reset() {
 	*x = RevokeCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6568,7 +6976,7 @@ func (x *RevokeCertResponse) String() string {
 func (*RevokeCertResponse) ProtoMessage() {}
 
 func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6581,7 +6989,7 @@ func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{85}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RevokeCertResponse) GetSerials() []string {
@@ -6746,7 +7154,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6758,7 +7166,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6771,7 +7179,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{86}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -6833,7 +7241,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6845,7 +7253,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6858,7 +7266,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -6893,7 +7301,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6905,7 +7313,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6918,7 +7326,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Token) GetId() string {
@@ -6999,7 +7407,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7011,7 +7419,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7024,7 +7432,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 type TokensResponse struct {
@@ -7037,7 +7445,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7457,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7470,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -7090,7 +7498,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +7510,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +7523,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Install) GetHosts() []string {
@@ -7141,7 +7549,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7561,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7574,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -7184,7 +7592,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7196,7 +7604,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7209,7 +7617,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 type AddOperatorRequest struct {
@@ -7222,7 +7630,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7234,7 +7642,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7247,7 +7655,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -7274,7 +7682,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7286,7 +7694,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7299,7 +7707,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -7324,7 +7732,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7336,7 +7744,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7349,7 +7757,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 type OperatorsResponse struct {
@@ -7361,7 +7769,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7373,7 +7781,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7386,7 +7794,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -7405,7 +7813,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7417,7 +7825,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7430,7 +7838,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -7449,7 +7857,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7461,7 +7869,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7474,7 +7882,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -7501,7 +7909,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7513,7 +7921,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7526,7 +7934,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -7605,7 +8013,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7617,7 +8025,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7630,7 +8038,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -7677,7 +8085,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7689,7 +8097,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7702,7 +8110,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -7727,7 +8135,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7739,7 +8147,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7752,7 +8160,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -7813,7 +8221,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7825,7 +8233,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7838,7 +8246,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -7861,7 +8269,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7873,7 +8281,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7886,7 +8294,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -7934,7 +8342,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7946,7 +8354,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7959,7 +8367,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -7988,7 +8396,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8000,7 +8408,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8013,7 +8421,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -8059,7 +8467,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8071,7 +8479,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8084,7 +8492,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Search) GetMachine() string {
@@ -8138,7 +8546,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8150,7 +8558,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8163,7 +8571,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -8182,7 +8590,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8194,7 +8602,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8207,7 +8615,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -8231,7 +8639,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8243,7 +8651,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8256,7 +8664,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111}
+	return file_apipb_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -8311,7 +8719,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8323,7 +8731,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8336,7 +8744,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -8383,9 +8791,10 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aPENDING\x10\x01\x12\v\n" +
 	"\aGRANTED\x10\x02\x12\f\n" +
-	"\bREJECTED\x10\x03\"%\n" +
+	"\bREJECTED\x10\x03\"Y\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05brief\x18\x01 \x01(\bR\x05brief\"\x95\t\n" +
+	"\x05brief\x18\x01 \x01(\bR\x05brief\x122\n" +
+	"\x06census\x18< \x01(\v2\x1a.dominion.v1.CensusRequestR\x06census\"\xc2\t\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\"\n" +
@@ -8422,7 +8831,42 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0edelegate_views\x18< \x01(\bR\rdelegateViews\x12#\n" +
 	"\rsub_overlords\x18= \x01(\x04R\fsubOverlords\x12#\n" +
 	"\rstrict_orders\x18> \x01(\bR\fstrictOrders\x12\x14\n" +
-	"\x05hosts\x18F \x03(\tR\x05hosts\"L\n" +
+	"\x05hosts\x18F \x03(\tR\x05hosts\x12+\n" +
+	"\x06census\x18? \x01(\v2\x13.dominion.v1.CensusR\x06census\"U\n" +
+	"\rCensusRequest\x12\x1f\n" +
+	"\bdelegate\x18\x01 \x01(\bH\x00R\bdelegate\x88\x01\x01\x12\x16\n" +
+	"\x06groups\x18\x02 \x01(\bR\x06groupsB\v\n" +
+	"\t_delegate\"\xac\x01\n" +
+	"\x06Census\x12\x1a\n" +
+	"\bdelegate\x18\x01 \x01(\bR\bdelegate\x123\n" +
+	"\aclasses\x18\x02 \x03(\v2\x19.dominion.v1.MachineClassR\aclasses\x122\n" +
+	"\asummary\x18\x03 \x01(\v2\x18.dominion.v1.TreeSummaryR\asummary\x12\x1d\n" +
+	"\n" +
+	"label_keys\x18\x04 \x03(\tR\tlabelKeys\"\xaa\x02\n" +
+	"\fMachineClass\x12\x14\n" +
+	"\x05names\x18\x01 \x01(\tR\x05names\x12\x10\n" +
+	"\x03via\x18\x02 \x01(\tR\x03via\x12\x1c\n" +
+	"\tconnected\x18\x03 \x01(\bR\tconnected\x12 \n" +
+	"\vunreachable\x18\x04 \x01(\bR\vunreachable\x12\x1a\n" +
+	"\boverlord\x18\x05 \x01(\bR\boverlord\x12\x16\n" +
+	"\x06cloned\x18\x06 \x01(\bR\x06cloned\x12\x1a\n" +
+	"\brefusing\x18\a \x01(\bR\brefusing\x12%\n" +
+	"\x0ein_maintenance\x18\b \x01(\bR\rinMaintenance\x12#\n" +
+	"\ragent_version\x18\t \x01(\tR\fagentVersion\x12\x16\n" +
+	"\x06groups\x18\n" +
+	" \x03(\tR\x06groups\"\xc3\x01\n" +
+	"\vTreeSummary\x12\x14\n" +
+	"\x05below\x18\x01 \x01(\x04R\x05below\x127\n" +
+	"\toverlords\x18\x02 \x03(\v2\x19.dominion.v1.TreeOverlordR\toverlords\x12-\n" +
+	"\anotices\x18\x03 \x03(\v2\x13.dominion.v1.NoticeR\anotices\x12\x18\n" +
+	"\amissing\x18\x04 \x01(\tR\amissing\x12\x1c\n" +
+	"\tconflicts\x18\x05 \x01(\tR\tconflicts\"\x8c\x01\n" +
+	"\fTreeOverlord\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
+	"\bmachines\x18\x02 \x01(\x04R\bmachines\x12\x1c\n" +
+	"\tconnected\x18\x03 \x01(\x04R\tconnected\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05brief\x18\x05 \x01(\bR\x05brief\"L\n" +
 	"\x06Notice\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x12\n" +
@@ -9130,7 +9574,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -9139,287 +9583,298 @@ var file_apipb_api_proto_goTypes = []any{
 	(*EnrolResponse)(nil),                // 4: dominion.v1.EnrolResponse
 	(*StatusRequest)(nil),                // 5: dominion.v1.StatusRequest
 	(*StatusResponse)(nil),               // 6: dominion.v1.StatusResponse
-	(*Notice)(nil),                       // 7: dominion.v1.Notice
-	(*CertificateEnd)(nil),               // 8: dominion.v1.CertificateEnd
-	(*Parent)(nil),                       // 9: dominion.v1.Parent
-	(*ResolveRequest)(nil),               // 10: dominion.v1.ResolveRequest
-	(*ResolveResponse)(nil),              // 11: dominion.v1.ResolveResponse
-	(*Maintenance)(nil),                  // 12: dominion.v1.Maintenance
-	(*MinionsRequest)(nil),               // 13: dominion.v1.MinionsRequest
-	(*MinionsResponse)(nil),              // 14: dominion.v1.MinionsResponse
-	(*Minion)(nil),                       // 15: dominion.v1.Minion
-	(*SetMinionRequest)(nil),             // 16: dominion.v1.SetMinionRequest
-	(*SetMinionResponse)(nil),            // 17: dominion.v1.SetMinionResponse
-	(*ModulesRequest)(nil),               // 18: dominion.v1.ModulesRequest
-	(*ModulesResponse)(nil),              // 19: dominion.v1.ModulesResponse
-	(*OfferedMethod)(nil),                // 20: dominion.v1.OfferedMethod
-	(*DisabledModule)(nil),               // 21: dominion.v1.DisabledModule
-	(*PingRequest)(nil),                  // 22: dominion.v1.PingRequest
-	(*PingEvent)(nil),                    // 23: dominion.v1.PingEvent
-	(*Pong)(nil),                         // 24: dominion.v1.Pong
-	(*Counts)(nil),                       // 25: dominion.v1.Counts
-	(*CallRequest)(nil),                  // 26: dominion.v1.CallRequest
-	(*RollOutRequest)(nil),               // 27: dominion.v1.RollOutRequest
-	(*WatchRequest)(nil),                 // 28: dominion.v1.WatchRequest
-	(*JobsRequest)(nil),                  // 29: dominion.v1.JobsRequest
-	(*JobsResponse)(nil),                 // 30: dominion.v1.JobsResponse
-	(*Job)(nil),                          // 31: dominion.v1.Job
-	(*CallEvent)(nil),                    // 32: dominion.v1.CallEvent
-	(*Accepted)(nil),                     // 33: dominion.v1.Accepted
-	(*Recent)(nil),                       // 34: dominion.v1.Recent
-	(*Output)(nil),                       // 35: dominion.v1.Output
-	(*ResultGroup)(nil),                  // 36: dominion.v1.ResultGroup
-	(*Progress)(nil),                     // 37: dominion.v1.Progress
-	(*Closed)(nil),                       // 38: dominion.v1.Closed
-	(*CancelRequest)(nil),                // 39: dominion.v1.CancelRequest
-	(*CancelResponse)(nil),               // 40: dominion.v1.CancelResponse
-	(*Unreached)(nil),                    // 41: dominion.v1.Unreached
-	(*GroupsRequest)(nil),                // 42: dominion.v1.GroupsRequest
-	(*Group)(nil),                        // 43: dominion.v1.Group
-	(*GroupsResponse)(nil),               // 44: dominion.v1.GroupsResponse
-	(*GroupSource)(nil),                  // 45: dominion.v1.GroupSource
-	(*SetGroupRequest)(nil),              // 46: dominion.v1.SetGroupRequest
-	(*SetGroupResponse)(nil),             // 47: dominion.v1.SetGroupResponse
-	(*DeleteGroupRequest)(nil),           // 48: dominion.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 49: dominion.v1.DeleteGroupResponse
-	(*BuildMapRequest)(nil),              // 50: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 51: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 52: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 53: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 54: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 55: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 56: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 57: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 58: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 59: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 60: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 61: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 62: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 63: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 64: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 65: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 66: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 67: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 68: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 69: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 70: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 71: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 72: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 73: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 74: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 75: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 76: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 77: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 78: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 79: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 80: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 81: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 82: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 83: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 84: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 85: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 86: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 87: dominion.v1.RevokeCertResponse
-	(*CreateTokenRequest)(nil),           // 88: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 89: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 90: dominion.v1.Token
-	(*TokensRequest)(nil),                // 91: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 92: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 93: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 94: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 95: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 96: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 97: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 98: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 99: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 100: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 101: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 102: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 103: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 104: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 105: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 106: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 107: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 108: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 109: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 110: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 111: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 112: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 113: dominion.v1.RedactResponse
-	nil,                                  // 114: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 115: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 116: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 117: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 118: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 119: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 120: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 121: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 122: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 123: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 124: dominion.v1.SteerResponse
+	(*CensusRequest)(nil),                // 7: dominion.v1.CensusRequest
+	(*Census)(nil),                       // 8: dominion.v1.Census
+	(*MachineClass)(nil),                 // 9: dominion.v1.MachineClass
+	(*TreeSummary)(nil),                  // 10: dominion.v1.TreeSummary
+	(*TreeOverlord)(nil),                 // 11: dominion.v1.TreeOverlord
+	(*Notice)(nil),                       // 12: dominion.v1.Notice
+	(*CertificateEnd)(nil),               // 13: dominion.v1.CertificateEnd
+	(*Parent)(nil),                       // 14: dominion.v1.Parent
+	(*ResolveRequest)(nil),               // 15: dominion.v1.ResolveRequest
+	(*ResolveResponse)(nil),              // 16: dominion.v1.ResolveResponse
+	(*Maintenance)(nil),                  // 17: dominion.v1.Maintenance
+	(*MinionsRequest)(nil),               // 18: dominion.v1.MinionsRequest
+	(*MinionsResponse)(nil),              // 19: dominion.v1.MinionsResponse
+	(*Minion)(nil),                       // 20: dominion.v1.Minion
+	(*SetMinionRequest)(nil),             // 21: dominion.v1.SetMinionRequest
+	(*SetMinionResponse)(nil),            // 22: dominion.v1.SetMinionResponse
+	(*ModulesRequest)(nil),               // 23: dominion.v1.ModulesRequest
+	(*ModulesResponse)(nil),              // 24: dominion.v1.ModulesResponse
+	(*OfferedMethod)(nil),                // 25: dominion.v1.OfferedMethod
+	(*DisabledModule)(nil),               // 26: dominion.v1.DisabledModule
+	(*PingRequest)(nil),                  // 27: dominion.v1.PingRequest
+	(*PingEvent)(nil),                    // 28: dominion.v1.PingEvent
+	(*Pong)(nil),                         // 29: dominion.v1.Pong
+	(*Counts)(nil),                       // 30: dominion.v1.Counts
+	(*CallRequest)(nil),                  // 31: dominion.v1.CallRequest
+	(*RollOutRequest)(nil),               // 32: dominion.v1.RollOutRequest
+	(*WatchRequest)(nil),                 // 33: dominion.v1.WatchRequest
+	(*JobsRequest)(nil),                  // 34: dominion.v1.JobsRequest
+	(*JobsResponse)(nil),                 // 35: dominion.v1.JobsResponse
+	(*Job)(nil),                          // 36: dominion.v1.Job
+	(*CallEvent)(nil),                    // 37: dominion.v1.CallEvent
+	(*Accepted)(nil),                     // 38: dominion.v1.Accepted
+	(*Recent)(nil),                       // 39: dominion.v1.Recent
+	(*Output)(nil),                       // 40: dominion.v1.Output
+	(*ResultGroup)(nil),                  // 41: dominion.v1.ResultGroup
+	(*Progress)(nil),                     // 42: dominion.v1.Progress
+	(*Closed)(nil),                       // 43: dominion.v1.Closed
+	(*CancelRequest)(nil),                // 44: dominion.v1.CancelRequest
+	(*CancelResponse)(nil),               // 45: dominion.v1.CancelResponse
+	(*Unreached)(nil),                    // 46: dominion.v1.Unreached
+	(*GroupsRequest)(nil),                // 47: dominion.v1.GroupsRequest
+	(*Group)(nil),                        // 48: dominion.v1.Group
+	(*GroupsResponse)(nil),               // 49: dominion.v1.GroupsResponse
+	(*GroupSource)(nil),                  // 50: dominion.v1.GroupSource
+	(*SetGroupRequest)(nil),              // 51: dominion.v1.SetGroupRequest
+	(*SetGroupResponse)(nil),             // 52: dominion.v1.SetGroupResponse
+	(*DeleteGroupRequest)(nil),           // 53: dominion.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 54: dominion.v1.DeleteGroupResponse
+	(*BuildMapRequest)(nil),              // 55: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 56: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 57: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 58: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 59: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 60: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 61: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 62: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 63: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 64: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 65: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 66: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 67: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 68: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 69: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 70: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 71: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 72: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 73: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 74: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 75: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 76: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 77: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 78: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 79: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 80: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 81: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 82: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 83: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 84: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 85: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 86: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 87: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 88: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 89: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 90: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 91: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 92: dominion.v1.RevokeCertResponse
+	(*CreateTokenRequest)(nil),           // 93: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 94: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 95: dominion.v1.Token
+	(*TokensRequest)(nil),                // 96: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 97: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 98: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 99: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 100: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 101: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 102: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 103: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 104: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 105: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 106: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 107: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 108: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 109: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 110: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 111: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 112: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 113: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 114: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 115: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 116: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 117: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 118: dominion.v1.RedactResponse
+	nil,                                  // 119: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 120: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 121: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 122: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 123: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 124: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 125: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 126: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 127: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 128: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 129: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
-	9,   // 2: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	120, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
-	8,   // 4: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
-	8,   // 5: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
-	7,   // 6: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
-	19,  // 7: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
-	12,  // 8: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
-	15,  // 9: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	114, // 10: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
-	12,  // 11: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
-	20,  // 12: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
-	21,  // 13: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
-	24,  // 14: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
-	25,  // 15: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
-	26,  // 16: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	110, // 17: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
-	31,  // 18: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
-	25,  // 19: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	121, // 20: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	33,  // 21: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	35,  // 22: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	36,  // 23: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	37,  // 24: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	38,  // 25: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	34,  // 26: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
-	25,  // 27: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	25,  // 28: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	122, // 29: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	25,  // 30: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	41,  // 31: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
-	43,  // 32: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	45,  // 33: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 34: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	43,  // 35: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	54,  // 36: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	54,  // 37: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	55,  // 38: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	56,  // 39: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	55,  // 40: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	60,  // 41: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	61,  // 42: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	68,  // 43: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	69,  // 44: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	69,  // 45: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	80,  // 46: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	81,  // 47: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	90,  // 48: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	90,  // 49: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	41,  // 50: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	115, // 51: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	116, // 52: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	117, // 53: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	90,  // 54: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	118, // 55: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	90,  // 56: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	93,  // 57: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	90,  // 58: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	81,  // 59: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	110, // 60: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	119, // 61: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 62: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 63: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	10,  // 64: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	13,  // 65: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	16,  // 66: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	18,  // 67: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	22,  // 68: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	26,  // 69: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	27,  // 70: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	123, // 71: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	28,  // 72: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	29,  // 73: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	39,  // 74: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	42,  // 75: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	46,  // 76: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	48,  // 77: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	50,  // 78: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	52,  // 79: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	58,  // 80: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	66,  // 81: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	62,  // 82: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	63,  // 83: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	64,  // 84: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	65,  // 85: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	70,  // 86: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	70,  // 87: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	71,  // 88: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	72,  // 89: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	73,  // 90: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	75,  // 91: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	77,  // 92: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	78,  // 93: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	82,  // 94: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	84,  // 95: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	86,  // 96: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	88,  // 97: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	91,  // 98: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	94,  // 99: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	96,  // 100: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	98,  // 101: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	100, // 102: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	102, // 103: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	104, // 104: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	106, // 105: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	108, // 106: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	111, // 107: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	112, // 108: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 109: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 110: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	11,  // 111: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	14,  // 112: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	17,  // 113: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	19,  // 114: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	23,  // 115: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	32,  // 116: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	32,  // 117: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	124, // 118: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	32,  // 119: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	30,  // 120: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	40,  // 121: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	44,  // 122: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	47,  // 123: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	49,  // 124: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	51,  // 125: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	53,  // 126: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	59,  // 127: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	67,  // 128: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	57,  // 129: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	57,  // 130: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	57,  // 131: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	57,  // 132: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	57,  // 133: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	57,  // 134: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	57,  // 135: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	57,  // 136: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	74,  // 137: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	76,  // 138: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	57,  // 139: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	79,  // 140: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	83,  // 141: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	85,  // 142: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	87,  // 143: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	89,  // 144: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	92,  // 145: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	95,  // 146: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	97,  // 147: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	99,  // 148: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	101, // 149: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	103, // 150: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	105, // 151: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	107, // 152: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	109, // 153: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	36,  // 154: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	113, // 155: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	109, // [109:156] is the sub-list for method output_type
-	62,  // [62:109] is the sub-list for method input_type
-	62,  // [62:62] is the sub-list for extension type_name
-	62,  // [62:62] is the sub-list for extension extendee
-	0,   // [0:62] is the sub-list for field type_name
+	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
+	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
+	125, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
+	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
+	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
+	8,   // 8: dominion.v1.StatusResponse.census:type_name -> dominion.v1.Census
+	9,   // 9: dominion.v1.Census.classes:type_name -> dominion.v1.MachineClass
+	10,  // 10: dominion.v1.Census.summary:type_name -> dominion.v1.TreeSummary
+	11,  // 11: dominion.v1.TreeSummary.overlords:type_name -> dominion.v1.TreeOverlord
+	12,  // 12: dominion.v1.TreeSummary.notices:type_name -> dominion.v1.Notice
+	24,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
+	17,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
+	20,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
+	119, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	17,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
+	25,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
+	26,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
+	29,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
+	30,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
+	31,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
+	115, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
+	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
+	126, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	38,  // 27: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	40,  // 28: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	41,  // 29: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	42,  // 30: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	43,  // 31: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	39,  // 32: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
+	30,  // 33: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	30,  // 34: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	127, // 35: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	30,  // 36: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	46,  // 37: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
+	48,  // 38: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	50,  // 39: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	1,   // 40: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	48,  // 41: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	59,  // 42: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	59,  // 43: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	60,  // 44: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	61,  // 45: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	60,  // 46: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	65,  // 47: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	66,  // 48: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	73,  // 49: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	74,  // 50: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	74,  // 51: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	85,  // 52: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	86,  // 53: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	95,  // 54: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	95,  // 55: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	46,  // 56: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	120, // 57: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	121, // 58: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	122, // 59: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	95,  // 60: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	123, // 61: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	95,  // 62: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	98,  // 63: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	95,  // 64: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	86,  // 65: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	115, // 66: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	124, // 67: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 68: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 69: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 70: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 71: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 72: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 73: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 74: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 75: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 76: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	128, // 77: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 78: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 79: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	44,  // 80: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	47,  // 81: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	51,  // 82: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	53,  // 83: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	55,  // 84: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	57,  // 85: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	63,  // 86: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	71,  // 87: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	67,  // 88: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	68,  // 89: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	69,  // 90: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	70,  // 91: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	75,  // 92: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	75,  // 93: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	76,  // 94: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	77,  // 95: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	78,  // 96: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	80,  // 97: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	82,  // 98: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	83,  // 99: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	87,  // 100: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	89,  // 101: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	91,  // 102: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	93,  // 103: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	96,  // 104: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	99,  // 105: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	101, // 106: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	103, // 107: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	105, // 108: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	107, // 109: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	109, // 110: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	111, // 111: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	113, // 112: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	116, // 113: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	117, // 114: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 115: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 116: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 117: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 118: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 119: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 120: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 121: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	37,  // 122: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	37,  // 123: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	129, // 124: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	37,  // 125: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 126: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	45,  // 127: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	49,  // 128: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	52,  // 129: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	54,  // 130: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	56,  // 131: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	58,  // 132: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	64,  // 133: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	72,  // 134: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	62,  // 135: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	62,  // 136: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	62,  // 137: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	62,  // 138: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	62,  // 139: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	62,  // 140: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	62,  // 141: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	62,  // 142: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	79,  // 143: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	81,  // 144: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	62,  // 145: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	84,  // 146: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	88,  // 147: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	90,  // 148: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	92,  // 149: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	94,  // 150: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	97,  // 151: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	100, // 152: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	102, // 153: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	104, // 154: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	106, // 155: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	108, // 156: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	110, // 157: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	112, // 158: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	114, // 159: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	41,  // 160: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	118, // 161: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	115, // [115:162] is the sub-list for method output_type
+	68,  // [68:115] is the sub-list for method input_type
+	68,  // [68:68] is the sub-list for extension type_name
+	68,  // [68:68] is the sub-list for extension extendee
+	0,   // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -9429,7 +9884,8 @@ func file_apipb_api_proto_init() {
 	}
 	file_apipb_node_proto_init()
 	file_apipb_rollout_proto_init()
-	file_apipb_api_proto_msgTypes[30].OneofWrappers = []any{
+	file_apipb_api_proto_msgTypes[5].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[35].OneofWrappers = []any{
 		(*CallEvent_Accepted)(nil),
 		(*CallEvent_Output)(nil),
 		(*CallEvent_Results)(nil),
@@ -9437,15 +9893,15 @@ func file_apipb_api_proto_init() {
 		(*CallEvent_Closed)(nil),
 		(*CallEvent_Recent)(nil),
 	}
-	file_apipb_api_proto_msgTypes[62].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[68].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[67].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[73].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   118,
+			NumMessages:   123,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

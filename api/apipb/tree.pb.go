@@ -57,158 +57,6 @@ func (*TreeSummaryRequest) Descriptor() ([]byte, []int) {
 	return file_apipb_tree_proto_rawDescGZIP(), []int{0}
 }
 
-type TreeSummary struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Below         uint64                 `protobuf:"varint,1,opt,name=below,proto3" json:"below,omitempty"`        // machines that only sub-overlords have
-	Overlords     []*TreeOverlord        `protobuf:"bytes,2,rep,name=overlords,proto3" json:"overlords,omitempty"` // the sub-overlords, parents first
-	Notices       []*Notice              `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"`     // about the map; they replace those of that subject in StatusResponse
-	Missing       string                 `protobuf:"bytes,4,opt,name=missing,proto3" json:"missing,omitempty"`     // folded; machines to which the map has no route
-	Conflicts     string                 `protobuf:"bytes,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // folded; names that machines with different keys share
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TreeSummary) Reset() {
-	*x = TreeSummary{}
-	mi := &file_apipb_tree_proto_msgTypes[1]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TreeSummary) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TreeSummary) ProtoMessage() {}
-
-func (x *TreeSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_tree_proto_msgTypes[1]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TreeSummary.ProtoReflect.Descriptor instead.
-func (*TreeSummary) Descriptor() ([]byte, []int) {
-	return file_apipb_tree_proto_rawDescGZIP(), []int{1}
-}
-
-func (x *TreeSummary) GetBelow() uint64 {
-	if x != nil {
-		return x.Below
-	}
-	return 0
-}
-
-func (x *TreeSummary) GetOverlords() []*TreeOverlord {
-	if x != nil {
-		return x.Overlords
-	}
-	return nil
-}
-
-func (x *TreeSummary) GetNotices() []*Notice {
-	if x != nil {
-		return x.Notices
-	}
-	return nil
-}
-
-func (x *TreeSummary) GetMissing() string {
-	if x != nil {
-		return x.Missing
-	}
-	return ""
-}
-
-func (x *TreeSummary) GetConflicts() string {
-	if x != nil {
-		return x.Conflicts
-	}
-	return ""
-}
-
-type TreeOverlord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`          // such as dc1/rack1
-	Machines      uint64                 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"` // directly below it; with a problem, those of the map
-	Connected     uint64                 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
-	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why its machines are unreachable; empty: it answered
-	Brief         bool                   `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`    // it gave only names and states: it or one above is older, or was restored
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TreeOverlord) Reset() {
-	*x = TreeOverlord{}
-	mi := &file_apipb_tree_proto_msgTypes[2]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TreeOverlord) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TreeOverlord) ProtoMessage() {}
-
-func (x *TreeOverlord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_tree_proto_msgTypes[2]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TreeOverlord.ProtoReflect.Descriptor instead.
-func (*TreeOverlord) Descriptor() ([]byte, []int) {
-	return file_apipb_tree_proto_rawDescGZIP(), []int{2}
-}
-
-func (x *TreeOverlord) GetPath() string {
-	if x != nil {
-		return x.Path
-	}
-	return ""
-}
-
-func (x *TreeOverlord) GetMachines() uint64 {
-	if x != nil {
-		return x.Machines
-	}
-	return 0
-}
-
-func (x *TreeOverlord) GetConnected() uint64 {
-	if x != nil {
-		return x.Connected
-	}
-	return 0
-}
-
-func (x *TreeOverlord) GetProblem() string {
-	if x != nil {
-		return x.Problem
-	}
-	return ""
-}
-
-func (x *TreeOverlord) GetBrief() bool {
-	if x != nil {
-		return x.Brief
-	}
-	return false
-}
-
 type TreeMinionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Minions       *MinionsRequest        `protobuf:"bytes,1,opt,name=minions,proto3" json:"minions,omitempty"`
@@ -219,7 +67,7 @@ type TreeMinionsRequest struct {
 
 func (x *TreeMinionsRequest) Reset() {
 	*x = TreeMinionsRequest{}
-	mi := &file_apipb_tree_proto_msgTypes[3]
+	mi := &file_apipb_tree_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -231,7 +79,7 @@ func (x *TreeMinionsRequest) String() string {
 func (*TreeMinionsRequest) ProtoMessage() {}
 
 func (x *TreeMinionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_tree_proto_msgTypes[3]
+	mi := &file_apipb_tree_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -244,7 +92,7 @@ func (x *TreeMinionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeMinionsRequest.ProtoReflect.Descriptor instead.
 func (*TreeMinionsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_tree_proto_rawDescGZIP(), []int{3}
+	return file_apipb_tree_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *TreeMinionsRequest) GetMinions() *MinionsRequest {
@@ -273,7 +121,7 @@ type TreeMinionsResponse struct {
 
 func (x *TreeMinionsResponse) Reset() {
 	*x = TreeMinionsResponse{}
-	mi := &file_apipb_tree_proto_msgTypes[4]
+	mi := &file_apipb_tree_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +133,7 @@ func (x *TreeMinionsResponse) String() string {
 func (*TreeMinionsResponse) ProtoMessage() {}
 
 func (x *TreeMinionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_tree_proto_msgTypes[4]
+	mi := &file_apipb_tree_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +146,7 @@ func (x *TreeMinionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeMinionsResponse.ProtoReflect.Descriptor instead.
 func (*TreeMinionsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_tree_proto_rawDescGZIP(), []int{4}
+	return file_apipb_tree_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TreeMinionsResponse) GetMinions() []*TreeMinion {
@@ -342,7 +190,7 @@ type TreeMinion struct {
 
 func (x *TreeMinion) Reset() {
 	*x = TreeMinion{}
-	mi := &file_apipb_tree_proto_msgTypes[5]
+	mi := &file_apipb_tree_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -354,7 +202,7 @@ func (x *TreeMinion) String() string {
 func (*TreeMinion) ProtoMessage() {}
 
 func (x *TreeMinion) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_tree_proto_msgTypes[5]
+	mi := &file_apipb_tree_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -367,7 +215,7 @@ func (x *TreeMinion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeMinion.ProtoReflect.Descriptor instead.
 func (*TreeMinion) Descriptor() ([]byte, []int) {
-	return file_apipb_tree_proto_rawDescGZIP(), []int{5}
+	return file_apipb_tree_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TreeMinion) GetMinion() *Minion {
@@ -410,19 +258,7 @@ var File_apipb_tree_proto protoreflect.FileDescriptor
 const file_apipb_tree_proto_rawDesc = "" +
 	"\n" +
 	"\x10apipb/tree.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"\x14\n" +
-	"\x12TreeSummaryRequest\"\xc3\x01\n" +
-	"\vTreeSummary\x12\x14\n" +
-	"\x05below\x18\x01 \x01(\x04R\x05below\x127\n" +
-	"\toverlords\x18\x02 \x03(\v2\x19.dominion.v1.TreeOverlordR\toverlords\x12-\n" +
-	"\anotices\x18\x03 \x03(\v2\x13.dominion.v1.NoticeR\anotices\x12\x18\n" +
-	"\amissing\x18\x04 \x01(\tR\amissing\x12\x1c\n" +
-	"\tconflicts\x18\x05 \x01(\tR\tconflicts\"\x8c\x01\n" +
-	"\fTreeOverlord\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
-	"\bmachines\x18\x02 \x01(\x04R\bmachines\x12\x1c\n" +
-	"\tconnected\x18\x03 \x01(\x04R\tconnected\x12\x18\n" +
-	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x14\n" +
-	"\x05brief\x18\x05 \x01(\bR\x05brief\"c\n" +
+	"\x12TreeSummaryRequest\"c\n" +
 	"\x12TreeMinionsRequest\x125\n" +
 	"\aminions\x18\x01 \x01(\v2\x1b.dominion.v1.MinionsRequestR\aminions\x12\x16\n" +
 	"\x06groups\x18\x02 \x01(\bR\x06groups\"\xae\x01\n" +
@@ -456,42 +292,38 @@ func file_apipb_tree_proto_rawDescGZIP() []byte {
 	return file_apipb_tree_proto_rawDescData
 }
 
-var file_apipb_tree_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_apipb_tree_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_apipb_tree_proto_goTypes = []any{
 	(*TreeSummaryRequest)(nil),  // 0: dominion.v1.TreeSummaryRequest
-	(*TreeSummary)(nil),         // 1: dominion.v1.TreeSummary
-	(*TreeOverlord)(nil),        // 2: dominion.v1.TreeOverlord
-	(*TreeMinionsRequest)(nil),  // 3: dominion.v1.TreeMinionsRequest
-	(*TreeMinionsResponse)(nil), // 4: dominion.v1.TreeMinionsResponse
-	(*TreeMinion)(nil),          // 5: dominion.v1.TreeMinion
-	(*Notice)(nil),              // 6: dominion.v1.Notice
-	(*MinionsRequest)(nil),      // 7: dominion.v1.MinionsRequest
-	(*Minion)(nil),              // 8: dominion.v1.Minion
-	(*ResolveRequest)(nil),      // 9: dominion.v1.ResolveRequest
-	(*PingRequest)(nil),         // 10: dominion.v1.PingRequest
-	(*ResolveResponse)(nil),     // 11: dominion.v1.ResolveResponse
-	(*PingEvent)(nil),           // 12: dominion.v1.PingEvent
+	(*TreeMinionsRequest)(nil),  // 1: dominion.v1.TreeMinionsRequest
+	(*TreeMinionsResponse)(nil), // 2: dominion.v1.TreeMinionsResponse
+	(*TreeMinion)(nil),          // 3: dominion.v1.TreeMinion
+	(*MinionsRequest)(nil),      // 4: dominion.v1.MinionsRequest
+	(*TreeSummary)(nil),         // 5: dominion.v1.TreeSummary
+	(*Minion)(nil),              // 6: dominion.v1.Minion
+	(*ResolveRequest)(nil),      // 7: dominion.v1.ResolveRequest
+	(*PingRequest)(nil),         // 8: dominion.v1.PingRequest
+	(*ResolveResponse)(nil),     // 9: dominion.v1.ResolveResponse
+	(*PingEvent)(nil),           // 10: dominion.v1.PingEvent
 }
 var file_apipb_tree_proto_depIdxs = []int32{
-	2,  // 0: dominion.v1.TreeSummary.overlords:type_name -> dominion.v1.TreeOverlord
-	6,  // 1: dominion.v1.TreeSummary.notices:type_name -> dominion.v1.Notice
-	7,  // 2: dominion.v1.TreeMinionsRequest.minions:type_name -> dominion.v1.MinionsRequest
-	5,  // 3: dominion.v1.TreeMinionsResponse.minions:type_name -> dominion.v1.TreeMinion
-	1,  // 4: dominion.v1.TreeMinionsResponse.summary:type_name -> dominion.v1.TreeSummary
-	8,  // 5: dominion.v1.TreeMinion.minion:type_name -> dominion.v1.Minion
-	0,  // 6: dominion.v1.TreeService.Summary:input_type -> dominion.v1.TreeSummaryRequest
-	9,  // 7: dominion.v1.TreeService.Resolve:input_type -> dominion.v1.ResolveRequest
-	3,  // 8: dominion.v1.TreeService.Minions:input_type -> dominion.v1.TreeMinionsRequest
-	10, // 9: dominion.v1.TreeService.Ping:input_type -> dominion.v1.PingRequest
-	1,  // 10: dominion.v1.TreeService.Summary:output_type -> dominion.v1.TreeSummary
-	11, // 11: dominion.v1.TreeService.Resolve:output_type -> dominion.v1.ResolveResponse
-	4,  // 12: dominion.v1.TreeService.Minions:output_type -> dominion.v1.TreeMinionsResponse
-	12, // 13: dominion.v1.TreeService.Ping:output_type -> dominion.v1.PingEvent
-	10, // [10:14] is the sub-list for method output_type
-	6,  // [6:10] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	4,  // 0: dominion.v1.TreeMinionsRequest.minions:type_name -> dominion.v1.MinionsRequest
+	3,  // 1: dominion.v1.TreeMinionsResponse.minions:type_name -> dominion.v1.TreeMinion
+	5,  // 2: dominion.v1.TreeMinionsResponse.summary:type_name -> dominion.v1.TreeSummary
+	6,  // 3: dominion.v1.TreeMinion.minion:type_name -> dominion.v1.Minion
+	0,  // 4: dominion.v1.TreeService.Summary:input_type -> dominion.v1.TreeSummaryRequest
+	7,  // 5: dominion.v1.TreeService.Resolve:input_type -> dominion.v1.ResolveRequest
+	1,  // 6: dominion.v1.TreeService.Minions:input_type -> dominion.v1.TreeMinionsRequest
+	8,  // 7: dominion.v1.TreeService.Ping:input_type -> dominion.v1.PingRequest
+	5,  // 8: dominion.v1.TreeService.Summary:output_type -> dominion.v1.TreeSummary
+	9,  // 9: dominion.v1.TreeService.Resolve:output_type -> dominion.v1.ResolveResponse
+	2,  // 10: dominion.v1.TreeService.Minions:output_type -> dominion.v1.TreeMinionsResponse
+	10, // 11: dominion.v1.TreeService.Ping:output_type -> dominion.v1.PingEvent
+	8,  // [8:12] is the sub-list for method output_type
+	4,  // [4:8] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_apipb_tree_proto_init() }
@@ -506,7 +338,7 @@ func file_apipb_tree_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_tree_proto_rawDesc), len(file_apipb_tree_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

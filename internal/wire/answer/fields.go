@@ -95,6 +95,16 @@ func declareFields() map[string]fields {
 			"via":    route,
 			"groups": omittable(group),
 		},
+		"Census": {
+			"classes":    rows,
+			"label_keys": omittable(labelKey),
+		},
+		"MachineClass": {
+			"names":         omittable(folded),
+			"via":           route,
+			"agent_version": text,
+			"groups":        omittable(group),
+		},
 		"TreeSummary": {
 			"overlords": rows,
 			"missing":   omittable(folded),
