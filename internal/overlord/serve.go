@@ -14,6 +14,9 @@ import (
 // audit log's head with a proof that it extends the minion's checkpoint.
 func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleetpb.Hello, error) {
 	out := &fleetpb.Hello{AgentVersion: o.Config.Version, TimeMs: time.Now().UnixMilli()}
+	if o.Fleet.IsSub(s.Peer().Name) {
+		out.Features = append(out.Features, session.FeaturePatience)
+	}
 	if len(hello.JournalId) > 0 { // the minion keeps the first birth time that it gets
 		out.JournalBirthMs = fleet.JournalBirth(hello, time.Now()).UnixMilli()
 	}

@@ -52,9 +52,17 @@ func Every(pause time.Duration, what string, do func(context.Context) error) Tas
 
 // AnswerParent is session.Handle for Part.FromParent, where only one peer can call.
 func AnswerParent[R any](method string, answer func(ctx context.Context, args []byte) (R, error)) session.Route {
-	return session.Handle(method, func(ctx context.Context, _ *session.Session, args []byte) (R, error) {
-		return answer(ctx, args)
+	return session.Handle(method, func(ctx context.Context, s *session.Session, args []byte) (R, error) {
+		return answer(context.WithValue(ctx, parentKey{}, s), args)
 	})
+}
+
+type parentKey struct{}
+
+// ParentOf returns the session of the parent whose question ctx belongs to, or nil.
+func ParentOf(ctx context.Context) *session.Session {
+	s, _ := ctx.Value(parentKey{}).(*session.Session)
+	return s
 }
 
 // ReceiveFromParent is AnswerParent for a method whose answer is an empty object.

@@ -31,7 +31,7 @@ const maxWhy = 200 // maxWhy limits the bytes of the reason for a lost session.
 
 // LimitWait shortens a wait for those below, so that this overlord can still answer before the deadline of ctx.
 func LimitWait(ctx context.Context, wait time.Duration) time.Duration {
-	end, ok := ctx.Deadline()
+	end, ok := Deadline(ctx)
 	if !ok {
 		return wait
 	}
@@ -57,6 +57,9 @@ func Ask(ctx context.Context, co *core.Core, name, method string, args, result a
 		if !s.PeerAnswers(method) {
 			return call.Errorf(call.NotFound, "%s is too old for %s", name, method)
 		}
+		if w := watchOf(ctx); w != nil {
+			return w.ask(ctx, s, method, args, result)
+		}
 		return s.Ask(ctx, method, args, result)
 	})
 }
@@ -75,17 +78,21 @@ func AskHop(ctx context.Context, co *core.Core, name, method string, args any) (
 	return answer, err
 }
 
-// AskEach runs ask for all items concurrently, and waits for them. They share one wait, which LimitWait shortens.
+// AskEach runs ask for all items concurrently, and waits for them. They share one wait, which LimitWait shortens. The
+// wait of a peer that is sending begins again, within the bound of limitDuration.
 func AskEach[T any](ctx context.Context, wait time.Duration, items iter.Seq[T], ask func(context.Context, T)) {
 	wait = LimitWait(ctx, wait)
 	late := call.Errorf(call.NoAnswer, "no answer within %s", wait.Round(time.Millisecond))
-	ctx, cancel := context.WithTimeoutCause(ctx, wait, late)
+	due := time.Now().Add(wait)
+	ctx, cancel := limitDuration(ctx, wait, late)
 	defer cancel()
 
 	var g errgroup.Group
 	g.SetLimit(Width)
 	for item := range items {
 		g.Go(func() error {
+			ctx, stop := startWatch(ctx, due, wait, late)
+			defer stop()
 			ask(ctx, item)
 			return nil
 		})
@@ -102,8 +109,10 @@ func Relay[A, R any](ctx context.Context, hop string, args A, ask func(context.C
 	}
 
 	late := call.Errorf(call.Timeout, "no answer from %.80q within %s", hop, wait.Round(time.Millisecond))
-	ctx, cancel := context.WithTimeoutCause(ctx, wait, late)
+	ctx, cancel := limitDuration(ctx, wait, late)
 	defer cancel()
+	ctx, stop := LimitSilence(ctx, wait, late)
+	defer stop()
 	return ask(ctx, args)
 }
 

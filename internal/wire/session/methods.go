@@ -201,6 +201,12 @@ type MapArgs struct {
 	Details bool `json:"details,omitempty"`
 	Facts   bool `json:"facts,omitempty"`
 	Groups  bool `json:"groups,omitempty"`
+
+	// Census asks for MapResult.Census in place of pages. Known is the digest of the names that the caller has from an
+	// earlier census. Names limits the pages to these machines, folded. Release 0.3.0 ignores and drops all three.
+	Census bool   `json:"census,omitempty"`
+	Known  []byte `json:"known,omitempty"`
+	Names  string `json:"names,omitempty"`
 }
 
 // MapResult answers MapArgs.
@@ -213,6 +219,9 @@ type MapResult struct {
 
 	// Problems are those of the overlord itself, on the first page after MapArgs.Details. Nil means unknown.
 	Problems []MapProblem `json:"problems,omitzero"`
+
+	// Census has all machines that Machines lacks. With it there is no further page.
+	Census *MapCensus `json:"census,omitempty"`
 }
 
 // MapProblem is a problem in a sub-overlord's status.

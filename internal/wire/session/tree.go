@@ -29,6 +29,25 @@ type MapMaintenance struct {
 	Reason   string `json:"reason"`
 }
 
+// MapCensus describes machines by classes, so that its size depends on how much they differ.
+type MapCensus struct {
+	Names   string     `json:"names,omitempty"` // Names is folded.
+	IsKnown bool       `json:"known,omitempty"` // IsKnown stands for the names of MapArgs.Known.
+	Classes []MapClass `json:"classes"`
+	// Runs has a varint for each run of sorted names in one class: (length - 1) * len(Classes) + the class's index.
+	Runs []byte `json:"runs"`
+}
+
+// MapClass is what some machines have in common. Without MapResult.Detailed, only Alive is set.
+type MapClass struct {
+	Alive       bool            `json:"alive,omitempty"`
+	Version     string          `json:"version,omitempty"`
+	Cloned      bool            `json:"cloned,omitempty"`
+	Refusing    bool            `json:"refusing,omitempty"`
+	Maintenance *MapMaintenance `json:"maintenance,omitempty"`
+	LabelKeys   []string        `json:"label_keys,omitempty"` // LabelKeys is set only after MapArgs.Groups.
+}
+
 // MethodPings asks a sub-overlord to ping machines that are directly below it: PingsArgs, answered by PingsResult.
 const MethodPings = "session.pings"
 

@@ -37,6 +37,7 @@ type wire struct {
 
 	handshake *handshake // It is nil unless a Listener's handshake is under way.
 
+	received atomic.Uint32 // received counts the bytes that Read has returned, and wraps around.
 	duplexes atomic.Int32  // open on this session
 	ahead    *bufio.Reader // see readAhead; belongs to the reader
 
@@ -95,6 +96,12 @@ func (w *wire) queue(limit int, stall time.Duration, stats *Stats) {
 
 // Read implements net.Conn.
 func (w *wire) Read(p []byte) (int, error) {
+	n, err := w.readNext(p)
+	w.received.Add(uint32(n))
+	return n, err
+}
+
+func (w *wire) readNext(p []byte) (int, error) {
 	if w.handshake != nil {
 		return w.handshake.read(p)
 	}

@@ -1,0 +1,12 @@
+package session
+
+// FeaturePatience is in the HELLO of an overlord that waits beyond the timeout of a question while bytes arrive.
+const FeaturePatience = "patience"
+
+// Progress returns a number that changes whenever bytes arrive, even in the middle of a frame.
+func (s *Session) Progress() uint32 { return s.wire.received.Load() }
+
+// SignalProgress changes the peer's Progress. It sends the answer to a heartbeat, which every peer ignores.
+func (s *Session) SignalProgress() {
+	_ = s.write(TypePong, 0) // An error ends the session.
+}
