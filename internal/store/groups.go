@@ -62,22 +62,9 @@ func (r *Reader) Group(ctx context.Context, name string) (Group, error) {
 	return scan.One(ctx, r.q, scanGroup, "group "+name, "SELECT name, members, live, live_where FROM machine_groups WHERE name = $1", name)
 }
 
-// GroupsNamed returns those of some groups that exist.
-func (r *Reader) GroupsNamed(ctx context.Context, names []string) (groups []Group, err error) {
-	// The query has a fixed number of names, so that it is prepared only once.
-	const query = "SELECT name, members, live, live_where FROM machine_groups WHERE name IN ($1,$2,$3,$4,$5,$6,$7,$8)"
-	var args [8]any
-	for some := range slices.Chunk(names, len(args)) {
-		for i := range args {
-			args[i] = some[i%len(some)]
-		}
-		found, err := scan.All(ctx, r.q, scanGroup, query, args[:]...)
-		if err != nil {
-			return nil, err
-		}
-		groups = append(groups, found...)
-	}
-	return groups, nil
+// GroupsNamed returns those of some distinct groups that exist.
+func (r *Reader) GroupsNamed(ctx context.Context, names []string) ([]Group, error) {
+	return scan.Among(ctx, r.q, scanGroup, "SELECT name, members, live, live_where FROM machine_groups WHERE name", names)
 }
 
 // Groups returns every group, sorted by name.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"dominion/internal/store/column"
@@ -71,11 +72,24 @@ func (r *Reader) Minion(ctx context.Context, name string) (Minion, error) {
 
 // Minions returns every machine, sorted by name, with or without facts.
 func (r *Reader) Minions(ctx context.Context, facts bool) ([]Minion, error) {
-	factsColumn := "NULL"
-	if facts {
-		factsColumn = "facts"
+	return scan.All(ctx, r.q, scanMinion, selectMinions(facts)+" ORDER BY name")
+}
+
+// MinionsNamed returns the rows of some distinct machines, unordered. It reads many by the range of their names, so
+// the result may have others from that range.
+func (r *Reader) MinionsNamed(ctx context.Context, names []string, facts bool) ([]Minion, error) {
+	if len(names) <= scan.MaxAmong {
+		return scan.Among(ctx, r.q, scanMinion, selectMinions(facts)+" WHERE name", names)
 	}
-	return scan.All(ctx, r.q, scanMinion, "SELECT "+minionColumns+", "+factsColumn+" FROM minions ORDER BY name")
+	query := selectMinions(facts) + " WHERE name >= $1 AND name <= $2"
+	return scan.All(ctx, r.q, scanMinion, query, slices.Min(names), slices.Max(names))
+}
+
+func selectMinions(facts bool) string {
+	if facts {
+		return "SELECT " + minionColumns + ", facts FROM minions"
+	}
+	return "SELECT " + minionColumns + ", NULL FROM minions"
 }
 
 // Facts yields all machines with their facts, unordered. Facts is nil for a machine that sent none.

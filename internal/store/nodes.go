@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"dominion/internal/provision"
@@ -153,15 +155,26 @@ func (r *Reader) UnusedApprovals(ctx context.Context, by string) ([]string, erro
 
 // DropPrimary clears the primary group of the nodes that have this one, unless keep reports true.
 func (tx *Tx) DropPrimary(ctx context.Context, group string, keep func(name string) bool) error {
-	names, err := scan.All(ctx, tx.q, scan.Text, "SELECT name FROM provision_nodes WHERE grp = $1 ORDER BY name", group)
+	return tx.DropPrimaries(ctx, []string{group}, func(_, name string) bool { return keep(name) })
+}
+
+// DropPrimaries is DropPrimary for several distinct groups. It calls keep in the order of the nodes' names.
+func (tx *Tx) DropPrimaries(ctx context.Context, groups []string, keep func(group, name string) bool) error {
+	type member struct{ name, group string }
+	members, err := scan.Among(ctx, tx.q, func(s scan.Row) (m member, err error) {
+		err = s.Scan(&m.name, &m.group)
+		return m, err
+	}, "SELECT name, grp FROM provision_nodes WHERE grp", groups)
 	if err != nil {
 		return err
 	}
-	for _, n := range names {
-		if keep(n) {
+
+	slices.SortFunc(members, func(a, b member) int { return strings.Compare(a.name, b.name) })
+	for _, m := range members {
+		if keep(m.group, m.name) {
 			continue
 		}
-		if err := tx.exec(ctx, "UPDATE provision_nodes SET grp = '' WHERE name = $1", n); err != nil {
+		if err := tx.exec(ctx, "UPDATE provision_nodes SET grp = '' WHERE name = $1", m.name); err != nil {
 			return err
 		}
 	}

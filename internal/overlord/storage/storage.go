@@ -233,7 +233,7 @@ func (k *Storage) PutFacts(ctx context.Context, name string, doc []byte) error {
 
 // Minions returns the stored details of the named machines, with their facts if facts is set.
 func (k *Storage) Minions(ctx context.Context, names []string, facts bool) (map[string]*apipb.Minion, error) {
-	rows, err := k.DB.Minions(ctx, facts)
+	rows, err := k.DB.MinionsNamed(ctx, names, facts)
 	if err != nil {
 		return nil, err
 	}

@@ -112,6 +112,32 @@ func NewFamily[T any](prefix string, encoding func() Encoding[T], rule Rule) Fam
 // At returns the key whose name is the prefix followed by id.
 func (f Family[T]) At(id string) Key[T] { return Key[T]{f.prefix + id, f.encoding, f.rule} }
 
+// GetMany returns the values that some distinct ids have, with few statements.
+func (f Family[T]) GetMany(ctx context.Context, r Reader, ids []string) (map[string]T, error) {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = f.prefix + id
+	}
+	t := r.MetaForReading()
+	rows, err := scan.Among(ctx, t.q, scanRow, "SELECT name, value FROM meta WHERE name", names)
+	if err != nil {
+		return nil, err
+	}
+
+	values := make(map[string]T, len(rows))
+	for _, row := range rows {
+		id := row.name[len(f.prefix):]
+		value, ok, err := f.At(id).decode(t.log, row.text)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			values[id] = value
+		}
+	}
+	return values, nil
+}
+
 const fromFamily = " FROM meta WHERE substr(name, 1, $1) = $2"
 
 // All returns the values in the order of their keys. The rule applies to each damaged one.

@@ -389,6 +389,13 @@ func testTables(t *testing.T, p Place) {
 	short.Facts = nil
 	check(t, "Minion", m)(db.Minion(ctx, "web1"))
 	check(t, "Minions", []store.Minion{m})(db.Minions(ctx, true))
+	check(t, "MinionsNamed", []store.Minion{m})(db.MinionsNamed(ctx, []string{"a", m.Name}, true))
+	many := make([]string, 600)
+	for i := range many {
+		many[i] = fmt.Sprint("a", i)
+	}
+	check(t, "MinionsNamed in another range", []store.Minion(nil))(db.MinionsNamed(ctx, many, false))
+	check(t, "MinionsNamed by range", []store.Minion{short})(db.MinionsNamed(ctx, append(many, m.Name), false))
 	check(t, "Minions without facts", []store.Minion{short})(db.Minions(ctx, false))
 	check(t, "Cert", c)(db.Cert(ctx, "0a"))
 	check(t, "CertsOf", []enrol.Cert{c})(db.CertsOf(ctx, "minion", "web1"))
