@@ -35,6 +35,7 @@ func (o *Overlord) declareFleetPart() core.Part {
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewFleetServiceHandler(fleetService{fleetAPI{o}, o.jobs, o.targets}, options,
 				connect.WithReadMaxBytes(maxWithMap)))
+			mux.Handle(apipbconnect.NewGroupServiceHandler(o.targets, options))
 		},
 	}
 }

@@ -58,6 +58,9 @@ func attempts(job string) []attempt {
 		{policy.TokenRevoke, "AdminService/RevokeToken", &apipb.RevokeTokenRequest{Id: "0"}},
 		{policy.MinionSet, "FleetService/SetMinion", &apipb.SetMinionRequest{Name: "m01"}},
 		{policy.GroupsSet, "FleetService/SetGroup", &apipb.SetGroupRequest{Name: "g", Members: "m01"}},
+		{policy.GroupsSet, "GroupService/SetGroups", &apipb.SetGroupsRequest{
+			Groups: []*apipb.SetGroupRequest{{Name: "g", Members: "m01"}},
+		}},
 		{policy.LabelsSet, "LabelService/SetLabels", &apipb.SetLabelsRequest{}},
 		{policy.TokenCreateLabels, "AdminService/CreateToken", &apipb.CreateTokenRequest{
 			Name: "web*", Labels: map[string]string{"env": "prod"},

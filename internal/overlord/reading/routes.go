@@ -57,7 +57,7 @@ var decisions = []struct {
 	{0, "token.revoke", "AdminService/RevokeToken"},
 	{0, "operator.add", "AdminService/AddOperator AccessService/Readmit"},
 	{0, "minion.set", "FleetService/SetMinion"},
-	{0, "groups.set", "FleetService/SetGroup LabelService/SetLabels"},
+	{0, "groups.set", "FleetService/SetGroup GroupService/SetGroups LabelService/SetLabels"},
 	{0, "groups.delete", "FleetService/DeleteGroup"},
 	{0, "map.build", "MapService/Build"},
 	{0, "rules.set", "RuleService/SetRules"},

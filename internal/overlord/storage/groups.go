@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/machine/where"
@@ -15,63 +14,8 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/shellword"
-	"dominion/internal/text/truncate"
 	"dominion/target"
 )
-
-// SetGroup changes the members of a group and returns the new list.
-func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
-	var members []string
-	err := k.DB.Update(ctx, func(tx *store.Tx) error {
-		old, err := membersToEdit(ctx, tx, name, mode)
-		if err != nil {
-			return err
-		}
-		members = slices.Clone(named) // the transaction may run again
-		switch mode {
-		case apipb.SetGroupRequest_ADD:
-			members = append(members, old...)
-		case apipb.SetGroupRequest_REMOVE:
-			members = Without(old, members)
-		}
-		slices.Sort(members)
-		members = slices.Compact(members)
-		// A node that leaves its primary group has none afterwards.
-		if err := tx.DropPrimary(ctx, name, func(n string) bool { _, is := slices.BinarySearch(members, n); return is }); err != nil {
-			return err
-		}
-		// The writes come last: with PostgreSQL, each read after a write costs another round trip.
-		if mode != apipb.SetGroupRequest_REMOVE {
-			if err := ChangeListed(ctx, tx, name, nil, named); err != nil {
-				return err
-			}
-		}
-		if err := tx.PutGroup(ctx, store.Group{Name: name, Members: target.Fold(members)}); err != nil {
-			return err
-		}
-		_, err = tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.set", Subject: name, Detail: truncate.Bytes(target.Fold(members), 4000)})
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return members, k.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
-}
-
-// membersToEdit returns the members that ADD or REMOVE starts from. REPLACE saves the query.
-func membersToEdit(ctx context.Context, tx *store.Tx, name string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
-	if mode == apipb.SetGroupRequest_REPLACE {
-		return nil, nil
-	}
-	g, exists, err := Found(tx.Group(ctx, name))
-	switch {
-	case !exists:
-		return nil, err
-	case g.Live != "":
-		return nil, ErrLive(g)
-	}
-	return target.Unfold(g.Members)
-}
 
 // DeleteGroup deletes a group, audits that, and reloads the cache.
 func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string) error {
@@ -92,7 +36,7 @@ func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string)
 	if err != nil {
 		return err
 	}
-	return k.LoadGroups(context.WithoutCancel(ctx)) // as in SetGroup
+	return k.LoadGroups(context.WithoutCancel(ctx)) // as in SetGroups
 }
 
 // LiveGroup is a group whose members are found at each use.

@@ -78,16 +78,9 @@ func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
 
 // SetGroup implements FleetServiceHandler.
 func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error) {
-	name, err := target.GroupName(r.Msg.Name)
+	name, e, err := parseGroupChange(r.Msg)
 	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	e, err := target.Parse(r.Msg.Members)
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	if e.UsesGroups() {
-		return nil, call.Errorf(call.Invalid, "a group's members are names, ranges and globs; %q names a group", r.Msg.Members)
+		return nil, err
 	}
 	known, err := tr.machinesAndNodes(ctx)
 	if err != nil {
@@ -120,6 +113,23 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Where)
 	}
 	return connect.NewResponse(out), nil
+}
+
+// parseGroupChange returns the name of the group and the expression of its members.
+func parseGroupChange(r *apipb.SetGroupRequest) (string, *target.Expr, error) {
+	name, err := target.GroupName(r.Name)
+	if err != nil {
+		return "", nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	e, err := target.Parse(r.Members)
+	if err != nil {
+		return "", nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if e.UsesGroups() {
+		const text = "a group's members are names, ranges and globs; %q names a group"
+		return "", nil, call.Errorf(call.Invalid, text, r.Members)
+	}
+	return name, e, nil
 }
 
 // DeleteGroup implements FleetServiceHandler.
