@@ -35,6 +35,7 @@ type fleetAPI struct{ o *Overlord }
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
 // and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
 // Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
+// It also adds the census of StatusRequest, and GroupService.
 const apiLevel = 4
 
 // Status implements FleetServiceHandler.
@@ -44,7 +45,9 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		Level: apiLevel, DelegateViews: o.Config.DelegateViews, SubOverlords: uint64(len(o.Fleet.Subs())),
 		StrictOrders: o.Config.StrictOrders,
 	}
+	began := time.Now()
 	if r.Msg.Brief {
+		brief.Census = o.countMachines(ctx, r.Msg.Census, began)
 		return connect.NewResponse(brief), nil
 	}
 	known, up := o.Fleet.Count()
@@ -78,13 +81,33 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	}
 	out.Hosts = o.hosts.ListHosts()
 	out.Notices = append(out.Notices, o.jobs.Cleanups.ListNotices(ctx)...)
+	if problem == "" { // A store that is down would delay the status that says so.
+		out.Census = o.countMachines(ctx, r.Msg.Census, began)
+	}
 	return connect.NewResponse(out), nil
+}
+
+// countMachines returns the census for a status, or nil. The status is open to callers who may list no machines: one
+// with a single method, and every remote one during a hold. Their lists then fail with the reason, as after an error.
+func (o *Overlord) countMachines(ctx context.Context, r *apipb.CensusRequest, began time.Time) *apipb.Census {
+	if c := caller.From(ctx); r == nil || c.Limited() || !c.Local && o.Storage.CheckNotHeld() != nil {
+		return nil
+	}
+
+	ctx, stop := context.WithDeadline(ctx, began.Add(censusWait))
+	defer stop()
+	census, err := o.routes.CountMachines(ctx, r)
+	if err != nil {
+		o.Log.Debug("machines not counted", "error", err)
+	}
+	return census
 }
 
 // Status waits so long for a database that hangs. The command line gives up after 30 s.
 const (
 	storeWait     = 15 * time.Second
 	awayStoreWait = time.Second // It applies once the outage is known.
+	censusWait    = 25 * time.Second
 )
 
 // countInStore returns the code Unavailable for a store that does not answer in time.

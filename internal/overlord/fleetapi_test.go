@@ -10,10 +10,13 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
 )
 
 func TestStatusReportsAStoreThatIsDown(t *testing.T) {
@@ -101,4 +104,31 @@ func TestQuestionsAboutMachinesFailOrAnswerWhole(t *testing.T) {
 	if !strings.Contains(string(got.GetModules().GetModules()), "test.ping") {
 		t.Errorf("Resolve = %v; want the method's schema too", got)
 	}
+}
+
+func TestStatusCountsMachinesOnlyForThoseWhoMayListThem(t *testing.T) {
+	t.Parallel()
+	o := openIdle(t, freshConfig(t))
+	o.Fleet.Enrolled("web1")
+	hasCensus := func(c caller.Caller, isBrief bool) bool {
+		request := &apipb.StatusRequest{Brief: isBrief, Census: new(apipb.CensusRequest)}
+		resp, err := fleetAPI{o.Overlord}.Status(caller.With(t.Context(), c), connect.NewRequest(request))
+		must(t, err)
+		return len(resp.Msg.GetCensus().GetClasses()) > 0
+	}
+	wantCensus := func(when, name string, isLocal, want bool) {
+		c := caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: name}, Local: isLocal}
+		if whole, brief := hasCensus(c, false), hasCensus(c, true); whole != want || brief != want {
+			t.Errorf("%s, %s gets a census: %t, and with brief: %t; want %t", when, name, whole, brief, want)
+		}
+	}
+
+	wantCensus("as a rule", "alice", false, true)
+	wantCensus("with one method", policy.LimitedName("cron", "test.ping"), false, false)
+	o.faults.FailAll("addStoredVersions")
+	wantCensus("without the store", "root", true, false)
+	o.faults.Mend()
+	o.Storage.Hold(t.Context(), "a test")
+	wantCensus("during a hold", "alice", false, false)
+	wantCensus("during a hold", "root", true, true)
 }

@@ -16,6 +16,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
+	"dominion/internal/front/machinelist"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
@@ -61,7 +62,12 @@ restore. The other lines are about this overlord alone.`,
 }
 
 func (a *app) showStatus(ctx context.Context, cmd *cobra.Command, conn *client.Conn, strict bool) error {
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	census := new(apipb.CensusRequest)
+	if cmd.Flags().Changed("delegate") {
+		whole, _ := cmd.Flags().GetBool("delegate") // The command has registered the flag.
+		census.Delegate = &whole
+	}
+	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Census: census}))
 	if err != nil {
 		return err
 	}
@@ -71,7 +77,7 @@ func (a *app) showStatus(ctx context.Context, cmd *cobra.Command, conn *client.C
 	}
 	d := document.StatusOf(resp.Msg)
 	failing := isFailing(d, false) // the machines further down must not hide that this overlord's own refuse orders
-	closing := addMachines(ctx, &d, tree)
+	closing := addMachines(ctx, &d, tree, resp.Msg.GetCensus())
 	if a.Output != cli.OutText {
 		err = a.Document(d)
 	} else {
@@ -125,24 +131,41 @@ func statusTable(d document.Status) ui.Table {
 	return slices.Concat(t, ui.NoticeRows(d, false), ui.StatusProblems(d))
 }
 
-// addMachines adds what the overlord's status lacks: the agents' versions, the gaps of the map, and the machines
-// further down. It returns the line that counts those, if it has left them out.
-func addMachines(ctx context.Context, d *document.Status, v treeView) (closing string) {
+// addMachines adds the agents' versions, the gaps of the map, and the machines further down. It returns the line that
+// counts those, if it has left them out. Without a census, as from a released overlord, it asks for the lists.
+func addMachines(ctx context.Context, d *document.Status, v treeView, census *apipb.Census) (closing string) {
+	rows := machinelist.ExpandCensus(census)
 	if !v.whole {
-		d.Versions = agentVersions(ctx, v.conn)
-		s := v.askSummary(ctx)
+		s := rows.GetSummary()
+		if rows == nil {
+			d.Versions, s = agentVersions(ctx, v.conn), v.askSummary(ctx)
+		} else {
+			d.Versions = document.VersionsOf(listMinions(rows))
+		}
 		d.ReplaceMapNotices(s)
 		return countFurtherDown(s)
 	}
-	resp, err := v.conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{}))
-	if err != nil { // the rest of the status may say why, as when the store is down
-		text := "only this overlord's own machines are counted: " + call.DetailOf(err)
-		d.Notices = append(d.Notices, document.Notice{Subject: "tree", Level: apipb.NoticeFailure, Text: text})
-		return ""
+
+	if rows == nil {
+		resp, err := v.conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{}))
+		if err != nil { // the rest of the status may say why, as when the store is down
+			text := "only this overlord's own machines are counted: " + call.DetailOf(err)
+			d.Notices = append(d.Notices, document.Notice{Subject: "tree", Level: apipb.NoticeFailure, Text: text})
+			return ""
+		}
+		rows = resp.Msg
 	}
-	d.ReplaceMapNotices(resp.Msg.GetSummary())
-	d.CountTree(resp.Msg)
+	d.ReplaceMapNotices(rows.GetSummary())
+	d.CountTree(rows)
 	return ""
+}
+
+func listMinions(rows *apipb.TreeMinionsResponse) []*apipb.Minion {
+	machines := make([]*apipb.Minion, len(rows.GetMinions()))
+	for i, row := range rows.GetMinions() {
+		machines[i] = row.GetMinion()
+	}
+	return machines
 }
 
 const (

@@ -3,6 +3,7 @@ package machinelist
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -32,6 +33,7 @@ func Of(r *apipb.MinionsResponse) (machines []Machine) {
 
 // OfTree converts the machines of every level.
 func OfTree(r *apipb.TreeMinionsResponse) (machines []Machine) {
+	machines = slices.Grow(machines, len(r.GetMinions()))
 	for _, m := range r.GetMinions() {
 		machines = append(machines, Machine{document.MinionOf(m.GetMinion()), m.GetGroups(), m.GetVia(), m.GetUnreachable()})
 	}

@@ -100,12 +100,25 @@ func (rt *Router) addDetails(ctx context.Context, machines []session.MapMachine,
 			Facts: m.Facts, FactsAtMs: m.FactsAtMs, Labels: m.Labels, HasStrings: &m.HasStringFunctions,
 		}
 		if p := m.Maintenance; p != nil {
-			machines[i].Detail.Maintenance = &session.MapMaintenance{
-				SinceMs: p.SinceMs, UntilMs: p.UntilMs, Operator: p.Operator, Reason: p.Reason,
-			}
+			machines[i].Detail.Maintenance = maintenanceOf(p)
 		}
 	}
 	return nil
+}
+
+func maintenanceOf(p *apipb.Maintenance) *session.MapMaintenance {
+	return &session.MapMaintenance{SinceMs: p.SinceMs, UntilMs: p.UntilMs, Operator: p.Operator, Reason: p.Reason}
+}
+
+// describeAsAsked is describe with the details and facts that a question asks for.
+func (rt *Router) describeAsAsked(
+	ctx context.Context, names []string, ask session.MapArgs,
+) ([]session.MapMachine, error) {
+	machines, err := rt.describe(ctx, names)
+	if err == nil && ask.Details {
+		err = rt.addDetails(ctx, machines, ask.Facts)
+	}
+	return machines, err
 }
 
 // detailSize estimates the encoded size of a Detail, which may be nil.

@@ -21,7 +21,8 @@ import (
 	"dominion/target"
 )
 
-const groupsTime = 5 * time.Second // timeout for the whole tree below the operator's overlord
+// groupsTime limits the silence of a sub-overlord, so that the operator has an answer within 5 s.
+const groupsTime = 4500 * time.Millisecond
 
 // errGroups is wrapped by every error about an answer to session.groups.
 var errGroups = errors.New("not an answer about groups")
@@ -205,8 +206,6 @@ func (g *groupsFinder) gather(ctx context.Context, names []string, cond *conditi
 	if len(names) > session.MaxGroups {
 		return call.Errorf(call.Invalid, "the target names %d groups; at most %d are allowed", len(names), session.MaxGroups)
 	}
-	ctx, cancel := context.WithTimeout(ctx, groupsTime)
-	defer cancel()
 	answers, silent := g.rt.askGroups(ctx, g.hops(), args)
 	if err := ctx.Err(); errors.Is(err, context.Canceled) {
 		return err

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	inventoryWait = 15 * time.Second // It limits the answers of all sub-overlords.
+	inventoryWait = 15 * time.Second // It limits the silence of a sub-overlord.
 	// An answer of this size fits into a call's output in base64.
 	maxInventoryAnswer = session.MaxCallOutput*3/4 - 1024
 )

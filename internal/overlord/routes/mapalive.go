@@ -80,7 +80,7 @@ func (rt *Router) probeSettled(ctx context.Context, path delegation.Path) (deleg
 
 // limitToHalf shortens a wait to half of the time that ctx has left, so that the answers can still return.
 func limitToHalf(ctx context.Context, wait time.Duration) time.Duration {
-	if end, ok := ctx.Deadline(); ok {
+	if end, ok := subs.Deadline(ctx); ok {
 		return min(wait, time.Until(end)/2)
 	}
 	return wait

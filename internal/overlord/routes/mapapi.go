@@ -3,6 +3,7 @@
 package routes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ type Router struct {
 	building sync.Mutex                // held while a map is built
 
 	notices atomic.Pointer[notedGaps] // The newest survey sets them.
+
+	knownNames atomic.Pointer[map[string]knownNames] // knownNames is from the newest survey too, by path.
 }
 
 // New returns a Router, which loads the map on first use.
@@ -145,8 +148,10 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	if b.req.OnlyAlive {
 		probe = b.rt.NewPingingProbe(func(text string) { b.say(true, "%s", text) })
 	}
-	m, err := delegation.Build(ctx, probe, delegation.Options{
-		Name: b.rt.Config.Name, Fingerprint: pki.FingerprintOf(b.rt.Keys.Server.Load().Leaf), Timeout: time.Duration(min(b.req.TimeoutMs, 1<<40)) * time.Millisecond,
+	wait := cmp.Or(time.Duration(min(b.req.TimeoutMs, 1<<40))*time.Millisecond, delegation.DefaultTimeout)
+	m, err := delegation.Build(ctx, limitProbeSilence(probe, wait), delegation.Options{
+		Name: b.rt.Config.Name, Fingerprint: pki.FingerprintOf(b.rt.Keys.Server.Load().Leaf),
+		Timeout: probeWaits * wait,
 		Observe: func(e delegation.Event) { b.say(false, "%s", e) },
 	})
 	if err != nil {

@@ -96,7 +96,7 @@ func (rt *Router) noteGaps(s *survey) {
 	}
 
 	before := cmp.Or(rt.notices.Load(), new(notedGaps))
-	now := &notedGaps{notices: rt.mapNotices(s, s.findGaps(), false), mapped: s.mapped, answered: make(map[string]bool)}
+	now := &notedGaps{notices: rt.mapNotices(s, s.gaps, false), mapped: s.mapped, answered: make(map[string]bool)}
 	seesLess := false
 	for _, sub := range s.subs {
 		now.answered[sub.via] = sub.report != nil

@@ -3,8 +3,10 @@ package routes
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"dominion/call"
 	"dominion/delegation"
@@ -12,6 +14,7 @@ import (
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
+	"dominion/target"
 )
 
 const (
@@ -20,6 +23,10 @@ const (
 	mapPageBytes = 240 << 10
 	// maxWhy bounds the reported reason for a lost session, in bytes.
 	maxWhy = 200
+	// pageStep is how many machines are read at a time while a page fills, so that few are read in vain.
+	pageStep = 1000
+	// probeWaits bounds the probe of a sub-overlord that is sending, in timeouts of the build.
+	probeWaits = 4
 )
 
 // MapBelow answers session.map with a page of local machines, or relays the request along its path.
@@ -34,45 +41,82 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 	if len(in.After) > call.MaxName {
 		return session.MapResult{}, call.Errorf(call.Invalid, "after a name of %d bytes", len(in.After))
 	}
+	if len(in.Names) > maxAskedNames {
+		return session.MapResult{}, call.Errorf(call.Invalid, "names of %d bytes", len(in.Names))
+	}
 	if len(in.Path) == 0 {
 		return rt.mapPage(ctx, in)
 	}
 	return subs.Relay(ctx, in.Path[0], in, rt.mapFrom)
 }
 
-// mapPage returns a page of this overlord's machines, starting after in.After.
-func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (session.MapResult, error) {
-	names := rt.Fleet.Names()
-	from, found := slices.BinarySearch(names, strings.ToLower(in.After))
-	if found {
-		from++
-	}
-	names = names[from:]
-	machines, err := rt.describe(ctx, names[:min(len(names), session.MaxMapPage)])
-	if err != nil {
-		return session.MapResult{}, err
-	}
+// mapPage returns a page of this overlord's machines, starting after in.After, or their census.
+func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (out session.MapResult, err error) {
 	// After a restore, operators read nothing here that the map does not have. Without the store, names and states
 	// are still better than a branch that looks unreachable.
-	out, room := session.MapResult{}, mapPageBytes
-	if in.Details && !rt.Storage.Held() && rt.addDetails(ctx, machines, in.Facts) == nil {
-		out.Detailed, room = true, detailPageBytes
+	allowed := in
+	allowed.Details = in.Details && !rt.Storage.Held()
+	if out, err = rt.describeOwn(ctx, allowed); err != nil && allowed.Details {
+		allowed.Details = false
+		out, err = rt.describeOwn(ctx, allowed)
 	}
-	if in.Details && in.After == "" {
+	if err != nil || in.After != "" || in.Names != "" {
+		return out, err
+	}
+
+	if in.Details {
 		out.Problems = rt.reportProblems(ctx)
 	}
-	if out.Detailed && in.Groups && in.After == "" {
+	if out.Detailed && in.Groups {
 		if out.Groups, err = rt.foldedGroups(ctx); err != nil {
 			return session.MapResult{}, err
 		}
 	}
-	for i := range machines {
-		if room -= machineSize(&machines[i]); room < 0 && i > 0 {
-			machines = machines[:i]
-			break
+	return out, nil
+}
+
+// describeOwn returns the machines of a page.
+func (rt *Router) describeOwn(ctx context.Context, in session.MapArgs) (session.MapResult, error) {
+	if in.Census && in.After == "" && in.Names == "" {
+		if page, fits, err := rt.censusPage(ctx, in); fits || err != nil {
+			return page, err
 		}
 	}
-	out.Machines, out.More = machines, len(machines) > 0 && machines[len(machines)-1].Name < names[len(names)-1]
+
+	names := rt.Fleet.Names()
+	if in.Names != "" {
+		var err error
+		if names, err = target.Unfold(in.Names); err != nil {
+			return session.MapResult{}, call.Errorf(call.Invalid, "names: %v", err)
+		}
+	}
+	from, found := slices.BinarySearch(names, strings.ToLower(in.After))
+	if found {
+		from++
+	}
+	return rt.fillPage(ctx, names[from:], in)
+}
+
+// fillPage describes the first of some sorted names, as many as fit into a page.
+func (rt *Router) fillPage(ctx context.Context, names []string, in session.MapArgs) (session.MapResult, error) {
+	out, room := session.MapResult{Machines: []session.MapMachine{}, Detailed: in.Details}, mapPageBytes
+	if in.Details {
+		room = detailPageBytes
+	}
+
+	for some := range slices.Chunk(names, pageStep) {
+		machines, err := rt.describeAsAsked(ctx, some, in)
+		if err != nil {
+			return session.MapResult{}, err
+		}
+		for _, m := range machines {
+			room -= machineSize(&m)
+			if out.More = room < 0 && len(out.Machines) > 0 || len(out.Machines) == session.MaxMapPage; out.More {
+				return out, nil
+			}
+			out.Machines = append(out.Machines, m)
+		}
+	}
 	return out, nil
 }
 
@@ -150,6 +194,20 @@ func (rt *Router) Probe(ctx context.Context, path delegation.Path) (delegation.A
 	})
 }
 
+// limitProbeSilence makes a probe fail once its overlord has sent nothing for wait.
+func limitProbeSilence(probe delegation.Probe, wait time.Duration) delegation.Probe {
+	return func(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
+		ctx, stop := subs.LimitSilence(ctx, wait, fmt.Errorf("no answer within %s", wait))
+		defer stop()
+
+		answer, err := probe(ctx, path)
+		if err != nil && ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		return answer, err
+	}
+}
+
 // allPages joins the pages of an answer. The names must ascend, or a hop could send pages forever.
 func allPages(ask func(after string) (session.MapResult, error)) (delegation.Answer, error) {
 	var out delegation.Answer
@@ -175,6 +233,7 @@ func allPages(ask func(after string) (session.MapResult, error)) (delegation.Ans
 }
 
 func machinesOf(to []delegation.Machine, page []session.MapMachine) []delegation.Machine {
+	to = slices.Grow(to, len(page))
 	for _, m := range page {
 		to = append(to, delegation.Machine{Name: m.Name, Fingerprint: m.Fingerprint, Alive: m.Alive, Overlord: m.Overlord, Problem: m.Problem})
 	}

@@ -2,14 +2,17 @@ package routes
 
 import (
 	"context"
+	"crypto"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +23,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"
@@ -84,7 +88,8 @@ func (a answerer) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(c.TimeoutMs)*time.Millisecond)
 		defer cancel()
-		out, err := a(ctx, c.Method, c.Args)
+		answer := func(ctx context.Context, args []byte) (any, error) { return a(ctx, c.Method, args) }
+		out, err := core.AnswerParent(c.Method, answer).Answer(ctx, s, c.Args)
 		r := &fleetpb.Result{Code: uint32(call.CodeOf(err)), Output: encoded(out)}
 		if e, ok := errors.AsType[*call.Error](err); ok {
 			r.Detail = e.Detail
@@ -122,7 +127,48 @@ func released(machines ...session.MapMachine) answerer {
 // which may be nil, is closed.
 func (s *site) join(name string, sub answerer, awake <-chan struct{}) {
 	s.t.Helper()
-	key, id, signer := must(pki.NewKey()), pki.Identity{Role: pki.Minion, Name: name}, s.Keys.Issuing.Load()
+	s.joinPeer(name, peer{key: must(pki.NewKey()), sub: sub, awake: awake})
+}
+
+// peer is the far end of a session that joinPeer makes.
+type peer struct {
+	key     crypto.Signer
+	version string
+	sub     answerer
+	awake   <-chan struct{}
+}
+
+// uplink counts the bytes that cross a pipe, and can slow down those that the far end writes.
+type uplink struct {
+	net.Conn
+	bytes     atomic.Int64
+	perSecond atomic.Int64 // Zero means no limit.
+}
+
+func (l *uplink) Read(p []byte) (int, error) {
+	n, err := l.Conn.Read(p)
+	l.bytes.Add(int64(n))
+	return n, err
+}
+
+func (l *uplink) Write(p []byte) (written int, _ error) {
+	l.bytes.Add(int64(len(p)))
+	for piece := range slices.Chunk(p, 1000) {
+		if rate := l.perSecond.Load(); rate > 0 {
+			time.Sleep(time.Duration(len(piece)) * time.Second / time.Duration(rate))
+		}
+		n, err := l.Conn.Write(piece)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+func (s *site) joinPeer(name string, p peer) *uplink {
+	s.t.Helper()
+	key, sub, awake := p.key, p.sub, p.awake
+	id, signer := pki.Identity{Role: pki.Minion, Name: name}, s.Keys.Issuing.Load()
 	if sub != nil {
 		id.Role, signer = pki.Overlord, s.Keys.Root
 		s.Fleet.EnrolledSub(name)
@@ -133,7 +179,8 @@ func (s *site) join(name string, sub answerer, awake <-chan struct{}) {
 		Certificate: func() (*tls.Certificate, error) { return cert, nil },
 		Verify:      func(tls.ConnectionState) error { return nil },
 	}
-	here, there := net.Pipe()
+	here, pipe := net.Pipe()
+	there := &uplink{Conn: pipe}
 	server := tls.Server(session.Wrap(here, false), session.ServerTLS(opt))
 	client := tls.Client(session.Wrap(there, true), session.ClientTLS(opt))
 	shaken := make(chan error, 1)
@@ -141,19 +188,27 @@ func (s *site) join(name string, sub answerer, awake <-chan struct{}) {
 	check(s.t, errors.Join(server.Handshake(), <-shaken))
 	var ready, served sync.WaitGroup
 	ready.Add(2)
+	greet := func(h *fleetpb.Hello) func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
+		return func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) { return h, nil }
+	}
 	near := must(session.New(server, &session.Options{
 		Answer: true, Handler: sub, Ready: func(*session.Session) { ready.Done() },
+		Hello: greet(&fleetpb.Hello{Features: []string{session.FeaturePatience}}),
 	}))
-	far := must(session.New(client, &session.Options{Handler: sub, Ready: func(*session.Session) {
-		if ready.Done(); awake != nil {
-			<-awake
-		}
-	}}))
+	far := must(session.New(client, &session.Options{
+		Handler: sub, Hello: greet(&fleetpb.Hello{AgentVersion: p.version}),
+		Ready: func(*session.Session) {
+			if ready.Done(); awake != nil {
+				<-awake
+			}
+		},
+	}))
 	served.Go(func() { _ = near.Serve(s.t.Context()) })
 	served.Go(func() { _ = far.Serve(s.t.Context()) })
 	s.t.Cleanup(func() { there.Close(); served.Wait() })
 	ready.Wait()
 	s.Fleet.Join(near, time.Now(), func() bool { return false })
+	return there
 }
 
 func (s *site) setLiveGroup(name, live, where string) {

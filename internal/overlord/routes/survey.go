@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -27,31 +28,41 @@ const (
 
 // surveyOptions say what a survey asks for, and how long it waits.
 type surveyOptions struct {
-	ask   session.MapArgs // It has neither a path nor a name to start after.
-	wait  time.Duration   // It limits each answer of a sub-overlord.
+	ask   session.MapArgs // It has only Details, Facts and Groups.
+	wait  time.Duration   // It limits the silence of a sub-overlord.
 	total time.Duration   // It limits the whole survey.
 }
 
 // survey is the tree as the overlords report it now. Behind an overlord that did not answer it has the machines of
-// the map.
+// the map. A machine from a census has only its class until fetchDetails asks for more.
 type survey struct {
+	prober  *prober
 	tree    delegation.Map
 	ix      *delegation.Index
 	places  map[string][]place // Each name has the best place of each of its keys.
 	reports map[string]*report // The key is the overlord's path, as in place.via.
 	subs    []*station         // Parents come first.
+	shared  map[string]bool    // These names occur more than once, so their keys matter.
 
 	mapped *delegation.Index // It is the index of the map, or nil if there is none.
 	mapErr error             // It says why an existing map cannot be read.
 	routed map[string]bool   // The map has a true place of these names.
+	gaps   gaps
 }
 
 // report is one overlord's answer.
 type report struct {
+	path     delegation.Path
 	machines []session.MapMachine // They are sorted by name.
 	groups   map[string][]string  // The key is a machine's name.
 	detailed bool
 	problems []session.MapProblem // problems is nil if the overlord, or one on the way, is too old for them.
+
+	// These are set only for a census.
+	classes []*session.MapClass // classes has the class of each of machines, or nil if its row is complete.
+	known   knownNames
+	keyed   map[string]bool // keyed has the machines whose keys were asked for.
+	lack    string          // lack says why rows have stayed incomplete.
 }
 
 // station is an overlord's place in a survey.
@@ -68,6 +79,16 @@ type place struct {
 	at   *station
 	node *delegation.Node
 	said *session.MapMachine // It is nil if only the map knows the machine.
+
+	index int // index is that of said in the station's report.
+}
+
+// class returns the class of a machine of which only that is known, or nil.
+func (p place) class() *session.MapClass {
+	if p.said == nil || p.at.report.classes == nil {
+		return nil
+	}
+	return p.at.report.classes[p.index]
 }
 
 // rank orders the places of one machine, the best first.
@@ -86,17 +107,21 @@ func (rt *Router) surveyTree(ctx context.Context, opt surveyOptions) (*survey, e
 	p := &prober{
 		rt: rt, opt: opt, end: time.Now().Add(opt.total), reports: make(map[string]*report), spent: make(map[string]int),
 	}
-	live, err := delegation.Build(ctx, p.probe, delegation.Options{
-		Name: rt.Config.Name, Fingerprint: pki.FingerprintOf(rt.Keys.Server.Load().Leaf),
-	})
-	if err != nil {
-		return nil, err
+	for {
+		s, err := p.buildSurvey(ctx)
+		if err != nil {
+			return nil, err
+		}
+		hasAsked, err := p.fetchSharedKeys(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		if !hasAsked {
+			rt.noteGaps(s)
+			rt.rememberNames(s)
+			return s, nil
+		}
 	}
-	known, mapped, mapErr := rt.knownMap()
-	s := newSurvey(live, known, mapped, p.reports)
-	s.mapErr = mapErr
-	rt.noteGaps(s)
-	return s, nil
 }
 
 // prober collects the reports of one survey.
@@ -105,57 +130,121 @@ type prober struct {
 	opt surveyOptions
 	end time.Time
 
-	mu      sync.Mutex
-	reports map[string]*report
-	spent   map[string]int // It counts bytes by direct sub-overlord.
+	expanding sync.Mutex // expanding is held while a census is decoded.
+
+	mu       sync.Mutex
+	reports  map[string]*report
+	failures map[string]error // failures has the same kind of keys as reports.
+	spent    map[string]int   // It counts bytes by direct sub-overlord.
+}
+
+// buildSurvey asks the overlords that it has not asked before, and joins all answers with the map.
+func (p *prober) buildSurvey(ctx context.Context) (*survey, error) {
+	live, err := delegation.Build(ctx, p.probe, delegation.Options{
+		Name: p.rt.Config.Name, Fingerprint: pki.FingerprintOf(p.rt.Keys.Server.Load().Leaf),
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	known, mapped, mapErr := p.rt.knownMap()
+	s := newSurvey(live, known, mapped, p.reports)
+	s.prober, s.mapErr = p, mapErr
+	return s, nil
 }
 
 // probe is a delegation.Probe that keeps the whole answer.
 func (p *prober) probe(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
-	ask := p.askBelow
-	if len(path) == 0 {
-		ask = p.askSelf
+	via := strings.Join(path, "/")
+	p.mu.Lock()
+	r, err := p.reports[via], p.failures[via]
+	p.mu.Unlock()
+
+	if r == nil && err == nil {
+		if len(path) == 0 {
+			r, err = p.askSelf(ctx)
+		} else {
+			r, err = p.askBelow(ctx, path)
+		}
 	}
-	r, err := ask(ctx, path)
 	if err != nil {
+		p.noteFailure(via, err)
 		return delegation.Answer{}, err
 	}
+
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.reports[strings.Join(path, "/")] = r
+	p.reports[via] = r
+	p.mu.Unlock()
 	return delegation.Answer{Machines: machinesOf(nil, r.machines)}, nil
 }
 
-func (p *prober) askSelf(ctx context.Context, _ delegation.Path) (*report, error) {
-	machines, err := p.rt.describe(ctx, p.rt.Fleet.Names())
-	if err == nil && p.opt.ask.Details {
-		err = p.rt.addDetails(ctx, machines, p.opt.ask.Facts)
+func (p *prober) noteFailure(via string, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.failures == nil {
+		p.failures = make(map[string]error)
 	}
+	p.failures[via] = err
+}
+
+func (p *prober) askSelf(ctx context.Context) (*report, error) {
+	if p.opt.ask.Details {
+		return p.rt.reportOwnCensus(ctx, p.opt.ask)
+	}
+	machines, err := p.rt.describe(ctx, p.rt.Fleet.Names())
 	return &report{machines: machines, detailed: true}, err
 }
 
+func (rt *Router) reportOwnCensus(ctx context.Context, ask session.MapArgs) (*report, error) {
+	c, err := rt.takeCensus(ctx, ask)
+	if err != nil {
+		return nil, err
+	}
+	r := &report{detailed: true}
+	c.fillReport(r)
+	return r, nil
+}
+
+// askBelow asks for a census. A released overlord sends pages of rows instead.
 func (p *prober) askBelow(ctx context.Context, path delegation.Path) (*report, error) {
 	if err := subs.CheckDepth(len(path)); err != nil {
 		return nil, err
 	}
-	r := &report{groups: make(map[string][]string)}
+
+	r := &report{path: path, groups: make(map[string][]string), known: p.rt.recallNames(path.String())}
+	ask := p.opt.ask
+	ask.Path, ask.Census, ask.Known = path, true, r.known.digest
+	err := p.askForPages(ctx, ask, func(page session.MapResult) error {
+		if page.Census != nil && len(r.machines) > 0 {
+			return call.Errorf(call.Invalid, "its answer is malformed: a census follows a page")
+		}
+		if err := p.keepPage(path, r, page); err != nil || page.Census == nil {
+			return err
+		}
+		return p.keepCensus(r, page)
+	})
+	return r, err
+}
+
+// askForPages passes each page of an answer to keep. It waits while bytes arrive, until the survey's end.
+func (p *prober) askForPages(ctx context.Context, ask session.MapArgs, keep func(session.MapResult) error) error {
+	ctx, cancel := context.WithDeadlineCause(ctx, p.end, subs.ErrTooSlow(p.opt.total))
+	defer cancel()
+	ctx, stop := subs.LimitSilence(ctx, p.opt.wait, call.Errorf(call.NoAnswer, "no answer within %s", p.opt.wait))
+	defer stop()
+
 	_, err := allPages(func(after string) (session.MapResult, error) {
-		wait := max(0, min(p.opt.wait, time.Until(p.end)))
-		late := call.Errorf(call.NoAnswer, "no answer within %s", wait.Round(time.Millisecond))
-		ctx, cancel := context.WithTimeoutCause(ctx, wait, late)
-		defer cancel()
-		args := p.opt.ask
-		args.Path, args.After = path, after
-		if err := p.spend(path[0], 0); err != nil {
+		if err := p.spend(ask.Path[0], 0); err != nil {
 			return session.MapResult{}, err
 		}
-		page, err := p.rt.mapFrom(ctx, args)
+		ask.After = after
+		page, err := p.rt.mapFrom(ctx, ask)
 		if err != nil {
 			return page, err
 		}
-		return page, p.keepPage(path, r, page)
+		return page, keep(page)
 	})
-	return r, err
+	return err
 }
 
 // keepPage adds a page to a report, within the budget of its branch.
@@ -202,11 +291,20 @@ func (p *prober) spend(branch string, n int) error {
 
 // newSurvey joins the overlords' answers and the map. mapped is the index of known, or nil without a map.
 func newSurvey(live, known delegation.Map, mapped *delegation.Index, reports map[string]*report) *survey {
+	count := 0
+	for _, r := range reports {
+		count += len(r.machines)
+	}
 	s := &survey{
-		tree: live, reports: reports, mapped: mapped, places: make(map[string][]place), routed: make(map[string]bool),
+		tree: live, reports: reports, mapped: mapped, shared: make(map[string]bool),
+		places: make(map[string][]place, count), routed: make(map[string]bool, count),
+	}
+	for _, cut := range live.Cuts {
+		s.shared[cut.Path[len(cut.Path)-1]] = true
 	}
 	s.addStation(&station{node: &s.tree.Self, report: reports[""]}, known)
 	s.ix = s.tree.Index()
+	s.gaps = s.findGaps()
 	return s
 }
 
@@ -218,7 +316,10 @@ func (s *survey) addStation(at *station, known delegation.Map) {
 	}
 	for i := range at.node.Below {
 		n := &at.node.Below[i]
-		p := place{at: at, node: n, said: at.report.find(n.Name)}
+		p := place{at: at, node: n, index: at.report.indexOf(n.Name)}
+		if p.index >= 0 {
+			p.said = &at.report.machines[p.index]
+		}
 		s.addPlace(p)
 		if inMap && hasChild(was, n.Name) {
 			s.routed[n.Name] = true
@@ -256,6 +357,9 @@ func (s *survey) recallNodes(nodes []delegation.Node) []delegation.Node {
 // addPlace keeps a place unless the same machine has a better one.
 func (s *survey) addPlace(p place) {
 	all := s.places[p.node.Name]
+	if len(all) > 0 {
+		s.shared[p.node.Name] = true
+	}
 	i := slices.IndexFunc(all, func(q place) bool {
 		return p.node.Fingerprint == q.node.Fingerprint || p.node.Fingerprint == "" || q.node.Fingerprint == ""
 	})
@@ -269,16 +373,22 @@ func (s *survey) addPlace(p place) {
 
 // find returns what the report says of a machine, or nil. The report may be nil.
 func (r *report) find(name string) *session.MapMachine {
+	if i := r.indexOf(name); i >= 0 {
+		return &r.machines[i]
+	}
+	return nil
+}
+
+// indexOf returns the index of a machine, or -1. The report may be nil.
+func (r *report) indexOf(name string) int {
 	if r == nil {
-		return nil
+		return -1
 	}
-	i, ok := slices.BinarySearchFunc(r.machines, name, func(m session.MapMachine, name string) int {
-		return strings.Compare(m.Name, name)
-	})
+	i, ok := sort.Find(len(r.machines), func(i int) int { return strings.Compare(name, r.machines[i].Name) })
 	if !ok {
-		return nil
+		return -1
 	}
-	return &r.machines[i]
+	return i
 }
 
 func hasChild(n *delegation.Node, name string) bool {

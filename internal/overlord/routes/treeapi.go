@@ -13,11 +13,12 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
-// How long a survey waits for one answer, and for all. A client waits 30 s for a response.
+// How long a survey waits for a silent sub-overlord, and for all. A client waits 30 s for a response.
 const (
 	listWait     = 5 * time.Second
 	listTotal    = 20 * time.Second
@@ -47,7 +48,7 @@ func (a TreeAPI) Summary(
 
 // summarize counts a survey's machines. detailed says that the survey asked for details.
 func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb.TreeSummary {
-	g := s.findGaps()
+	g := s.gaps
 	out := &apipb.TreeSummary{
 		Notices: a.mapNotices(s, g, true), Missing: target.Fold(g.missing), Conflicts: target.Fold(g.conflicts),
 	}
@@ -124,7 +125,7 @@ func (a TreeAPI) Minions(
 		return nil, err
 	}
 	if r.Msg.Groups {
-		if err := a.addOwnGroups(ctx, s); err != nil {
+		if err := a.addOwnGroups(ctx, s, s.ix.Names()); err != nil {
 			return nil, err
 		}
 	}
@@ -138,6 +139,9 @@ func (a TreeAPI) Minions(
 	}
 	names = append(names, conflicts...)
 	slices.Sort(names)
+	if err := s.fetchDetails(ctx, names); err != nil {
+		return nil, err
+	}
 	out := &apipb.TreeMinionsResponse{Unknown: found.Unknown, Silent: found.Silent, Summary: a.summarize(ctx, s, true)}
 	for _, name := range names {
 		_, clashes := slices.BinarySearch(conflicts, name)
@@ -153,8 +157,8 @@ func (a TreeAPI) Minions(
 }
 
 // addOwnGroups adds this overlord's groups to its report. They may have members at every level.
-func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey) error {
-	all, err := a.targets.AllGroups(ctx, s.ix.Names())
+func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) error {
+	all, err := a.targets.AllGroups(ctx, among)
 	own := make(map[string][]string)
 	for group, members := range all {
 		for _, name := range members {
@@ -175,7 +179,7 @@ func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion 
 	}
 	m := out.Minion
 	note := func(text string) { m.Problem = strings.TrimPrefix(m.Problem+"; "+text, "; ") }
-	if m.Connected && p.node.Problem != "" {
+	if m.Connected && p.node.Overlord && p.node.Problem != "" {
 		note("it does not list its machines: " + p.node.Problem)
 	}
 	if own := s.reports[append(slices.Clone(p.at.path), m.Name).String()].find(m.Name); own != nil && !own.Alive {
@@ -184,12 +188,21 @@ func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion 
 	if clashes {
 		note(detailClash)
 	}
-	for depth := 0; groups && depth <= len(p.at.path); depth++ {
+	if p.class() != nil && p.at.report.lack != "" {
+		note(p.at.report.lack)
+	}
+	if groups {
+		out.Groups = s.listGroups(p, m.Name)
+	}
+	return out
+}
+
+// listGroups returns the groups that a machine has at each overlord above it, sorted.
+func (s *survey) listGroups(p place, name string) (groups []string) {
+	for depth := range len(p.at.path) + 1 {
 		if r := s.reports[strings.Join(p.at.path[:depth], "/")]; r != nil {
-			out.Groups = append(out.Groups, r.groups[m.Name]...)
+			groups = append(groups, r.groups[name]...)
 		}
 	}
-	slices.Sort(out.Groups)
-	out.Groups = slices.Compact(out.Groups)
-	return out
+	return nameset.Sort(groups)
 }
