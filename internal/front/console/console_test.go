@@ -408,6 +408,7 @@ func TestSearchByConditionAgreesWithTheOverlord(t *testing.T) {
 	for _, name := range []string{"m01", "m02", "m03"} {
 		v.await("/machines/"+name, "kernel")
 	}
+	v.get("/machines?sort=facts.os") // The console has all facts now, and evaluates conditions itself.
 	for _, condition := range []string{
 		`facts.cpu.count > 0 && name != "m01"`, `"g" in groups`, `size(groups) == 0 && has(facts.os)`, `facts.os == "no"`,
 	} {

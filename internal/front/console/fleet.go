@@ -37,6 +37,9 @@ type fleet struct {
 	pulsed, listed chan struct{} // Each is closed after the first attempt.
 	pulse          atomic.Pointer[pulse]
 	list           atomic.Pointer[machineList]
+
+	needsRows, needsFacts need          // A page needs these of all machines.
+	needed                chan struct{} // needed has room for one signal that the list lacks something.
 }
 
 // pulse is what is cheap enough to ask for every second. It does not change once it is stored.
@@ -60,11 +63,18 @@ type machineList struct {
 	factsAt time.Time
 	members map[*byte]map[string]json.RawMessage // The key is the first byte of a machine's facts.
 	err     error                                // It says why the list is old.
+
+	// The list is usually an outline. Pages then ask for the rows that they show.
+	lacksRows, lacksFacts bool
+	shown                 *rowCache
+	replaced              chan struct{} // replaced is closed when the next list is stored.
 }
 
 // lookAtFleet returns the newest pulse, which may have an error.
 func (c *Console) lookAtFleet(ctx context.Context) (*fleet, *pulse) {
-	fresh := &fleet{conn: c.conn, pulsed: make(chan struct{}), listed: make(chan struct{})}
+	fresh := &fleet{
+		conn: c.conn, pulsed: make(chan struct{}), listed: make(chan struct{}), needed: make(chan struct{}, 1),
+	}
 	f, _ := c.fleets.look(c, "", fresh) // One key is never too many.
 	select {
 	case <-f.pulsed:
@@ -89,10 +99,10 @@ func (r *request) listMachines(ctx context.Context) (*machineList, error) {
 }
 
 func (f *fleet) work(ctx context.Context) error {
-	f.pulse.Store(f.takePulse(ctx, &pulse{}))
-	close(f.pulsed)
 	var wg sync.WaitGroup
 	wg.Go(func() { f.keepListing(ctx) })
+	f.pulse.Store(f.takePulse(ctx, &pulse{}))
+	close(f.pulsed)
 	for {
 		p, pause := f.pulse.Load(), pulseEvery
 		if p.err != nil && !isOutage(p.err) || call.CodeOf(p.lack) == call.Denied {
@@ -106,22 +116,44 @@ func (f *fleet) work(ctx context.Context) error {
 	}
 }
 
+// takePulse asks its questions together, unless the last status has failed: each refusal may go on the audit log.
 func (f *fleet) takePulse(ctx context.Context, old *pulse) *pulse {
 	ctx, cancel := context.WithTimeout(ctx, pulseTimeout)
 	defer cancel()
+	var wg sync.WaitGroup
+	p := new(pulse)
+	if old.err == nil {
+		wg.Go(func() { f.addOpenWork(ctx, p) })
+	}
+
 	resp, err := f.conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	if err != nil && ctx.Err() != nil {
+		err = call.Errorf(call.Unavailable, "no answer from %s within %s", f.conn.Where(), pulseTimeout)
+	}
 	if err != nil {
-		if ctx.Err() != nil {
-			err = call.Errorf(call.Unavailable, "no answer from %s within %s", f.conn.Where(), pulseTimeout)
-		}
+		cancel()
+		wg.Wait()
 		return &pulse{status: old.status, err: err, since: cmp.Or(old.since, time.Now())}
 	}
-	p := &pulse{status: resp.Msg}
-	p.events, p.lack = listEvents(ctx, f.conn, &apipb.EventsRequest{Open: true, Limit: maxOpenEvents})
-	slices.SortStableFunc(p.events, func(a, b document.Event) int { return cmp.Compare(b.Level, a.Level) })
-	jobs, err := f.conn.Jobs(ctx, client.JobFilter{Open: true})
-	p.jobs, p.lack = withoutGraphJobs(jobs), cmp.Or(p.lack, err)
+
+	if old.err != nil {
+		f.addOpenWork(ctx, p)
+	}
+	wg.Wait()
+	p.status = resp.Msg
 	return p
+}
+
+// addOpenWork gives a pulse the open events and jobs.
+func (f *fleet) addOpenWork(ctx context.Context, p *pulse) {
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		p.events, p.lack = listEvents(ctx, f.conn, &apipb.EventsRequest{Open: true, Limit: maxOpenEvents})
+		slices.SortStableFunc(p.events, func(a, b document.Event) int { return cmp.Compare(b.Level, a.Level) })
+	})
+	jobs, err := f.conn.Jobs(ctx, client.JobFilter{Open: true})
+	wg.Wait()
+	p.jobs, p.lack = withoutGraphJobs(jobs), cmp.Or(p.lack, err)
 }
 
 func withoutGraphJobs(jobs []client.JobInfo) []client.JobInfo {
@@ -133,9 +165,16 @@ func (f *fleet) keepListing(ctx context.Context) {
 	l := f.takeList(ctx, &machineList{})
 	f.list.Store(l)
 	close(f.listed)
-	for await.Sleep(ctx, l.pause()) == nil {
-		l = f.takeList(ctx, l)
+	for ctx.Err() == nil {
+		select {
+		case <-time.After(l.pause()):
+		case <-f.needed:
+		case <-ctx.Done(): // The last list has an error, so no page waits for another.
+		}
+		old := l
+		l = f.takeList(ctx, old)
 		f.list.Store(l)
+		close(old.replaced)
 	}
 }
 
@@ -143,31 +182,72 @@ func (l *machineList) pause() time.Duration {
 	return time.Second + time.Duration(len(l.Machines))*400*time.Microsecond
 }
 
-// takeList returns the next list. Facts are most of its size, so they come from the old list while they are current.
+// takeList returns the next list, or the old one with an error.
 func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
-	p, l := f.pulse.Load(), &machineList{factsAt: old.factsAt}
-	if l.err = p.err; l.err == nil {
-		l.Survey, l.err = machinelist.Take(ctx, f.conn, p.status, false)
-	}
-	if l.err != nil {
+	l, err := f.askForList(ctx, old)
+	if err != nil {
 		kept := *old
-		kept.err = l.err
+		kept.err, kept.replaced = err, make(chan struct{})
 		return &kept
 	}
-	if !l.keepFacts(old) && time.Since(old.factsAt) > 5*l.pause() {
-		l.factsAt = time.Now()
-		if s, err := machinelist.Take(ctx, f.conn, p.status, true); err == nil { // They may not fit into one answer.
-			l.Survey = s
-		}
-	}
+
+	l.shown, l.replaced = new(rowCache), make(chan struct{})
 	l.index()
 	l.splitFacts(old)
 	return l
 }
 
+// askForList asks for an outline, and for more only while a page needs it. A released overlord sends everything.
+func (f *fleet) askForList(ctx context.Context, old *machineList) (*machineList, error) {
+	if p := f.pulse.Load(); p != nil && p.err != nil {
+		return nil, p.err
+	}
+	o, err := machinelist.TakeOutline(ctx, f.conn)
+	switch {
+	case err != nil:
+		return nil, err
+	case !o.HasCensus || f.needsFacts.isRecent():
+		return f.askForFacts(ctx, o.Status, old)
+	case f.needsRows.isRecent():
+		s, err := machinelist.Take(ctx, f.conn, o.Status, false)
+		return &machineList{Survey: s, lacksFacts: true}, err
+	}
+	return &machineList{Survey: o.Survey, labels: o.LabelPaths, lacksRows: true, lacksFacts: true}, nil
+}
+
+// askForFacts returns a list with facts. They are most of its size, so they come from the old list while they are
+// current. They are missing if they do not fit into one answer.
+func (f *fleet) askForFacts(
+	ctx context.Context, status *apipb.StatusResponse, old *machineList,
+) (l *machineList, err error) {
+	l = &machineList{factsAt: old.factsAt}
+	refreshFacts := func() bool {
+		l.factsAt = time.Now()
+		s, err := machinelist.Take(ctx, f.conn, status, true)
+		if err == nil {
+			l.Survey = s
+		}
+		return err == nil
+	}
+	if old.factsAt.IsZero() && refreshFacts() {
+		return l, nil
+	}
+
+	if l.Survey, err = machinelist.Take(ctx, f.conn, status, false); err != nil {
+		return nil, err
+	}
+	if !l.keepFacts(old) && time.Since(l.factsAt) > 5*l.pause() {
+		refreshFacts()
+	}
+	return l, nil
+}
+
 // index fills in what pages look up.
 func (l *machineList) index() {
-	l.groups, l.labels = make(map[string][]string), machinelist.LabelPaths(l.Machines)
+	l.groups = make(map[string][]string)
+	if !l.lacksRows {
+		l.labels = machinelist.LabelPaths(l.Machines)
+	}
 	for _, m := range l.Machines {
 		l.names = append(l.names, m.Name)
 		if m.Via != "" {

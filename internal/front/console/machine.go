@@ -42,7 +42,10 @@ func (c *Console) showMachine(ctx context.Context, r *request) (view, error) {
 	if err != nil {
 		return v, err
 	}
-	found := l.find(name)
+	found, err := c.completeRows(ctx, l, l.find(name), true)
+	if err != nil {
+		return v, err
+	}
 	if len(found) == 0 && name == r.pulse.status.GetName() { // The overlord's own events lead here.
 		return c.showOverview(ctx, r)
 	} else if len(found) == 0 {

@@ -61,7 +61,7 @@ type machineCell struct {
 
 func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 	v := view{template: "machines", title: "Machines", section: "machines"}
-	l, err := r.listMachines(ctx)
+	l, err := r.listMachinesWith(ctx, strings.TrimPrefix(r.query.Get("sort"), "-"))
 	if err != nil {
 		return v, err
 	}
@@ -74,12 +74,19 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 	if d.Where != "" {
 		v.every = slowPages
 	}
+	if d.Where != "" && l.Tree == nil && len(l.Machines) <= maxJudged {
+		r.fleet.wantField(l, "facts.os") // The overlord evaluates conditions until all facts are here.
+	}
 	fields := d.chooseColumns(l)
 	d.Command = c.commandLine(d.commandWords(fields, l.Tree != nil)...)
 	if r.query.Get("state")+r.query.Get("via") != "" {
 		d.Target, d.Where = foldMachines(found), ""
 	}
 	found, d.Pager = cutPage(r.query, found, machinesPerPage)
+	isFact := func(f machinelist.Field) bool { return strings.HasPrefix(f.Name, "facts.") }
+	if found, err = c.completeRows(ctx, l, found, slices.ContainsFunc(fields, isFact)); err != nil {
+		return v, err
+	}
 	for _, m := range found {
 		d.Rows = append(d.Rows, newMachineRow(m, fields))
 	}

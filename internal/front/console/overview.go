@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 
 	"dominion/client"
 	"dominion/internal/front/document"
@@ -36,6 +37,13 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 	p := r.pulse
 	d := overview{Status: document.StatusOf(p.status), OpenEvents: len(p.events), OpenJobs: len(p.jobs)}
 	d.Events = p.events[:min(len(p.events), maxRecents)]
+	var (
+		asking    sync.WaitGroup
+		recent    []client.JobInfo
+		recentErr error
+	)
+	asking.Go(func() { recent, recentErr = c.conn.Jobs(ctx, client.JobFilter{Limit: 50}) })
+
 	// The status may say why the rest cannot be had, so it is shown in any case.
 	l, err := r.listMachines(ctx)
 	if l != nil {
@@ -47,9 +55,11 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 	}
 	d.Problems, d.Advice = ui.StatusProblems(d.Status), ui.NoticeRows(d.Status, false)
 	if l != nil {
-		d.Offline = l.findOffline(d.Status.AwayNames)
+		// Without their rows, the page shows the text of the status.
+		d.Offline, _ = c.completeRows(ctx, l, l.findOffline(d.Status.AwayNames), false)
 	}
-	recent, recentErr := c.conn.Jobs(ctx, client.JobFilter{Limit: 50})
+
+	asking.Wait()
 	recent = slices.DeleteFunc(withoutGraphJobs(recent), func(j client.JobInfo) bool {
 		return slices.ContainsFunc(p.jobs, func(open client.JobInfo) bool { return open.ID == j.ID })
 	})
