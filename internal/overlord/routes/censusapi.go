@@ -82,6 +82,11 @@ type placeKey struct {
 	isConnected, isUnreachable, isOverlord, isCloned, isRefusing, inMaintenance bool
 }
 
+type placeClass struct {
+	placeKey
+	names []string
+}
+
 // classifyPlaces returns the classes of those of some sorted names that the caller may know.
 func (a TreeAPI) classifyPlaces(ctx context.Context, s *survey, all []string, groups bool) (*apipb.Census, error) {
 	out, view := new(apipb.Census), caller.ViewOf(ctx)
@@ -93,24 +98,31 @@ func (a TreeAPI) classifyPlaces(ctx context.Context, s *survey, all []string, gr
 		out.LabelKeys = a.listLabelKeys(s, view.Select(policy.Facts, names))
 	}
 
-	var keys []placeKey
-	members, periods := make(map[placeKey][]string), a.Storage.Maintenance()
+	var (
+		classes []*placeClass
+		last    *placeClass
+	)
+	byKey, periods := make(map[placeKey]*placeClass), a.Storage.Maintenance()
 	for _, name := range names {
 		for _, p := range s.places[name] {
 			key := classifyPlace(p, name, periods)
 			if groups {
 				key.groups = strings.Join(s.listGroups(p, name), " ")
 			}
-			before := members[key]
-			if members[key] = append(before, name); before == nil {
-				keys = append(keys, key)
+			if last == nil || last.placeKey != key { // Neighbours are mostly of one class.
+				last = byKey[key]
 			}
+			if last == nil {
+				last = &placeClass{placeKey: key}
+				byKey[key], classes = last, append(classes, last)
+			}
+			last.names = append(last.names, name)
 		}
 	}
 
-	for _, k := range keys {
+	for _, k := range classes {
 		out.Classes = append(out.Classes, &apipb.MachineClass{
-			Names: target.Fold(members[k]), Via: k.via, Connected: k.isConnected, Unreachable: k.isUnreachable,
+			Names: target.Fold(k.names), Via: k.via, Connected: k.isConnected, Unreachable: k.isUnreachable,
 			Overlord: k.isOverlord, Cloned: k.isCloned, Refusing: k.isRefusing, InMaintenance: k.inMaintenance,
 			AgentVersion: k.version, Groups: strings.Fields(k.groups),
 		})

@@ -34,12 +34,14 @@ func (s *survey) findGaps() (g gaps) {
 	}
 	barred := s.mapped.Unrouted(s.ix.Names())
 	for _, name := range s.ix.Names() {
-		if _, isBarred := slices.BinarySearch(barred, name); isBarred || !s.routed[name] {
+		if _, isBarred := slices.BinarySearch(barred, name); isBarred || s.unmapped[name] {
 			g.missing = append(g.missing, name)
 		}
 	}
 	g.missing = nameset.Subtract(g.missing, g.conflicts)
-	g.gone = nameset.Subtract(s.mapped.Names(), s.ix.Names())
+	if !slices.Equal(s.mapped.Names(), s.ix.Names()) {
+		g.gone = nameset.Subtract(s.mapped.Names(), s.ix.Names())
+	}
 	return g
 }
 

@@ -44,10 +44,10 @@ type survey struct {
 	subs    []*station         // Parents come first.
 	shared  map[string]bool    // These names occur more than once, so their keys matter.
 
-	mapped *delegation.Index // It is the index of the map, or nil if there is none.
-	mapErr error             // It says why an existing map cannot be read.
-	routed map[string]bool   // The map has a true place of these names.
-	gaps   gaps
+	mapped   *delegation.Index // It is the index of the map, or nil if there is none.
+	mapErr   error             // It says why an existing map cannot be read.
+	unmapped map[string]bool   // The map has no true place of these names.
+	gaps     gaps
 }
 
 // report is one overlord's answer.
@@ -72,6 +72,8 @@ type station struct {
 	node    *delegation.Node
 	report  *report // It is nil if the overlord did not answer.
 	problem string  // It says why there is no report, and names the overlord at fault.
+
+	connected int // connected counts the machines directly below it that have a session.
 }
 
 // place is a machine below one overlord.
@@ -297,7 +299,7 @@ func newSurvey(live, known delegation.Map, mapped *delegation.Index, reports map
 	}
 	s := &survey{
 		tree: live, reports: reports, mapped: mapped, shared: make(map[string]bool),
-		places: make(map[string][]place, count), routed: make(map[string]bool, count),
+		places: make(map[string][]place, count), unmapped: make(map[string]bool),
 	}
 	for _, cut := range live.Cuts {
 		s.shared[cut.Path[len(cut.Path)-1]] = true
@@ -314,16 +316,33 @@ func (s *survey) addStation(at *station, known delegation.Map) {
 	if at.report == nil && inMap {
 		at.node.Below = s.recallNodes(was.Below)
 	}
+	var said []session.MapMachine
+	if at.report != nil {
+		said = at.report.machines
+	}
+	var mapped []delegation.Node
+	if inMap {
+		mapped = was.Below
+	}
+
+	index := 0 // All three lists are sorted, so one pass joins them.
 	for i := range at.node.Below {
 		n := &at.node.Below[i]
-		p := place{at: at, node: n, index: at.report.indexOf(n.Name)}
-		if p.index >= 0 {
-			p.said = &at.report.machines[p.index]
+		for index < len(said) && said[index].Name < n.Name {
+			index++
 		}
-		s.addPlace(p)
-		if inMap && hasChild(was, n.Name) {
-			s.routed[n.Name] = true
+		for len(mapped) > 0 && mapped[0].Name < n.Name {
+			mapped = mapped[1:]
 		}
+
+		p := place{at: at, node: n, index: index}
+		if index < len(said) && said[index].Name == n.Name {
+			p.said = &said[index]
+		}
+		if p.rank() == 0 {
+			at.connected++
+		}
+		s.addPlace(p, len(mapped) > 0 && mapped[0].Name == n.Name)
 		if !n.Overlord {
 			continue
 		}
@@ -354,12 +373,18 @@ func (s *survey) recallNodes(nodes []delegation.Node) []delegation.Node {
 	return out
 }
 
-// addPlace keeps a place unless the same machine has a better one.
-func (s *survey) addPlace(p place) {
+// addPlace keeps a place unless the same machine has a better one. isMapped says that the map has this place too.
+func (s *survey) addPlace(p place, isMapped bool) {
 	all := s.places[p.node.Name]
 	if len(all) > 0 {
 		s.shared[p.node.Name] = true
 	}
+	if isMapped {
+		delete(s.unmapped, p.node.Name)
+	} else if len(all) == 0 && s.mapped != nil {
+		s.unmapped[p.node.Name] = true
+	}
+
 	i := slices.IndexFunc(all, func(q place) bool {
 		return p.node.Fingerprint == q.node.Fingerprint || p.node.Fingerprint == "" || q.node.Fingerprint == ""
 	})
@@ -389,11 +414,6 @@ func (r *report) indexOf(name string) int {
 		return -1
 	}
 	return i
-}
-
-func hasChild(n *delegation.Node, name string) bool {
-	_, ok := delegation.Map{Self: *n}.Find(name)
-	return ok
 }
 
 // answered reports whether a first hop of a route can be asked: a sub-overlord that has just answered, or one of this

@@ -59,11 +59,7 @@ func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb
 	for _, sub := range s.subs {
 		o := &apipb.TreeOverlord{Path: sub.via, Machines: uint64(len(sub.node.Below)), Problem: sub.problem}
 		o.Brief = detailed && sub.report != nil && !sub.report.detailed
-		for _, n := range sub.node.Below {
-			if m := sub.report.find(n.Name); m != nil && m.Alive {
-				o.Connected++
-			}
-		}
+		o.Connected = uint64(sub.connected)
 		out.Overlords = append(out.Overlords, o)
 	}
 	narrowSummary(ctx, s, out)
