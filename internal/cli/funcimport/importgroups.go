@@ -19,7 +19,7 @@ const (
 	// groupsAtOnce is how many single groups are set at a time. The store commits them together, with one fsync.
 	groupsAtOnce = 16
 	// A batch has at most this many groups, and about this many bytes of folded members.
-	batchGroups = 1000
+	batchGroups = 2000
 	batchBytes  = 256 << 10
 	batchLevel  = 4 // batchLevel is the level of the overlords that take batches.
 )

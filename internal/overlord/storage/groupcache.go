@@ -76,7 +76,7 @@ func (k *Storage) LoadGroups(ctx context.Context) error {
 	c.reading.Lock()
 	defer c.reading.Unlock()
 	changed := k.DB.ChangedGroups()
-	all := !c.whole || len(changed) > maxChanged
+	all := !c.whole || len(changed) > maxChangedGroups
 	if !all && len(changed) == 0 { // another call has read them
 		return nil
 	}
@@ -105,6 +105,10 @@ func (k *Storage) LoadGroups(ctx context.Context) error {
 	maps.Copy(c.live, live)
 	return nil
 }
+
+// maxChangedGroups is the most groups that are reloaded by name. It is above the batch of an import, which would
+// otherwise read all groups each time.
+const maxChangedGroups = 4000
 
 // readGroups reads all groups, or those of names that exist.
 func (k *Storage) readGroups(ctx context.Context, all bool, names []string) ([]store.Group, error) {

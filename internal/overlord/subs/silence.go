@@ -152,14 +152,16 @@ func (w *watch) ask(ctx context.Context, s *session.Session, method string, args
 	}
 	w.mu.Unlock()
 
-	err := s.Ask(announcing{ctx}, method, args, result)
+	err := s.Ask(announceDue(ctx), method, args, result)
 	if err == nil {
 		w.checkProgress() // The next page gets a whole wait.
 	}
 	return err
 }
 
-// announcing makes a call carry the time within which its answer must begin. It does not end at that time.
+// announceDue makes a call carry the time within which its answer must begin. The result does not end at that time.
+func announceDue(ctx context.Context) context.Context { return announcing{ctx} }
+
 type announcing struct {
 	context.Context //nolint:containedctx // It is a context itself.
 }

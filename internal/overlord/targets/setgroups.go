@@ -16,7 +16,7 @@ import (
 )
 
 // maxGroupChanges limits one request, because all other writes wait for its transaction.
-const maxGroupChanges = 1000
+const maxGroupChanges = 2000
 
 // SetGroups implements GroupServiceHandler.
 func (tr *Resolver) SetGroups(

@@ -99,7 +99,7 @@ func TestOneBadGroupChangesNone(t *testing.T) {
 	}
 	for _, count := range []int{0, maxGroupChanges + 1} {
 		_, err := s.setAll(make([]*apipb.SetGroupRequest, count)...)
-		wantError(t, err, call.Invalid, "give 1 to 1000")
+		wantError(t, err, call.Invalid, "give 1 to 2000")
 	}
 	s.wantGroups("", firstGroups)
 }

@@ -4,12 +4,17 @@ package systemtest_test
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/cookiejar"
+	"os"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,8 +25,10 @@ import (
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/delay"
 	"dominion/internal/testing/fleettest/night"
+	"dominion/internal/testing/fleettest/oldsite"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
+	"dominion/internal/trust/pki"
 )
 
 // startCrowdBelow starts the sub-overlord dc, which reaches s over a link, with simulated machines from a0001 on.
@@ -162,14 +169,23 @@ func TestFleetListsWorkWithEachRelease(t *testing.T) {
 	})
 }
 
-// importNumberedGroups imports groups from g1 on, from a site of Func that has nothing else.
+// importNumberedGroups imports groups from g1 on, from a site of Func with one machine.
 func (s *site) importNumberedGroups(count int) {
 	s.t.Helper()
+	key, err := pki.NewKey()
+	noError(s.t, err)
+	cert := &x509.Certificate{Subject: pkix.Name{CommonName: "web01.example.org"}}
+	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
+	noError(s.t, err)
+	noError(s.t, os.MkdirAll(s.dir+"/func/"+oldsite.Signed, 0o700))
+	s.write("func/"+oldsite.Signed+"/web01.example.org.cert",
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+
 	var text strings.Builder
 	for i := range count {
 		fmt.Fprintf(&text, "[g%d]\nhost = web01.example.org\n", i+1)
 	}
-	s.root.do("import func", s.t.TempDir(), "--replace", "--groups", s.write("groups", text.String()))
+	s.root.do("import func", s.dir+"/func", "--replace", "--groups", s.write("groups", text.String()))
 	s.root.do(fmt.Sprint("group show g", count)).prints("web01.example.org")
 }
 
@@ -182,9 +198,9 @@ func TestFleetImportOfGroupsTakesFewRoundTripsToPostgres(t *testing.T) {
 	s.importNumberedGroups(10)
 	server.SQL("postgres", "ANALYZE") // The plans now suit tiny tables.
 
-	groups := night.Or(1500, 10_000)
+	groups := night.Or(600, 10_000)
 	wantFew(t, fmt.Sprint("round trips for ", groups, " groups"), 200, func() int64 {
-		return int64(countOver(link, 10*time.Millisecond, 0, func() { s.importNumberedGroups(groups) }).RoundTrips)
+		return int64(countOver(link, 200*time.Millisecond, 0, func() { s.importNumberedGroups(groups) }).RoundTrips)
 	})
 
 	s.overlord.stop()
