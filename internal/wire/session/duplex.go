@@ -17,6 +17,9 @@ const MethodAttach = "session.attach"
 // MaxDuplexWindow replaces MaxWindow for the streams of a Duplex, in bytes.
 const MaxDuplexWindow = 8 << 20
 
+// nearDuplexWindow is as far as their windows grow on a short link.
+const nearDuplexWindow = 1 << 20
+
 // AttachArgs are the arguments of MethodAttach.
 type AttachArgs struct {
 	Job    string `json:"job"`
@@ -48,16 +51,21 @@ type Duplex struct {
 }
 
 func newDuplex(in, out *Stream, window int) *Duplex {
-	in.setMaxWindow(min(window, MaxDuplexWindow))
-	out.setMaxWindow(MaxDuplexWindow) // the peer grants more than MinWindow only after the first write
+	window = min(window, MaxDuplexWindow)
+	if in.s.isPaced() { // The sender asks for more if the link needs it.
+		in.setMaxWindow(min(window, nearDuplexWindow), window)
+	} else {
+		in.setMaxWindow(window, window)
+	}
+	out.setMaxWindow(MaxDuplexWindow, MaxDuplexWindow) // the peer grants more than MinWindow only after the first write
 	in.s.wire.duplexes.Add(1)
 	return &Duplex{in: in, out: out}
 }
 
-func (st *Stream) setMaxWindow(n int) {
+func (st *Stream) setMaxWindow(near, long int) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.maxWindow, st.maxLongWindow = n, n
+	st.maxWindow, st.maxLongWindow = near, long
 }
 
 // Attach calls MethodAttach, and returns once the peer has accepted. ctx bounds only this wait. A refusal
