@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"sync/atomic"
 	"time"
@@ -22,8 +23,8 @@ const (
 	batchDigests = bundle.MaxDigests - 1024
 	// unaskedBytes is the size up to which a batch costs less than asking what is missing.
 	unaskedBytes = 192 << 10
-	// nearRoundTrip is the longest round trip within a building.
-	nearRoundTrip = 5 * time.Millisecond
+	// lanRoundTrip is the longest round trip within a building.
+	lanRoundTrip = 5 * time.Millisecond
 )
 
 // uplink is what a sender has learnt about the overlord and the way there.
@@ -52,7 +53,7 @@ func (s *sender) shrink(body io.Reader) io.Reader {
 	switch took := s.uplink.roundTrip; {
 	case s.c.Local():
 		return bundle.NewShrinker(body, bundle.Local)
-	case took > 0 && took < nearRoundTrip:
+	case took > 0 && took < lanRoundTrip:
 		return bundle.NewShrinker(body, bundle.Near)
 	}
 	return bundle.NewShrinker(body, bundle.Far)
@@ -214,16 +215,18 @@ func (s *sender) postBatch(ctx context.Context, number []byte, files []*batchFil
 		parts = append(parts, bytes.NewReader(header.Append(nil)), bytes.NewReader(content))
 	}
 
-	var wasRead atomic.Bool // The transport may still read the body of a request that has failed.
+	var hasConn atomic.Bool // The transport may still dial for a request that has failed.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { hasConn.Store(true) },
+	})
 	done, all := s.done, s.all
 	body := &counted{r: io.MultiReader(parts...), tell: func(n int64) {
-		wasRead.Store(true)
 		if s.opt.Progress != nil {
 			s.opt.Progress(min(done+n, all), all)
 		}
 	}}
 	_, err = s.c.fileRequest(ctx, http.MethodPost, "batches/"+hex.EncodeToString(number), nil, s.shrink(body))
-	return wasRead.Load(), err
+	return hasConn.Load(), err
 }
 
 // resumeBatch waits for the overlord after a batch was cut, and finishes the file at which that happened. It returns

@@ -20,9 +20,11 @@ import (
 const (
 	// largeUpload is the size from which a connection of its own saves more round trips than its handshakes take.
 	largeUpload = 1 << 20
-	// The overlord has reportWait for each report of an arrival, and then storeWait for its answer.
+	// headTime limits the wait for that many bytes. Gigabytes of zeros may shrink to less, while machines wait for them.
+	headTime = time.Second
+	// The overlord has reportWait for each report of an arrival, and after the last one storeWait for its answer.
 	reportWait = 45 * time.Second
-	storeWait  = 10 * time.Minute
+	storeWait  = 2 * time.Minute
 	// idleUpload is how long a connection waits for the next upload. It has no pings that would notice a break.
 	idleUpload = 10 * time.Second
 )
@@ -78,8 +80,7 @@ func (u *uploads) send(shared *http.Transport, r *http.Request) (*http.Response,
 		return shared.RoundTrip(r)
 	}
 
-	head := new(bytes.Buffer)
-	size, err := head.ReadFrom(io.LimitReader(r.Body, largeUpload))
+	head, isSmall, err := readHead(r.Body)
 	if err != nil {
 		_ = r.Body.Close()
 		return nil, err
@@ -88,16 +89,28 @@ func (u *uploads) send(shared *http.Transport, r *http.Request) (*http.Response,
 		io.Reader
 		io.Closer
 	}{head, r.Body}
-	if size == largeUpload {
+	if !isSmall {
 		whole.Reader = io.MultiReader(head, r.Body)
 	}
 	r = r.Clone(r.Context())
 	r.Body = whole
 
-	if size < largeUpload || !u.findOffer(shared, r) {
+	if isSmall || !u.findOffer(shared, r) {
 		return shared.RoundTrip(r)
 	}
 	return u.sendPaced(r)
+}
+
+// readHead reads the beginning of a body, and reports whether that was all.
+func readHead(body io.Reader) (head *bytes.Buffer, isWhole bool, err error) {
+	head = new(bytes.Buffer)
+	for began := time.Now(); err == nil && head.Len() < largeUpload && time.Since(began) < headTime; {
+		_, err = io.CopyN(head, body, 4<<10)
+	}
+	if err == io.EOF { //nolint:errorlint // An error that wraps it is no end.
+		return head, true, nil
+	}
+	return head, false, err
 }
 
 // findOffer reports whether the overlord reports arrivals. It asks only if upload is the first request.
@@ -178,9 +191,24 @@ type pacedBody struct {
 	sender  *pace.Sender
 	stopped <-chan struct{}
 	silence *time.Timer
-	isSent  atomic.Bool
 
 	unmarked int // unmarked is the bytes since the last multiple of pace.ReportEvery.
+
+	mu             sync.Mutex
+	sent, reported int64
+	isSent         bool
+}
+
+// noteProgress restarts the wait for the overlord. The long one begins when no report is due any more.
+func (b *pacedBody) noteProgress(sent int, reported int64, isSent bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sent, b.reported, b.isSent = b.sent+int64(sent), max(b.reported, reported), b.isSent || isSent
+	if b.isSent && b.sent-b.reported <= pace.ReportEvery {
+		b.silence.Reset(storeWait)
+	} else {
+		b.silence.Reset(reportWait)
+	}
 }
 
 // Read implements io.Reader.
@@ -195,10 +223,7 @@ func (b *pacedBody) Read(p []byte) (int, error) {
 		b.sender.Send(b.unmarked)
 		b.unmarked = 0
 	}
-	if err != nil {
-		b.isSent.Store(true)
-		b.silence.Reset(storeWait)
-	}
+	b.noteProgress(n, 0, err != nil)
 	return n, err
 }
 
@@ -210,9 +235,7 @@ func (b *pacedBody) takeReport(_ int, header textproto.MIMEHeader) error {
 	if !b.sender.Confirm(offset, arrival) {
 		return fmt.Errorf("%w: %d bytes were not sent", pace.ErrMalformed, offset)
 	}
-	if !b.isSent.Load() {
-		b.silence.Reset(reportWait)
-	}
+	b.noteProgress(0, offset, false)
 	return nil
 }
 
