@@ -23,7 +23,7 @@ const (
 
 type SetGroupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Groups        []*SetGroupRequest     `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"` // at most 1,000, each name once, with at most a million members in all
+	Groups        []*SetGroupRequest     `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"` // at most 2,000, each name once, with at most a million members in all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
