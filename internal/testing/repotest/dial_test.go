@@ -16,6 +16,7 @@ var (
 		`|^(client/conn|internal/(sys/reload/reload|cli/host/reload))\.go$` + // They use sockets on this host.
 		`|^internal/overlord/health/` + // So does this.
 		`|^client/renew\.go$|^internal/provision/provisiond/link\.go$` + // Their transports dial by package dial.
+		`|^client/(uploadlink|distance)\.go$` + // So do these.
 		`|^internal/wire/stream/operator\.go$` + // Its TLS runs inside a connection.
 		`|^internal/cli/demo/demoscenery\.go$` + // It plays a node that boots, on loopback.
 		`|^internal/cli/func/check\.go$`) // It calls a minion as Func does.

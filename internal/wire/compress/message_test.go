@@ -6,8 +6,7 @@ import (
 	"errors"
 	"io"
 	"testing"
-
-	"golang.org/x/time/rate"
+	"time"
 )
 
 func writeMessage(t testing.TB, budget *Budget, message []byte) []byte {
@@ -32,6 +31,7 @@ func readMessage(wire []byte, limit int) ([]byte, error) {
 func TestMessageShrinksOnlyIfThatPays(t *testing.T) {
 	text, noise := bytes.Repeat([]byte("a line of a list\n"), 20_000), make([]byte, 300_000)
 	rand.Read(noise)
+	oneBlock := &Budget{perSecond: MaxBlock, began: time.Now().Add(time.Hour)} // Its second does not end.
 	for name, c := range map[string]struct {
 		message     []byte
 		budget      *Budget
@@ -39,7 +39,7 @@ func TestMessageShrinksOnlyIfThatPays(t *testing.T) {
 	}{
 		"text":                 {text, NewBudget(), 1, len(text) / 10},
 		"noise":                {noise, NewBudget(), len(noise), len(noise) + 12},
-		"text beyond a budget": {text, &Budget{rate.NewLimiter(0, MaxBlock)}, len(text) - MaxBlock, len(text) * 2 / 3},
+		"text beyond a budget": {text, oneBlock, len(text) - MaxBlock, len(text) * 2 / 3},
 	} {
 		wire := writeMessage(t, c.budget, c.message)
 		if len(wire) < c.least || len(wire) > c.most {

@@ -171,7 +171,7 @@ func (w *Window) adjustLimit(m mark, rtt, queue time.Duration) {
 	case queue > emptyQueue:
 		w.limit = max(w.limit, fitting)
 	default:
-		w.limit = max(w.limit, fitting, 2*m.inFlight)
+		w.limit = max(w.limit, fitting, scale(m.inFlight, rtt+w.baseRTT, rtt)) // That doubles it on an idle link.
 	}
 	w.limit = min(max(w.limit, minInFlight), MaxInFlight)
 }

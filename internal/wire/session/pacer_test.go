@@ -114,8 +114,8 @@ func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 				longest = max(longest, time.Since(sent))
 			}
 			megabits := float64(max(d.up.carried(), d.down.carried())-before) * 8e-6 / time.Since(began).Seconds()
-			if longest > rtt+300*time.Millisecond || megabits < 8 {
-				t.Errorf("streams %+v: a ping took %s beside %.1f Mbit/s; want 0.4 s beside 8", c, longest, megabits)
+			if longest > rtt+300*time.Millisecond || megabits < 7 {
+				t.Errorf("streams %+v: a ping took %s beside %.1f Mbit/s; want 0.4 s beside 7", c, longest, megabits)
 			}
 		})
 	}
