@@ -35,10 +35,8 @@ func (c *copying) confirmDeletion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !mistake.IsForced(ctx) {
-		if err := checkPatternStarts(c.exclude, whole, c.to); err != nil {
-			return err
-		}
+	if err := checkPatternStarts(c.exclude, whole, c.to); err != nil { // --force only confirms the name.
+		return err
 	}
 
 	name := filepath.Base(whole)
@@ -69,7 +67,7 @@ func checkPatternStarts(patterns []string, source, to string) error {
 				continue
 			}
 			return cli.Usagef("--exclude-files %s would spare nothing, since patterns begin inside the directory; "+
-				"write %s, or add --force", shellword.Quote(pattern), shellword.Quote("/"+rest))
+				"write %s", shellword.Quote(pattern), shellword.Quote("/"+rest))
 		}
 	}
 	return nil
