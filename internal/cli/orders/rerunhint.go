@@ -205,10 +205,12 @@ func (h *rerunHint) transferFlags() (words []string) {
 	if formatValue(h.terms.Find("checksum")) == "true" {
 		words = append(words, "--checksum")
 	}
-	if formatValue(h.terms.Find("delete")) == "true" {
+	spare := h.terms.Find("spare")
+	knowsSpared := spare.Name == "" || spare.Values != nil // Otherwise the hint would delete what the job has spared.
+	if formatValue(h.terms.Find("delete")) == "true" && knowsSpared {
 		words = append(words, "--delete")
 	}
-	for _, a := range []order.Argument{h.terms.Find("spare"), h.terms.Find("exclude")} {
+	for _, a := range []order.Argument{spare, h.terms.Find("exclude")} {
 		if a.Name != "" && a.Values == nil {
 			words = append(words, "--exclude-files", valuePlaceholder)
 		}
