@@ -145,6 +145,7 @@ func (r *receiver) checkUnchanged() error {
 		return err
 	}
 	for name, before := range r.local.stamps {
+		r.hasExpanded = r.hasExpanded || !r.selection.IsLiteral(name)
 		if info, err := r.root.Lstat(r.name(name)); err != nil || stampOf(info) != before {
 			return fmt.Errorf("%s has changed here during the fetch", r.name(name))
 		}

@@ -188,3 +188,14 @@ func TestPatternNeverLeavesItsDirectory(t *testing.T) {
 	}
 	l.arrived(nil)
 }
+
+// Otherwise one old agent in the target would make the command order the pattern as a name from all.
+func TestUnchangedFilesCountAsAnExpansionOfTheirPattern(t *testing.T) {
+	l := newTreeFetch(t, map[string]string{"a.log": strings.Repeat("x", 100_000)})
+	for round, most := range []int{200_000, 1000} {
+		bytes, err := l.again("*.log", nil, nil)
+		if err != nil || bytes > most || !l.last.HasExpanded() {
+			t.Errorf("fetch %d took %d bytes, has expanded: %t, %v", round+1, bytes, l.last.HasExpanded(), err)
+		}
+	}
+}
