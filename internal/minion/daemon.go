@@ -175,12 +175,15 @@ func (d *daemon) openAgent() error {
 	d.recordings = terminal.NewRecordings(d.dir, d.cfg.terminal.settings(), d.cfg.Now, d.log)
 
 	opt := agent.Options{
-		Modules: d.listModules, Parts: d.listParts(), Dir: d.dir, Own: d.own, CarriedLog: d.own, Journal: d.jobs,
+		Modules: d.listModules, Parts: d.listParts(), Dir: d.dir, Own: d.own, Journal: d.jobs,
 		Policy: pol, Roster: d.cfg.roster, IsRosterPinned: d.isRosterPinned,
 		Host: d.embed.Host, OnRevocations: d.embed.OnRevocations, KeepRoster: d.embed.KeepRoster,
 		MaxRunning: d.cfg.running, MaxQueued: d.cfg.queued, MaxStreams: d.cfg.streams,
 		Credit: session.NewPool(0), Heartbeat: d.clock, Status: d.started.Status, Changed: d.changed,
 		Version: d.cfg.version, Now: d.cfg.Now, Log: d.log,
+	}
+	if !isOnTrial { // After a rollback, a released program could not restore records from the journal.
+		opt.CarriedLog = d.own
 	}
 	d.identity.Identify(&opt)
 	d.key = opt.Key

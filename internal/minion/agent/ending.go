@@ -7,6 +7,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/sys/await"
+	"dominion/internal/wire/session"
 	"dominion/module"
 )
 
@@ -25,6 +26,11 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 		a.turnAway(w, err)
 		return
 	}
+	isRename := w.verdict.order.Method == session.OrderRename
+	if isRename { // The next start sets the log aside before it could restore records.
+		a.own.syncCarried()
+	}
+
 	var r *fleetpb.Result
 	if err != nil {
 		r = Failure(err)
@@ -44,7 +50,7 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 		return
 	}
 	writeRecord := a.own.ran
-	if err == nil && w.states == callStates(a.states.disk) {
+	if err == nil && !isRename && w.states == callStates(a.states.disk) {
 		writeRecord = a.own.ranWithJournal
 	}
 	if err := writeRecord(record(a.now(), w.verdict, w.overlord, r)); err != nil {
