@@ -132,6 +132,7 @@ func (o *Observer) Begin(ctx context.Context, overlord string, job inventory.Job
 	o.addJobLocked(job)
 	before := o.changes
 	return func() {
+		o.refreshStats(quickSources) // A look that is queued, and finds the job ended, must see its changes.
 		o.mu.Lock()
 		delete(o.running, job)
 		o.mu.Unlock()
