@@ -45,7 +45,7 @@ func (k *Keeper) newEntry(signed schedules.Signed) (*entry, *steps.Plan, error) 
 	p, now := steps.NewPlan(list, k.Methods.Versions), time.Now()
 	e := &entry{Opened: doc, signed: signed, state: state{
 		State: active, Since: now, Cursor: now.Add(confirmTime), Restore: k.Storage.Restore().Ended,
-		Line: p.Line(signed.Salt), Rights: p.Methods(), Timeout: p.Timeout, DryRun: p.DryRun,
+		Line: p.Line(signed.Salt), Rights: policy.ListMethods(p.Calls()), Timeout: p.Timeout, DryRun: p.DryRun,
 	}}
 	for i := range p.Steps {
 		e.Lines = append(e.Lines, p.StepLine(i, signed.Salt))

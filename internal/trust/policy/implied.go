@@ -1,6 +1,9 @@
 package policy
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"slices"
+)
 
 // ListCalls returns all that needs a right when a method is called with known arguments. A copy that deletes also
 // counts as the removal of its destination, with all that is in it.
@@ -20,4 +23,14 @@ func ListCalls(method string, args []byte) []Call {
 	}
 	text, _ := json.Marshal(removal) // Its values have come from JSON.
 	return append(calls, Call{"file.remove", text})
+}
+
+// ListMethods returns the methods of some calls, each once.
+func ListMethods(calls []Call) (methods []string) {
+	for _, c := range calls {
+		if !slices.Contains(methods, c.Method) {
+			methods = append(methods, c.Method)
+		}
+	}
+	return methods
 }

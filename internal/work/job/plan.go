@@ -117,14 +117,7 @@ func NewPlan(r Request) (*Plan, error) {
 }
 
 // Rights returns the methods that the operator must be allowed to call.
-func (p *Plan) Rights() (methods []string) {
-	for _, c := range p.PolicyRequest().Calls {
-		if !slices.Contains(methods, c.Method) {
-			methods = append(methods, c.Method)
-		}
-	}
-	return methods
-}
+func (p *Plan) Rights() []string { return policy.ListMethods(p.PolicyRequest().Calls) }
 
 // PolicyRequest returns the order as a policy sees it, without its operator.
 func (p *Plan) PolicyRequest() policy.Request {
