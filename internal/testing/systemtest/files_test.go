@@ -112,7 +112,7 @@ func putImage(t *testing.T, n *fleettest.TreeNode, name string, seed byte, size 
 func TestFleetFilesFromAbove(t *testing.T) {
 	t.Parallel()
 	binary := program.Today(t)
-	const size, slack = 50 << 20, 1 << 20
+	const size, slack = 50 << 20, 9 << 20 // The kill may lose a window of up to 8 MiB.
 	clients := night.Or(4, 20)
 	tr := fleettest.NewTree(t, fleettest.TreeConfig{Binary: binary, Levels: []int{1}, Machines: 1, Config: provisioning})
 	dc := tr.Node("dc1")
@@ -178,7 +178,7 @@ func TestFleetFilesFromAbove(t *testing.T) {
 			}
 			part = list[0]
 			st, err := os.Stat(part)
-			return err == nil && st.Size() > size/10
+			return err == nil && st.Size() > size/5 // This is more than the slack.
 		})
 		dc.Kill()
 		if st, err := os.Stat(part); err != nil || st.Size() == size {

@@ -101,9 +101,9 @@ func countFurtherDown(top, dc2 *site) {
 }
 
 func showTreeByDefault(top *site) {
-	top.write("empty.yaml", "delegate_views: true\ndelegate: true\n")
+	config := top.write("overlord.yaml", "delegate_views: true\ndelegate: true\n") // The agents watch empty.yaml.
 	top.overlord.stop()
-	top.up()
+	top.up(append(top.flags, "--config", config)...)
 	top.await(3)
 	top.root.do("minions").prints("rack1-2").tellsNothing()
 	top.root.do("ping *").prints("rack1-[1,2]")
