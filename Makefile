@@ -243,10 +243,16 @@ BENCH = DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) run ./internal/testing/fleette
 .PHONY: bench
 bench: check-root setup build $(RELEASED)
 	@$(BENCH) -prefix TestBench -page docs/performance.md $(call tagged,bench)
+	@$(if $(ONLY),,$(MAKE) --no-print-directory bench-distance)
+
+## bench-distance: the last part of bench alone, over slow links, into docs/performance-distance.md
+.PHONY: bench-distance
+bench-distance: check-root setup build $(RELEASED)
+	@$(BENCH) -prefix TestDistant -page docs/performance-distance.md ./internal/testing/systemtest
 
 ## bench-scale: the same for large fleets and copies, into docs/performance-scale.md
 .PHONY: bench-scale
-bench-scale: check-root setup build $(RELEASED)
+bench-scale: check-root setup build
 	@$(BENCH) -prefix TestScale -page docs/performance-scale.md $(call tagged,bench)
 
 ## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint

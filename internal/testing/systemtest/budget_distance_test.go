@@ -157,7 +157,7 @@ const (
 	rsyncFetch = warmRsync + "-aR --mkpath m01:$PWD/from to/m01"
 )
 
-func TestBenchDistantCopy(t *testing.T) {
+func TestDistantCopy(t *testing.T) {
 	rs := startRoutes(t)
 	for _, c := range []struct {
 		size  int64
@@ -175,7 +175,7 @@ func TestBenchDistantCopy(t *testing.T) {
 	}
 }
 
-func TestBenchDistantOutput(t *testing.T) {
+func TestDistantOutput(t *testing.T) {
 	rs, size := startRoutes(t), budget.Size[int64](30e6, 1e6)
 	prepare := makeFileLine("from", size)
 	rs.compareRoundTrips("`fetch` of "+budget.FormatBytes(size), [2]int{25, 25}, "`rsync -a`",
@@ -185,7 +185,7 @@ func TestBenchDistantOutput(t *testing.T) {
 			"cmp from to"))
 }
 
-func TestBenchDistantTerminal(t *testing.T) {
+func TestDistantTerminal(t *testing.T) {
 	rs := startRoutes(t)
 	rs.compareRoundTrips("a terminal's first output", [2]int{7, 4}, "new `ssh`", func(r route, measure func(func())) {
 		line := "dominion run -t m01 --shell -- 'echo hello; sleep 0.5'"
@@ -207,7 +207,7 @@ func TestBenchDistantTerminal(t *testing.T) {
 	})
 }
 
-func TestBenchDistantTunnel(t *testing.T) {
+func TestDistantTunnel(t *testing.T) {
 	rs := startRoutes(t)
 	port := tcpServer(t, func(c *net.TCPConn) { // It answers a size with as many random bytes.
 		var size int64
@@ -260,7 +260,7 @@ func makeLogLine(name string, size int64) string {
 	return fmt.Sprintf("awk '%s' | head -c $((%d + ROUND)) >%s", awk, size, name)
 }
 
-func TestBenchDistantBytes(t *testing.T) {
+func TestDistantBytes(t *testing.T) {
 	rs, size := startRoutes(t), budget.Size[int64](20e6, 1e6)
 	log, prepare := "a log of "+budget.FormatBytes(size), makeLogLine("from", size)
 	rs.compareBytes("`copy` of "+log, size/5, "`rsync -z`",
@@ -271,7 +271,7 @@ func TestBenchDistantBytes(t *testing.T) {
 }
 
 // Orders are timed on the slow link alone, and then while a copy or a fetch fills it.
-func TestBenchOrderBesideACopy(t *testing.T) {
+func TestDistantOrderBesideACopy(t *testing.T) {
 	d := startDistantSite(t, program.Today(t))
 	sh := d.alice.shell()
 	sh.run("-c", strings.ReplaceAll(makeFileLine("from", budget.Size[int64](15e6, 1e6)), "ROUND", "0")).exits(0)

@@ -52,7 +52,7 @@ var nightParts = []struct {
 	{"upgrades", matchAny(`/systemtest/(upgrade|released)`, `^internal/(deploy/upgrade|testing/repotest)/`)},
 	{"patching", matchAny(`/systemtest/(patch|reboot|ansible)`, `^internal/deploy/install/`)},
 	{"time", matchAny(`/systemtest/(years|ends|time|wrongclock|schedules|operators|renewal|issuing)`)},
-	{"transfers", matchAny(`/systemtest/(copy|files|backup|recover|tunnel|terminal|longwork|evil|faults)`)},
+	{"transfers", matchAny(`/systemtest/(copy|files|longlink|backup|recover|tunnel|terminal|longwork|evil|faults)`)},
 	{"thief", matchAny(`/systemtest/(thief|roster|approval)`)},
 	{"fleets", matchAny(`/systemtest/`)},
 	{"modules", matchAny(`^internal/(modules|func|provision)/`)},
