@@ -199,8 +199,10 @@ func TestDistantTerminal(t *testing.T) {
 		out, _ := cmd.StdoutPipe()
 		measure(func() {
 			noError(t, cmd.Start())
-			if text, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(text, "hello") {
-				t.Fatalf("%s prints %q, %v; want hello", line, text, err)
+			for lines := bufio.NewScanner(out); !strings.HasPrefix(lines.Text(), "hello"); { // sshd may warn first.
+				if !lines.Scan() {
+					t.Fatalf("%s does not print hello: %v", line, lines.Err())
+				}
 			}
 		})
 		noError(t, cmd.Wait())
