@@ -121,6 +121,7 @@ func (u *uploads) findOffer(shared *http.Transport, upload *http.Request) bool {
 
 	where := *upload.URL
 	where.Path, where.RawPath, where.RawQuery = pathFiles, "", ""
+	//nolint:gosec // The address is that of the upload.
 	question, err := http.NewRequestWithContext(upload.Context(), http.MethodHead, where.String(), nil)
 	if err != nil {
 		return false

@@ -49,22 +49,23 @@ func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, er
 		return nil, err
 	}
 
-	commits, failed := errgroup.WithContext(r.Context())
+	ctx, owner := r.Context(), ownerOf(r)
+	commits, failed := errgroup.WithContext(ctx)
 	commits.SetLimit(parallelCommits)
 	seen := make(map[blob.Digest]bool)
 	err = bundle.ReadBatch(expandBody(w, r), func(h bundle.Header, content io.Reader) error {
 		switch {
 		case failed.Err() != nil:
 			return context.Cause(failed)
-		case seen[h.Digest] || sv.hasIntact(r.Context(), h.Digest):
+		case seen[h.Digest] || sv.hasIntact(ctx, h.Digest):
 			return nil
 		case h.IsOutline:
-			return sv.receiveOutline(r, h.Digest, content)
+			return sv.receiveOutline(ctx, owner, h.Digest, content)
 		}
 
 		seen[h.Digest] = true
-		id := blob.UploadOf(caller.From(r.Context()).Name, bundle.UploadNumber(number, h.Digest))
-		if _, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, 0, content); err != nil {
+		id := blob.UploadOf(caller.From(ctx).Name, bundle.UploadNumber(number, h.Digest))
+		if _, err := sv.Blobs.ReceiveFrom(ctx, owner, id, 0, content); err != nil {
 			return err
 		}
 		commits.Go(func() error { return sv.Blobs.Commit(id, h.Digest, h.Size) })
@@ -76,8 +77,8 @@ func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, er
 	return haveFile{All: true}, explainMalformed(explainNoRoom(err))
 }
 
-func (sv *Service) receiveOutline(r *http.Request, d blob.Digest, outline io.Reader) error {
-	have, err := sv.buildPack(r, d, outline)
+func (sv *Service) receiveOutline(ctx context.Context, owner string, d blob.Digest, outline io.Reader) error {
+	have, err := sv.buildPack(ctx, owner, d, outline)
 	if err == nil && !have.All {
 		return call.Errorf(call.Conflict, "%d files of the pack %s are no longer here", len(have.Lacks), d)
 	}

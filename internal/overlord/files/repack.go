@@ -121,10 +121,10 @@ func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	return sv.buildPack(r, d, readBody(w, r))
+	return sv.buildPack(r.Context(), ownerOf(r), d, readBody(w, r))
 }
 
-func (sv *Service) buildPack(r *http.Request, d blob.Digest, outline io.Reader) (haveFile, error) {
+func (sv *Service) buildPack(ctx context.Context, owner string, d blob.Digest, outline io.Reader) (haveFile, error) {
 	defer sv.repacks.Add(-1)
 	if sv.repacks.Add(1) > maxRepacks {
 		return haveFile{}, call.Errorf(call.Busy, "%d packs are being built; upload this one whole", maxRepacks)
@@ -133,7 +133,7 @@ func (sv *Service) buildPack(r *http.Request, d blob.Digest, outline io.Reader) 
 	if err != nil || len(lacks) > 0 {
 		return haveFile{Lacks: lacks}, err
 	}
-	return haveFile{Have: int64(len(pack)), All: true}, explainNoRoom(sv.keepWhole(r.Context(), ownerOf(r), d, pack))
+	return haveFile{Have: int64(len(pack)), All: true}, explainNoRoom(sv.keepWhole(ctx, owner, d, pack))
 }
 
 // keepWhole verifies a file or a pack that is in memory, and stores it.
