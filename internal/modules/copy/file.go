@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"sync"
 
 	"dominion/blob"
 	"dominion/internal/modules/download"
@@ -151,7 +152,26 @@ func (p *putter) write(at *place.Place, c change, content []byte) error {
 	if err != nil {
 		return describeFailure("write", at.Path(), err)
 	}
+	defer lockCommit(at.Path())()
 	return draft.Commit(p.wantedNow(at, c).draftAs(c.entry))
+}
+
+// committing has a channel for each path to which a copy of this process commits a file now.
+var committing sync.Map
+
+// lockCommit keeps two copies from committing to one path at once. Each would take the other for an intruder.
+func lockCommit(path string) (unlock func()) {
+	done := make(chan struct{})
+	for {
+		other, isTaken := committing.LoadOrStore(path, done)
+		if !isTaken {
+			return func() {
+				committing.Delete(path)
+				close(done)
+			}
+		}
+		<-other.(chan struct{})
+	}
 }
 
 // writeDraft returns a draft with the verified content of a file.
