@@ -21,6 +21,7 @@ import (
 	"dominion/internal/minion/agent"
 	"dominion/internal/minion/identity"
 	"dominion/internal/minion/upgrader"
+	"dominion/internal/modules/prune"
 	"dominion/internal/modules/site"
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
@@ -57,6 +58,7 @@ type daemon struct {
 	own      *audit.FileLog
 	jobs     *journal.Journal
 	clock    *session.Clock
+	copies   prune.Turns
 
 	changed      chan struct{}            // changed has room for one signal that files may have changed.
 	nextSettings atomic.Pointer[settings] // nextSettings are the last valid ones that checkNextStart has read.

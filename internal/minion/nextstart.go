@@ -31,7 +31,7 @@ const startCheckEvery = time.Minute
 
 // withStartChecker returns a context in which methods can ask about the next start, and spare the daemon's files.
 func (d *daemon) withStartChecker(ctx context.Context) context.Context {
-	ctx = prune.WithOwnFiles(ctx, d.listOwnFiles)
+	ctx = prune.WithTurns(prune.WithOwnFiles(ctx, d.listOwnFiles), &d.copies)
 	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
 }
 

@@ -2,6 +2,8 @@ package copy
 
 import (
 	"fmt"
+	"path/filepath"
+	"strings"
 
 	"dominion/blob"
 	"dominion/call"
@@ -19,6 +21,12 @@ type deletion struct {
 // putAndDelete copies, and then deletes if the order asks for that and no file has failed. The entries that replace a
 // file of another kind come in a second pass, so that this file too is deleted only when all others have arrived.
 func (p *putter) putAndDelete() error {
+	end, err := p.awaitTurn()
+	if err != nil {
+		return err
+	}
+	defer end()
+
 	if !p.in.Delete {
 		return p.put()
 	}
@@ -42,6 +50,22 @@ func (p *putter) putAndDelete() error {
 	return err
 }
 
+// awaitTurn waits while another copy deletes in the destination, or writes where this one deletes.
+func (p *putter) awaitTurn() (end func(), _ error) {
+	if p.in.DryRun {
+		return func() {}, nil
+	}
+	top, err := follow(p.in.Path, p.in.Escaped)
+	if err != nil && p.in.Delete {
+		return nil, err
+	}
+	if err != nil {
+		return func() {}, nil // The copy reports it, after the faults of its order.
+	}
+	defer top.Close()
+	return prune.AwaitTurn(p.ctx, prune.Copy{Job: p.env.Job, Path: top.Path(), Deletes: p.in.Delete})
+}
+
 func (p *putter) deleteAfterCopy(top *place.Place) error {
 	d := p.deletion
 	if p.in.DryRun {
@@ -63,11 +87,28 @@ func (p *putter) deleteAfterCopy(top *place.Place) error {
 
 // prepareDeletion refuses a copy that must not delete, before anything is written.
 func (p *putter) prepareDeletion(top *place.Place, m *blob.Manifest) (err error) {
-	if d := p.deletion; d != nil && d.tree == nil {
-		d.tree, err = prune.NewTree(p.ctx, top, m, p.in.Spare)
+	d := p.deletion
+	if d == nil || d.tree != nil {
+		return nil
 	}
+
+	typed, _ := blob.UnescapeName(p.in.Path, p.in.Escaped) // follow has accepted it.
+	if isBelow(typed, top.Path()) {
+		return call.Errorf(call.Denied, "%s is a link to %s, a directory above itself", printable(typed),
+			printable(top.Path()))
+	}
+	d.tree, err = prune.NewTree(p.ctx, top, m, p.in.Spare)
 	return err
 }
+
+// isBelow reports whether the last name of a path is in dir or further down, whatever that name leads to.
+func isBelow(name, dir string) bool {
+	parent, err := filepath.EvalSymlinks(filepath.Dir(filepath.Clean(name)))
+	return err == nil && strings.HasPrefix(parent+"/", dir+"/")
+}
+
+// isSpared reports whether an entry must not be written. Only a step has such entries: it sends its whole source.
+func (p *putter) isSpared(e *blob.Entry) bool { return p.deletion != nil && p.deletion.tree.Spares(e) }
 
 // isBlocked reports whether an entry must wait for the deletion of the file that has its name.
 func (p *putter) isBlocked(at *place.Place, e *blob.Entry) bool {

@@ -121,3 +121,41 @@ func TestDeleteRefusesASourceWithoutFiles(t *testing.T) {
 	}
 	wantTree(t, dir, "extra")
 }
+
+func TestSparedFilesOfTheSourceAreNotWritten(t *testing.T) {
+	dir, o := plantTree(t, ".env extra up/ up/photo"), &overlordOf{}
+	in := o.order(t, dir, dirOf("."), o.file(".env", "new", 0o644), o.file("a", "a", 0o644), dirOf("up"),
+		o.file("up/keep", "new", 0o644))
+	in.Delete, in.Spare = true, []string{"/.env", "/up"}
+	if _, err := o.put(t, in); err != nil {
+		t.Fatal(err)
+	}
+
+	wantTree(t, dir, ".env a up/ up/photo")
+	if text, _ := os.ReadFile(dir + "/.env"); string(text) != "old" {
+		t.Errorf("the spared file has %q", text)
+	}
+}
+
+func TestDeleteRefusesALinkToADirectoryAboveItself(t *testing.T) {
+	dir, o := plantTree(t, "other site>."), &overlordOf{}
+	in := o.order(t, dir+"/site", dirOf("."), o.file("a", "a", 0o644))
+	in.Delete = true
+	if _, err := o.put(t, in); call.CodeOf(err) != call.Denied {
+		t.Errorf("the error is %v; want a refusal", err)
+	}
+	wantTree(t, dir, "other site>.")
+}
+
+func TestDeleteSparesTheStateOfAnotherDaemon(t *testing.T) {
+	const before = "agent/ agent/lock agent/minion.key overlord/ overlord/blobs/ overlord/lock overlord/log.key"
+	dir, o := plantTree(t, before), &overlordOf{}
+	for to, want := range map[string]call.Code{"": call.OK, "/agent": call.Denied, "/overlord/blobs": call.Denied} {
+		in := o.order(t, dir+to, dirOf("."), o.file("z", "z", 0o644))
+		in.Delete = true
+		if _, err := o.put(t, in); call.CodeOf(err) != want {
+			t.Errorf("a copy to %q gives %v; want %s", to, err, want)
+		}
+	}
+	wantTree(t, dir, before+" z")
+}

@@ -149,7 +149,7 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 			}
 		}
 		dir := p.stack[n-1] // the manifest was validated, so the parent is on the stack
-		if dir.failed {
+		if dir.failed || p.isSpared(e) {
 			p.skip(e)
 			return nil
 		}

@@ -132,18 +132,27 @@ func (g guard) checkTop(dir string, info fs.FileInfo) error {
 		if info == nil {
 			info, _ = os.Stat(above) // Only the top can be missing.
 		}
-		if info != nil && g.own[identify(info)] != "" {
+		if info != nil && (g.own[identify(info)] != "" || isStateDirectory(os.DirFS(above))) {
 			return call.Errorf(call.Denied, "%s has Dominion's own files, which a copy never deletes", above)
 		}
 	}
 	return nil
 }
 
+// isStateDirectory recognises the state of any overlord or agent, since another one may run on this host.
+func isStateDirectory(dir fs.FS) bool {
+	has := func(name string) bool {
+		_, err := fs.Lstat(dir, name)
+		return err == nil
+	}
+	return has("lock") && (has("minion.key") || has("log.key"))
+}
+
 // explain says why a file must stay, or returns "".
 func (g guard) explain(info fs.FileInfo) string {
 	switch id := identify(info); {
 	case g.own[id] != "":
-		return "Dominion's own"
+		return ownFiles
 	case g.system[id] != "":
 		return "a directory of the system"
 	}

@@ -46,7 +46,8 @@ func NewTree(ctx context.Context, top *place.Place, m *blob.Manifest, spare []st
 	if m.Entries[0].Type != blob.Dir {
 		return nil, call.Errorf(call.Invalid, "delete needs a directory as the source")
 	}
-	if !slices.ContainsFunc(m.Entries, func(e blob.Entry) bool { return e.Type != blob.Dir }) {
+	t := &Tree{children: make(map[string]map[string]blob.Type), spare: patterns, guard: newGuard(ctx)}
+	if !slices.ContainsFunc(m.Entries, func(e blob.Entry) bool { return e.Type != blob.Dir && !t.Spares(&e) }) {
 		return nil, call.Errorf(call.Invalid, "the source has no files, so delete would empty the destination")
 	}
 
@@ -54,12 +55,14 @@ func NewTree(ctx context.Context, top *place.Place, m *blob.Manifest, spare []st
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	t := &Tree{children: make(map[string]map[string]blob.Type), spare: patterns, guard: newGuard(ctx)}
 	if err := t.guard.checkTop(top.Path(), info); err != nil {
 		return nil, err
 	}
 
 	for _, e := range m.Entries {
+		if t.Spares(&e) {
+			continue
+		}
 		if e.Type == blob.Dir {
 			t.children[e.Path] = make(map[string]blob.Type)
 		}
@@ -69,6 +72,11 @@ func NewTree(ctx context.Context, top *place.Place, m *blob.Manifest, spare []st
 	}
 	t.Report.Pruned = printable(top.Path())
 	return t, nil
+}
+
+// Spares reports whether a pattern covers an entry of the manifest, which then counts as missing from the source.
+func (t *Tree) Spares(e *blob.Entry) bool {
+	return e.Path != "." && t.spare.Covers(e.Path, e.Type == blob.Dir)
 }
 
 // IsObstacle reports whether an existing file must be deleted before an entry of some type can take its name.

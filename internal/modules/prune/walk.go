@@ -23,7 +23,11 @@ const (
 	maxNames = 1_000_000
 )
 
-const mounted = "something is mounted there"
+// The reasons for which a file stays.
+const (
+	mounted  = "something is mounted there"
+	ownFiles = "Dominion's own"
+)
 
 // walk is one pass over a destination.
 type walk struct {
@@ -251,6 +255,9 @@ func (w *walk) explainDirectory(dir *os.Root) (string, error) {
 	info, err := dir.Stat(".")
 	if err != nil {
 		return "", err
+	}
+	if isStateDirectory(dir.FS()) {
+		return ownFiles, nil
 	}
 	return w.guard.explain(info), nil
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/client"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
@@ -213,4 +214,24 @@ func TestFleetCopyDeleteWaitsForTheApprovalOfARemoval(t *testing.T) {
 	s.shell("test -e srv/site/extra")
 	s.approve(c, "delete").exits(0).tells("file.remove")
 	s.shell("test ! -e srv/site/extra")
+}
+
+func TestFleetWaitingDeploymentsLeaveTheNewest(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	agent := s.minion("m01")
+	s.await(1)
+	agent.stop()
+	s.await(0)
+
+	s.shell(`for v in 1 2 3; do mkdir -p v$v/site; for i in $(seq 50); do echo $v >v$v/site/$v-$i; done; done`)
+	for _, version := range []string{"v1", "v2", "v3"} {
+		s.root.do("copy " + version + "/site m01:" + s.dir + "/site --delete --wait-for 10m --async")
+	}
+	s.minion("m01")
+	s.until("all jobs have ended", func() bool {
+		open, err := s.conn.Jobs(t.Context(), client.JobFilter{Open: true})
+		return err == nil && len(open) == 0
+	})
+	s.shell("diff -r v3/site site")
 }
