@@ -70,9 +70,9 @@ func (a *app) copyCmd() *cobra.Command {
   # Copy a directory, and compare by content
   dominion copy site 'web[01-20]:/srv/www/site' --checksum
   # See what a deployment would delete
-  dominion copy site '@web:/srv/site' --delete --exclude-files /logs/ --dry-run
+  dominion copy site '@web:/srv/site' --delete --exclude-files /logs --dry-run
   # Deploy a directory, and keep the machines' logs
-  dominion copy site '@web:/srv/site' --delete --exclude-files /logs/
+  dominion copy site '@web:/srv/site' --delete --exclude-files /logs
   # Include machines below sub-overlords
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,
 		Args: copyWords,

@@ -6,12 +6,12 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"strings"
 
 	"dominion/call"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
 	"dominion/internal/modules/prune"
+	"dominion/internal/text/filepattern"
 	"dominion/internal/text/shellword"
 	"dominion/internal/work/mistake"
 )
@@ -35,8 +35,8 @@ func (c *copying) confirmDeletion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := checkPatternStarts(c.exclude, whole, c.to); err != nil { // --force only confirms the name.
-		return err
+	if err := filepattern.CheckSpared(c.exclude, whole, c.to); err != nil { // --force only confirms the name.
+		return cli.Usagef("--exclude-files %v", err)
 	}
 
 	name := filepath.Base(whole)
@@ -53,24 +53,6 @@ func (c *copying) confirmDeletion(ctx context.Context) error {
 	question := fmt.Sprintf("The files go directly into %s, not into %s. Delete all others there?", c.to, below)
 	return c.View.App.AskYes(ctx, ui.EscapeLine(question), ui.EscapeLine(fmt.Sprintf(
 		"%s has another name than the source. Add --force if you mean it, or write the destination as %s", c.to, below)))
-}
-
-// checkPatternStarts refuses a pattern that begins with the path of the source or the destination. It would spare
-// nothing, because patterns apply to the paths below these directories.
-func checkPatternStarts(patterns []string, source, to string) error {
-	name := filepath.Base(source)
-	for _, pattern := range patterns {
-		for _, start := range []string{to, source, "/" + name, name} {
-			rest, found := strings.CutPrefix(pattern, start+"/")
-			first, _, _ := strings.Cut(strings.TrimPrefix(start, "/"), "/")
-			if _, err := os.Lstat(filepath.Join(source, first)); !found || rest == "" || err == nil {
-				continue
-			}
-			return cli.Usagef("--exclude-files %s would spare nothing, since patterns begin inside the directory; "+
-				"write %s", shellword.Quote(pattern), shellword.Quote("/"+rest))
-		}
-	}
-	return nil
 }
 
 // spareUnsent keeps the machines from deleting what the source has, although it was not sent.

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/text/filepattern"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/shellword"
 	"dominion/internal/work/mistake"
 	"dominion/target"
@@ -54,12 +55,15 @@ func findIdleExclusions(ctx context.Context, o *jobview.Ordering) ([]string, err
 // refuseExcludedFiles stops a copy whose --exclude was meant for files, before a file leaves this computer.
 func (c *copying) refuseExcludedFiles(ctx context.Context) error {
 	idle, err := findIdleExclusions(ctx, c.Ordering)
+	if err == nil && len(idle) == 0 && c.in.Delete && c.excludesOnlyOthers(ctx) {
+		idle = []string{c.Request.Options.Exclude}
+	}
 	if err != nil || len(idle) == 0 {
 		return err
 	}
 	if c.in.Delete { // Only the machines may have such files. --force is no consent, since it also confirms the name.
-		return cli.Usagef("nothing was sent: %s, and no machine matches %s, so files of that name would be deleted. "+
-			"Write --exclude-files %[2]s, or leave it out", excludesNoFiles, shellword.Quote(idle[0]))
+		return cli.Usagef("nothing was sent: %s, and no machine of the target matches %s, so files of that name "+
+			"would be deleted. Write --exclude-files %[2]s, or leave it out", excludesNoFiles, shellword.Quote(idle[0]))
 	}
 	if mistake.IsForced(ctx) {
 		return nil
@@ -69,6 +73,24 @@ func (c *copying) refuseExcludedFiles(ctx context.Context) error {
 			"to copy everything, add --force", excludesNoFiles, file)
 	}
 	return nil
+}
+
+// excludesOnlyOthers reports whether there is an --exclude, and it leaves out no machine of the target.
+func (c *copying) excludesOnlyOthers(ctx context.Context) bool {
+	if c.Request.Options.Exclude == "" {
+		return false
+	}
+	find := func(expr string) (names []string) {
+		for _, lookup := range mistake.AskTree(c.Sender.Conn.Fleet, c.Sender.Conn.Tree) {
+			found, _ := lookup(ctx, expr) // The order reports what is wrong with its target.
+			names = append(names, found.Names...)
+		}
+		return nameset.Sort(names)
+	}
+
+	targeted := find(c.Request.Target)
+	isTargeted := func(name string) bool { return nameset.Contains(targeted, name) }
+	return len(targeted) > 0 && !slices.ContainsFunc(find(c.Request.Options.Exclude), isTargeted)
 }
 
 // screenExcludedFiles returns the function that stops a fetch at the first file for which its --exclude was meant.

@@ -3,7 +3,6 @@ package transfer
 import (
 	"cmp"
 	"context"
-	"path"
 
 	"github.com/spf13/cobra"
 
@@ -72,7 +71,7 @@ func (a *app) fetchCmd() *cobra.Command {
 		}
 		opt.Stream = true
 		opt.Timeout = cmp.Or(opt.Timeout, -1)
-		f := &fetching{from: path.Clean(from), dir: words[1], exclude: exclude, newOrdering: func() *jobview.Ordering {
+		f := &fetching{from: from, dir: words[1], exclude: exclude, newOrdering: func() *jobview.Ordering {
 			request := order.Request{Target: where, Method: copy.MethodGet, Options: opt}
 			return jobview.NewOrdering(a.App, cmd.CommandPath(), &how, request)
 		}}

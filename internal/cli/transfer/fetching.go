@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,9 +36,20 @@ type fetching struct {
 // a policy sees all that the order can read. A file may really have such a name. So if that order is refused, the path
 // is ordered as it is written.
 func (f *fetching) run(ctx context.Context) error {
-	if dir, pattern := filepattern.SplitGlob(f.from); pattern != "" {
+	endsWithSlash := strings.HasSuffix(f.from, "/")
+	f.from = path.Clean(f.from)
+	dir, pattern := filepattern.SplitGlob(f.from)
+	for _, exclude := range f.exclude {
+		if err := filepattern.CheckStart(exclude, dir); err != nil {
+			return cli.Usagef("--exclude-files %v", err)
+		}
+	}
+
+	if pattern != "" {
 		if _, err := filepattern.ParseGlob(pattern); err != nil {
 			f.unexpanded = err.Error()
+		} else if endsWithSlash && strings.ContainsAny(path.Base(pattern), "*?[") {
+			f.unexpanded = "they cannot select only directories; leave out the final slash"
 		} else if err := f.fetch(ctx, dir, pattern); f.unexpanded == "" {
 			return err
 		}

@@ -8,8 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
@@ -34,7 +36,12 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		tell = mistake.Note
 	}
 
-	if e, ok := errors.AsType[*MissingError](CheckRepeats(&job, schema, args, true)); ok && len(e.Missing) > 0 {
+	e, lacksSome := errors.AsType[*MissingError](CheckRepeats(&job, schema, args, true))
+	if lacksSome && !r.DryRun && deletesSpared(e) {
+		return call.Errorf(call.Invalid, "job %s had --exclude-files, or may have had, so this copy would delete what "+
+			"that one spared; give the patterns again, or name the machines without --rerun", job.ID)
+	}
+	if lacksSome && len(e.Missing) > 0 {
 		tell(ctx, fmt.Sprintf("%v, and --rerun only selects machines; "+
 			"for the whole command, see: dominion job show %s", e, job.ID))
 	}
@@ -50,6 +57,14 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		mistake.Note(ctx, fmt.Sprintf("job %s was a dry run, and this is none", job.ID))
 	}
 	return nil
+}
+
+// deletesSpared reports whether a copy deletes without the patterns that its job had, or may have had.
+func deletesSpared(e *MissingError) bool {
+	const field = "spare"
+	isSpare := func(a Argument) bool { return a.Name == field }
+	return e.Method == callargs.MethodPut && slices.Equal(e.Given.Find("delete").Values, []string{"true"}) &&
+		(slices.ContainsFunc(e.Missing, isSpare) || slices.Contains(e.Unknown, field))
 }
 
 // isOtherWork reports whether an argument begins with another word, as it does for another program or file. A later

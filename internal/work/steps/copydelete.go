@@ -8,11 +8,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"dominion/internal/text/filepattern"
 	"dominion/internal/work/callargs"
 )
 
-// checkDeletion refuses a copy that deletes in a directory with another name than its source's, unless the source is
-// written with a final dot. dominion copy asks in that case, and a list cannot. source is nil for other steps.
+// checkDeletion has the guards of dominion copy --delete. A list cannot ask about a directory with another name than
+// its source's, so it refuses that unless the source is written with a final dot. source is nil for other steps.
 func (r *fileReader) checkDeletion(s Step, source *yaml.Node) error {
 	var put callargs.PutIn
 	if source == nil || json.Unmarshal(s.With, &put) != nil || !put.Delete {
@@ -22,6 +23,17 @@ func (r *fileReader) checkDeletion(s Step, source *yaml.Node) error {
 	if err != nil {
 		return err
 	}
+	whole, err := filepath.Abs(r.locate(from))
+	if err != nil {
+		return err
+	}
+	if _, err := filepattern.ParseExcludes(put.Spare); err != nil {
+		return mistakeAt(source, "spare", err)
+	}
+	if err := filepattern.CheckSpared(put.Spare, whole, put.Path); err != nil {
+		return mistakeAt(source, "spare", err)
+	}
+
 	if name := filepath.Base(from); name == "." || name == path.Base(put.Path) {
 		return nil
 	}

@@ -1,0 +1,48 @@
+package filepattern
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"dominion/internal/text/shellword"
+)
+
+// CheckSpared refuses valid patterns that were most likely meant otherwise, because a copy would delete the files that
+// they miss. source is the absolute path of the local directory, and to that on the machine.
+func CheckSpared(patterns []string, source, to string) error {
+	for _, pattern := range patterns {
+		if strings.Contains(strings.ReplaceAll(pattern, "[,]", ""), ",") {
+			return fmt.Errorf("%s is one pattern, not a list; give each by itself, or write [,] for a comma",
+				shellword.Quote(pattern))
+		}
+		if strings.TrimSpace(pattern) != pattern {
+			return fmt.Errorf("%q begins or ends with white space; remove it, or write [ ] for a space", pattern)
+		}
+
+		name := filepath.Base(source)
+		for _, start := range []string{to, source, "/" + name, name} {
+			first, _, _ := strings.Cut(strings.TrimPrefix(start, "/"), "/")
+			if _, err := os.Lstat(filepath.Join(source, first)); err == nil { // The pattern can match as it is.
+				continue
+			}
+			if err := CheckStart(pattern, start); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// CheckStart refuses a pattern that begins with the path of the directory below which it applies.
+func CheckStart(pattern, dir string) error {
+	rest, found := strings.CutPrefix(pattern, path.Clean(dir)+"/")
+	if !found || rest == "" {
+		return nil
+	}
+	return fmt.Errorf("%s would match nothing, since patterns begin inside the directory; write %s, or %s if the "+
+		"directory has that path in it", shellword.Quote(pattern), shellword.Quote("/"+rest),
+		shellword.Quote("**/"+strings.TrimPrefix(pattern, "/")))
+}
