@@ -152,6 +152,7 @@ func (s *sender) sendTogether(ctx context.Context, b batch) (missing []*batchFil
 			return nil, nil
 		}
 		if hasBegun && IsBroken(err) {
+			s.tellOfBreak(err)
 			missing, err = s.resumeBatch(ctx, number, missing)
 		}
 	}

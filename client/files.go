@@ -26,6 +26,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/sys/await"
+	"dominion/internal/trust/pki"
 	"dominion/internal/wire/bundle"
 )
 
@@ -47,6 +48,8 @@ type SendOptions struct {
 	FileProgress func(done, all int)
 	// Reconnect is how long Send retries a broken connection without progress; zero: DefaultReconnect.
 	Reconnect time.Duration
+	// Retrying receives the error when a broken connection interrupts the progress. It may be nil.
+	Retrying func(error)
 	// Unreadable receives the error of each file below a directory that cannot be read or
 	// keeps changing; Send leaves that file out. Nil: the first such error ends Send.
 	Unreadable func(error)
@@ -123,7 +126,8 @@ type sender struct {
 	batch  batch
 	uplink uplink
 
-	done, all int64 // bytes
+	done, all  int64 // bytes
+	isRetrying bool  // isRetrying reports whether SendOptions.Retrying knows of the present outage.
 }
 
 // walk makes the manifest, without digests.
@@ -203,6 +207,7 @@ type source struct {
 	size int64
 	sum  hash.Hash // of the bytes before read
 	read int64
+	name string // name describes the file's version, so that a repeated command finds its upload. It may be empty.
 
 	digest *blob.Digest // It replaces sum, for a pack and for a file that was hashed before.
 }
@@ -286,11 +291,41 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 	return s.upload(ctx, src)
 }
 
-// upload sends src, and resumes after a broken connection.
+// upload sends src, and resumes after a broken connection. A named file continues where an earlier command has stopped.
 func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err error) {
+	if src.name != "" && src.size > smallFile {
+		at := uploadPath(blob.Digest(sha256.Sum256([]byte(src.name))).UploadNumber())
+		got, err := s.c.fileRequest(ctx, http.MethodGet, at, nil, nil)
+		if err != nil {
+			return d, err
+		}
+		done := s.done
+		if d, err = s.uploadFrom(ctx, at, src, got.Have); got.Have == 0 || call.CodeOf(err) != call.Failed {
+			return d, err
+		}
+		s.done = done // The earlier bytes may be of another content with the same size and time.
+	}
+
 	var number [16]byte
 	rand.Read(number[:])
 	return s.uploadFrom(ctx, uploadPath(number[:]), src, 0)
+}
+
+// hashUpTo adds to the sum the bytes that another command has sent.
+func (s *source) hashUpTo(offset int64) error {
+	if s.digest != nil || offset <= s.read {
+		return nil
+	}
+	_, err := io.Copy(io.Discard, io.LimitReader(s.section(s.read), offset-s.read))
+	return err
+}
+
+// tellOfBreak reports the first error of an outage.
+func (s *sender) tellOfBreak(err error) {
+	if IsBroken(err) && !s.isRetrying && s.opt.Retrying != nil {
+		s.isRetrying = true
+		s.opt.Retrying(err)
+	}
 }
 
 func uploadPath(number []byte) string { return "uploads/" + hex.EncodeToString(number) }
@@ -299,16 +334,24 @@ func uploadPath(number []byte) string { return "uploads/" + hex.EncodeToString(n
 func (s *sender) uploadFrom(ctx context.Context, at string, src *source, have int64) (d blob.Digest, err error) {
 	backoff, last := s.c.timeouts.newBackoff(), time.Now()
 	for {
+		if err := src.hashUpTo(have); err != nil {
+			return d, err
+		}
 		err := s.rest(ctx, at, src, have)
 		if err == nil {
 			break
+		}
+		if ctx.Err() == nil {
+			s.tellOfBreak(err)
 		}
 		now, askErr := s.c.fileRequest(ctx, http.MethodGet, at, nil, nil)
 		switch {
 		case ctx.Err() != nil:
 			return d, context.Cause(ctx)
+		case call.CodeOf(askErr) == call.Revoked || call.CodeOf(askErr) == call.Denied: // That is why it was cut.
+			return d, askErr
 		case askErr == nil && now.Have > have:
-			have, last = now.Have, time.Now()
+			have, last, s.isRetrying = now.Have, time.Now(), false
 			backoff.Reset()
 		case askErr == nil && now.Have == 0 && src.digest != nil && s.overlordHas(ctx, *src.digest): // Another command has finished it.
 			s.done += src.size
@@ -441,6 +484,9 @@ func (c *Conn) fileRequest(ctx context.Context, method, what string, query url.V
 			return have, e // a retry would fail too
 		} else if ok {
 			return have, &brokenError{e}
+		}
+		if errors.Is(err, pki.ErrUntrusted) {
+			return have, call.Errorf(call.Denied, "the overlord at %s: %v", c.where, errors.Unwrap(err))
 		}
 		return have, &brokenError{call.Errorf(call.Unavailable, "the overlord at %s: %v", c.where, err)}
 	}

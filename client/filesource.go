@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -131,8 +132,9 @@ func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	}
 	s.all += content.Size() - e.Size
 	e.Size, e.Mtime = content.Size(), content.mtime
-	s.out.deferred = nil // An earlier attempt may have left one.
-	d, err := s.content(ctx, &source{at: content, size: e.Size})
+	s.out.deferred = nil           // An earlier attempt may have left one.
+	whole, _ := filepath.Abs(path) // Without it, only size and time tell the files apart.
+	d, err := s.content(ctx, &source{at: content, size: e.Size, name: fmt.Sprint(e.Size, e.Mtime, whole)})
 	if s.out.deferred != nil {
 		s.out.deferred.path = path
 	}

@@ -124,6 +124,7 @@ func (v *View) ShowStep(text string) { v.Bar.ShowText(text) }
 func (v *View) BeginUpload(opt *client.SendOptions) {
 	meter := NewMeter()
 	var done, files int
+	opt.Retrying = func(err error) { v.Tell("the upload is interrupted: %s; trying again", call.DetailOf(err)) }
 	opt.FileProgress = func(n, all int) { done, files = n, all }
 	opt.Progress = func(sent, all int64) {
 		v.Bar.ShowText("sending to the overlord: " + DescribeFiles(done, files, files) + meter.Line(sent, all))

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"dominion/client"
 	"dominion/internal/testing/fleettest"
@@ -28,7 +29,7 @@ type tap struct {
 	mu       sync.Mutex
 	requests []string // requests has the method and the route of each.
 	bytes    int
-	cutAfter int64 // cutAfter is where the next batch is cut, or zero.
+	cutAfter int64 // cutAfter is where the next batch or upload is cut, or zero.
 }
 
 func newTap(t *testing.T, f *fleettest.Fleet) *tap {
@@ -66,7 +67,7 @@ func (p *tap) note(r *httputil.ProxyRequest) {
 	}
 
 	var body io.Reader = r.Out.Body
-	if route == "batches" && p.cutAfter > 0 {
+	if (route == "batches" || route == "uploads") && p.cutAfter > 0 {
 		body = io.MultiReader(io.LimitReader(body, p.cutAfter), iotest.ErrReader(errors.New("cut")))
 		p.cutAfter = 0
 	}
@@ -140,5 +141,40 @@ func TestCutBatchResumesInsideItsFile(t *testing.T) {
 	}
 	if again, _ := p.send(t, dir, 0); again != "POST missing" {
 		t.Errorf("the overlord lacks files afterwards: %s", again)
+	}
+}
+
+func TestRepeatedCommandContinuesTheUploadOfAFile(t *testing.T) {
+	const size, cut = 3 << 20, 2 << 20
+	f := fleettest.New(t, 0)
+	for i, isChanged := range []bool{false, true} {
+		p, file, content := newTap(t, f), filepath.Join(t.TempDir(), "file"), make([]byte, size+i)
+		write := func() {
+			rand.Read(content)
+			err := errors.Join(os.WriteFile(file, content, 0o600), os.Chtimes(file, time.Time{}, time.Unix(1, 0)))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		write()
+
+		p.cutAfter = cut
+		ctx, interrupt := context.WithCancel(t.Context())
+		_, err := p.conn.Send(ctx, file, client.SendOptions{Retrying: func(error) { interrupt() }})
+		interrupt()
+		if !errors.Is(err, context.Canceled) {
+			t.Fatalf("the first Send = %v; want it to tell of the cut", err)
+		}
+		if isChanged {
+			write()
+		}
+
+		again := newTap(t, f)
+		_, err = again.conn.Send(t.Context(), file, client.SendOptions{})
+		again.mu.Lock()
+		if err != nil || (again.bytes >= size) != isChanged {
+			t.Errorf("changed: %t; the second Send took %d of %d bytes, %v", isChanged, again.bytes, size, err)
+		}
+		again.mu.Unlock()
 	}
 }
