@@ -130,9 +130,9 @@ func (a *Agent) ServeStream(ctx context.Context, env *module.Env, to stream.Targ
 	if err != nil {
 		return err
 	}
-	ctx, stop := carrier.Context(ctx) // the endpoint may block the goroutine that reads the carrier
+	carried, stop := carrier.Context(ctx) // the endpoint may block the goroutine that reads the carrier
 	defer stop()
-	err = stream.Serve(ctx, stream.Prepend(first, carrier), env.Job, *cert, w.verdict.cert, to)
+	err = stream.Serve(carried, stream.Prepend(first, carrier), env.Job, *cert, w.verdict.cert, to)
 	if e, ok := errors.AsType[*session.StreamError](carrier.Err()); ok && (errors.Is(err, stream.ErrCut) || errors.Is(err, e)) {
 		return call.Errorf(call.Failed, "the stream was cut: %s", e.Reason)
 	}
