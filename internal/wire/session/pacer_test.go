@@ -114,8 +114,10 @@ func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 				longest = max(longest, time.Since(sent))
 			}
 			megabits := float64(max(d.up.carried(), d.down.carried())-before) * 8e-6 / time.Since(began).Seconds()
-			if longest > rtt+300*time.Millisecond || megabits < 7 {
-				t.Errorf("streams %+v: a ping took %s beside %.1f Mbit/s; want 0.4 s beside 7", c, longest, megabits)
+			queues := time.Duration(min(c.up, 1) + min(c.down, 1)) // Each busy direction has one.
+			limit := rtt + queues*300*time.Millisecond
+			if longest > limit || megabits < 7 {
+				t.Errorf("streams %+v: a ping took %s beside %.1f Mbit/s; want %s beside 7", c, longest, megabits, limit)
 			}
 		})
 	}
