@@ -19,6 +19,7 @@ import (
 func WithArrivals(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.TLS != nil && len(r.TLS.PeerCertificates) == 0: // A stranger, such as a health check, uploads nothing.
 		case r.ProtoMajor == 2:
 			w.Header().Set(pace.OfferHeader, "1")
 		case r.ProtoAtLeast(1, 1) && r.Header.Get(pace.OfferHeader) == "1" && strings.HasPrefix(r.URL.Path, PathFiles):
