@@ -16,6 +16,7 @@ import (
 	"dominion/internal/sys/tail"
 	"dominion/internal/text/private"
 	"dominion/internal/text/truncate"
+	"dominion/internal/wire/session"
 	"dominion/module"
 )
 
@@ -369,9 +370,10 @@ type liveWriter struct {
 	// stopCall ends a call that is of no use without its live output. It is nil for other calls.
 	stopCall context.CancelCauseFunc
 
-	mu   sync.Mutex
-	st   io.WriteCloser
-	lost bool
+	mu       sync.Mutex
+	st       io.WriteCloser
+	lost     bool
+	isClosed bool
 }
 
 // Write implements io.Writer. It waits for credit, which slows the method to its reader's speed.
@@ -388,6 +390,9 @@ func (l *liveWriter) Write(p []byte) (int, error) {
 			return len(p), nil
 		}
 		l.st = st
+		if l.stopCall != nil {
+			go l.stopOnLoss(st)
+		}
 	}
 	if _, err := l.st.Write(p); err != nil {
 		l.markLostLocked()
@@ -403,6 +408,17 @@ func (l *liveWriter) markLostLocked() {
 	}
 }
 
+// stopOnLoss ends a followed log when its stream ends. A write would find that out too, but a log may be quiet for
+// hours. If the call has ended first, its cause stands.
+func (l *liveWriter) stopOnLoss(st *session.Stream) {
+	<-st.Done()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.isClosed && l.ctx.Err() == nil {
+		l.markLostLocked()
+	}
+}
+
 // stopOnDrain ends a followed log when the agent begins to stop. Otherwise Drain would wait for it in vain.
 func (a *Agent) stopOnDrain(ctx context.Context, stop context.CancelCauseFunc) {
 	select {
@@ -415,6 +431,7 @@ func (a *Agent) stopOnDrain(ctx context.Context, stop context.CancelCauseFunc) {
 func (l *liveWriter) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.isClosed = true
 	if l.st != nil {
 		l.st.Close()
 	}

@@ -87,6 +87,9 @@ func (st *Stream) Name() string { return st.name }
 // Session returns the session that carries the stream.
 func (st *Stream) Session() *Session { return st.s }
 
+// Done is closed when the stream has ended. A sender with credit learns no sooner that the peer refused the stream.
+func (st *Stream) Done() <-chan struct{} { return st.done }
+
 // Open opens a stream to the peer for call callID. Write blocks while the stream has no credit. When ctx
 // ends, the stream and a blocked Write end with its cause. The caller must Close the stream. Errors have
 // code NoSession, or Busy if too many streams are open.
