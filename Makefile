@@ -239,21 +239,21 @@ vulncheck:
 BENCH = DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) run ./internal/testing/fleettest/budget/bench \
   -only '$(ONLY)' $(if $(TRIAL),-trial)
 
-## bench: times beside their goals, into docs/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
+## bench: times beside their goals, into docs/reference/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
 .PHONY: bench
 bench: check-root setup build $(RELEASED)
-	@$(BENCH) -prefix TestBench -page docs/performance.md $(call tagged,bench)
+	@$(BENCH) -prefix TestBench -page docs/reference/performance.md $(call tagged,bench)
 	@$(if $(ONLY),,$(MAKE) --no-print-directory bench-distance)
 
-## bench-distance: the last part of bench alone, over slow links, into docs/performance-distance.md
+## bench-distance: the last part of bench alone, over slow links, into docs/reference/performance-distance.md
 .PHONY: bench-distance
 bench-distance: check-root setup build $(RELEASED)
-	@$(BENCH) -prefix TestDistant -page docs/performance-distance.md ./internal/testing/systemtest
+	@$(BENCH) -prefix TestDistant -page docs/reference/performance-distance.md ./internal/testing/systemtest
 
-## bench-scale: the same for large fleets and copies, into docs/performance-scale.md
+## bench-scale: the same for large fleets and copies, into docs/reference/performance-scale.md
 .PHONY: bench-scale
 bench-scale: check-root setup build
-	@$(BENCH) -prefix TestScale -page docs/performance-scale.md $(call tagged,bench)
+	@$(BENCH) -prefix TestScale -page docs/reference/performance-scale.md $(call tagged,bench)
 
 ## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint
 .PHONY: lint

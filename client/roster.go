@@ -20,7 +20,7 @@ import (
 	"dominion/internal/work/builtin"
 )
 
-// Roster is one verified version of a fleet's roster; see docs/roster.md.
+// Roster is one verified version of a fleet's roster; see docs/security/roster.md.
 type Roster = roster.Version
 
 // knownRoster is what a connection has verified.

@@ -21,8 +21,8 @@ import (
 	"dominion/target"
 )
 
-// ScheduleTimes say when a schedule runs; see docs/schedules.md. SetSchedule sets From, and takes a zero Until for one
-// year.
+// ScheduleTimes say when a schedule runs; see docs/daily/schedules.md. SetSchedule sets From, and takes a zero Until
+// for one year.
 type ScheduleTimes = schedules.Times
 
 // Schedule is a schedule as the overlord keeps it. Its names are folded.

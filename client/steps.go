@@ -18,7 +18,7 @@ import (
 // MethodSteps is the method of a job with steps.
 const MethodSteps = steps.Method
 
-// Steps is a checked list of steps; see docs/steps.md. Pass it to Client.RunSteps or Client.SetSchedule.
+// Steps is a checked list of steps; see docs/daily/steps.md. Pass it to Client.RunSteps or Client.SetSchedule.
 type Steps struct {
 	// DryRun makes each step show what it would change, as far as its method can.
 	DryRun bool

@@ -17,7 +17,7 @@ import (
 //   - Every other word sets the next field, in the schema's order, that was not set by name. Maps are
 //     skipped. A list takes all remaining words.
 //
-// Values may have every form of docs/values.md. The error is a *call.Error with code Invalid.
+// Values may have every form of docs/reference/values.md. The error is a *call.Error with code Invalid.
 func ParseArgs(schema Schema, words []string) ([]byte, error) {
 	s, err := newSpec(&schema)
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 // guides returns the pages that a new user follows with sudo and a key for ssh. No folder is shared between the hosts.
 func guides() []page {
 	return []page{{
-		path:   "docs/quickstart.md",
+		path:   "docs/start/quickstart.md",
 		before: "web1$ sudo systemctl -q enable --now nginx\nweb2$ sudo systemctl -q enable --now nginx",
 		after:  isStrict,
 		notes: map[string]note{
@@ -38,7 +38,7 @@ func guides() []page {
 			"audit verify":   {varies: auditCounts},
 		},
 	}, {
-		path: "docs/patch-day.md",
+		path: "docs/daily/patch-day.md",
 		on:   "laptop",
 		before: `web1$ sudo sh "$WORK"/updates.sh intel-microcode 3.1-1 3.1-2 reboot
 			web2$ sudo sh "$WORK"/updates.sh intel-microcode 3.1-1 3.1-2 reboot
@@ -54,7 +54,7 @@ func guides() []page {
 			"--canary":      {varies: stages},
 		},
 	}, {
-		path: "docs/what-changed.md",
+		path: "docs/daily/what-changed.md",
 		on:   "laptop",
 		before: `web1$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh libwebp-tools 1.2-1 1.2-2
 			web2$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh libwebp-tools 1.2-1 1.2-2
@@ -66,7 +66,7 @@ func guides() []page {
 			"dominion minions": {status: 4},
 		},
 	}, {
-		path: "docs/production.md",
+		path: "docs/start/production.md",
 		before: `db1$ sudo systemd-run -q python3 -m smtpd -n -c DebuggingServer 0.0.0.0:25
 			until (: >/dev/tcp/db1/25) 2>/dev/null; do sleep 0.1; done`,
 		notes: map[string]note{
@@ -77,7 +77,7 @@ func guides() []page {
 			"dominion status": {varies: auditCounts},
 		},
 	}, {
-		path:   "docs/replace-server.md",
+		path:   "docs/operate/replace-server.md",
 		before: "laptop$ dominion call web1 service.restart nginx", // The backup lacks this order.
 		on:     "spare",
 		notes: map[string]note{
@@ -92,7 +92,7 @@ func guides() []page {
 			"--fleet":   {varies: auditCounts},
 		},
 	}, {
-		path:  "docs/first-boot.md",
+		path:  "docs/provision/first-boot.md",
 		on:    "spare",
 		night: true,
 		notes: map[string]note{
@@ -119,7 +119,7 @@ func moveServer(t *testing.T, r *reader) {
 func copyDebian(t *testing.T, r *reader) {
 	t.Helper()
 	same := regexp.MustCompile(`--variant=minbase --include=systemd,systemd-sysv,dbus,curl,sudo,(\S+) \\\s+(\w+) /srv(\S+)`)
-	m := same.FindStringSubmatch(blockWith(t, "docs/first-boot.md", "--variant"))
+	m := same.FindStringSubmatch(blockWith(t, "docs/provision/first-boot.md", "--variant"))
 	if m == nil {
 		t.Fatal("the page's debootstrap is not that of tools/fresh-root.sh")
 	}

@@ -18,6 +18,7 @@ import (
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/oldsite"
 	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/testing/repotest/pagetest"
 )
 
 // A step is a command of a page, or the text of a fenced block.
@@ -265,8 +266,7 @@ func TestManual(t *testing.T) {
 	for _, p := range pages {
 		p.steps(t)
 	}
-	all, _ := filepath.Glob("../docs/*.md") // the pattern is valid
-	for _, path := range all {
+	for _, path := range pagetest.Written(t, "../docs") {
 		if path = path[len("../"):]; !slices.ContainsFunc(pages, func(p page) bool { return p.path == path }) && stepsOf(t, path) != nil {
 			t.Errorf("the story lacks %s", path)
 		}

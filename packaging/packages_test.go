@@ -17,7 +17,7 @@ func TestContents(t *testing.T) {
 	t.Parallel()
 	want := []string{
 		"/bin/dominion", "/bin/provisiond", "/lib/systemd/system/dominion-minion.service", "/man1/dominion-setup-overlord.1.gz",
-		"/completions/dominion", "/_dominion", "/dominion.fish", "/LICENSE", "/THIRD-PARTY-LICENCES", "/examples/overlord.yaml", "/docs/install.md",
+		"/completions/dominion", "/_dominion", "/dominion.fish", "/LICENSE", "/THIRD-PARTY-LICENCES", "/examples/overlord.yaml", "/docs/start/install.md",
 	}
 	want = append(want, "/examples/nodescripts/init/all/20-capsule", "/contrib/ansible/dominion.py")
 	dest := t.TempDir()

@@ -54,10 +54,10 @@ func firstDay() []page {
 			"dominion.git":   {by: "TestGoPrograms"},
 		},
 	}, {
-		path:  "docs/console.md",
+		path:  "docs/daily/console.md",
 		notes: map[string]note{"console": {dialogue: []string{"ssh -N -L", ctrlC}}},
 	}, {
-		path: "docs/everyday.md",
+		path: "docs/daily/everyday.md",
 		on:   "laptop",
 		before: `web1$ systemctl -q enable --now ssh nginx
 			web2$ systemctl -q enable --now ssh nginx
@@ -77,7 +77,7 @@ func firstDay() []page {
 			"reboot.now": {reboots: "web2"},
 		},
 	}, {
-		path:  "docs/install.md",
+		path:  "docs/start/install.md",
 		after: "dominion minions remove clone",
 		notes: map[string]note{
 			"apt install":        {on: "dc2"},
@@ -99,13 +99,13 @@ func firstDay() []page {
 			"make packages": {by: "make test-system"},
 		},
 	}, {
-		path: "docs/upgrade.md",
+		path: "docs/operate/upgrade.md",
 		notes: map[string]note{
 			"dominion status": {before: settle},
 			"--canary":        {says: "changed: true"},
 		},
 	}, {
-		path: "docs/configuration.md",
+		path: "docs/reference/configuration.md",
 		notes: map[string]note{
 			"retention:": {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
 			"overlords:": {after: `sed "s/sha256:…/$(cat pin)/" block >minion.yaml; dominion config check minion.yaml`},
@@ -115,7 +115,7 @@ func firstDay() []page {
 
 func dailyWork() []page {
 	return []page{{
-		path:   "docs/targets.md",
+		path:   "docs/daily/targets.md",
 		before: isStrict,
 		notes: map[string]note{
 			"sinfo":       {after: "install -D block /etc/dominion/groups.d/batch; printf '#!/bin/sh\\n[ $2 = -N ] && echo db1 || echo idle\\n' | install /dev/fd/0 /usr/bin/sinfo"},
@@ -123,20 +123,20 @@ func dailyWork() []page {
 			"ping @batch": {says: "db1"},
 		},
 	}, {
-		path:  "docs/labels.md",
+		path:  "docs/daily/labels.md",
 		notes: map[string]note{"group set prod": {says: "web[1,2]", after: "dominion group delete prod"}},
 	}, {
-		path:  "docs/maintenance.md",
+		path:  "docs/daily/maintenance.md",
 		notes: map[string]note{"--list": {says: "new disk"}},
 	}, {
-		path:  "docs/rename.md",
+		path:  "docs/operate/rename.md",
 		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion minions rename shop2 web2\nweb2$ dominion setup minion --name web2",
 	}, {
-		path:  "docs/move.md",
+		path:  "docs/operate/move.md",
 		notes: map[string]note{"move": {varies: `problem: .* fallback`}},
 		after: "dominion move 192.0.2.1",
 	}, {
-		path: "docs/orders.md",
+		path: "docs/daily/orders.md",
 		on:   "laptop",
 		// On db1, nginx fails.
 		before: "db1$ systemctl -q mask nginx",
@@ -150,13 +150,13 @@ func dailyWork() []page {
 			"audit list":  {says: "service.restart"},
 		},
 	}, {
-		path: "docs/long-work.md",
+		path: "docs/daily/long-work.md",
 		notes: map[string]note{
 			"job results": {before: `until dominion job results "$JOB" 2>&1 | grep -q '  step 1'; do sleep 0.1; done`, status: 3},
 			"job cancel":  {says: "cancelled"},
 		},
 	}, {
-		path:   "docs/rollouts.md",
+		path:   "docs/daily/rollouts.md",
 		before: "echo '# nothing' >site.conf; dominion group set rack1 web1,db1",
 		notes: map[string]note{
 			"db1,web1":   {status: 3, varies: stages},
@@ -164,7 +164,7 @@ func dailyWork() []page {
 			"job cancel": {says: "cancel"},
 		},
 	}, {
-		path: "docs/steps.md",
+		path: "docs/daily/steps.md",
 		notes: map[string]note{
 			"id: up": {by: "TestFleetPatchDayAsSteps"},
 			"dominion steps": {
@@ -176,15 +176,15 @@ func dailyWork() []page {
 			},
 		},
 	}, {
-		path:   "docs/schedules.md",
+		path:   "docs/daily/schedules.md",
 		before: "echo '- call: test.ping' >base.yaml",
 		notes:  map[string]note{"set drift": {says: "drift, active"}},
 		after:  "dominion schedule stop trim; dominion schedule stop drift",
 	}, {
-		path:  "docs/audit-explain.md",
+		path:  "docs/security/audit-explain.md",
 		notes: map[string]note{"audit explain": {by: "TestFleetOperatorExplainsARevertedMachine"}},
 	}, {
-		path:   "docs/files.md",
+		path:   "docs/daily/files.md",
 		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
 		notes: map[string]note{
 			"motd' --dry-run": {says: "+hello"},
@@ -194,7 +194,7 @@ func dailyWork() []page {
 			"openssl passwd":  {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
 	}, {
-		path:   "docs/shell.md",
+		path:   "docs/daily/shell.md",
 		on:     "laptop",
 		before: "web1$ git init -q --bare /root/repo.git",
 		notes: map[string]note{
@@ -210,7 +210,7 @@ func dailyWork() []page {
 			"openssl pkey":    {on: "web1", says: "sha256:"},
 		},
 	}, {
-		path: "docs/ansible.md",
+		path: "docs/daily/ansible.md",
 		on:   "laptop",
 		notes: map[string]note{
 			"plugin:":          {after: "cp block fleet.dominion.yml; install -D -t ~/.ansible/plugins/inventory contrib/ansible/dominion.py"},
@@ -218,7 +218,7 @@ func dailyWork() []page {
 			"job list":         {says: "tunnel.connect"},
 		},
 	}, {
-		path:  "docs/monitoring.md",
+		path:  "docs/operate/monitoring.md",
 		after: "rm -r /etc/dominion/hooks.d/event; dominion minions remove web3",
 		notes: map[string]note{
 			"dominion watch":  {dialogue: []string{"web2", ctrlC}, status: 130},
@@ -234,7 +234,7 @@ func dailyWork() []page {
 			"--cursor": {before: "(until [ -s audit.jsonl ]; do sleep 0.1; done; echo written) & disown", dialogue: []string{"written", ctrlC}, status: 130},
 		},
 	}, {
-		path:   "docs/hooks.md",
+		path:   "docs/operate/hooks.md",
 		before: startWeb9 + "mkdir /srv/inventory; echo web1 >/srv/inventory/machines",
 		after:  "rm -r /etc/dominion/hooks.d/sign",
 		notes: map[string]note{
@@ -243,7 +243,7 @@ func dailyWork() []page {
 			"audit list": {says: "web9"},
 		},
 	}, {
-		path: "docs/api.md",
+		path: "docs/reference/api.md",
 		notes: map[string]note{
 			`"web*"`:  {varies: `"timeMs":"\d+"`},
 			"Minions": {says: `"web2"`},
@@ -254,7 +254,7 @@ func dailyWork() []page {
 	}, {
 		path: "docs/modules/README.md",
 	}, {
-		path:   "docs/writing-modules.md",
+		path:   "docs/daily/writing-modules.md",
 		before: "dominion call @web file.append /etc/dominion/minion.yaml $'modules_push: true\\n'\n" + restartWebAgents,
 		notes: map[string]note{
 			"describe)": {on: "web1", after: `cp block uptime; install -D -t /etc/dominion/modules.d uptime
@@ -272,12 +272,12 @@ const restartWebAgents = "web1$ systemctl restart dominion-minion\nweb2$ systemc
 func olderSystems() []page {
 	const oldModules = "/mnt/old/usr/lib/python2.7/site-packages/func/minion/modules"
 	return []page{{
-		path: "docs/from-func.md",
+		path: "docs/migrate/from-func.md",
 		notes: map[string]note{
 			"--dry-run": {before: "mkdir -p /mnt/old; cp -r func-site/. /mnt/old", says: "would be imported"},
 		},
 	}, {
-		path: "docs/func.md",
+		path: "docs/migrate/func.md",
 		notes: map[string]note{
 			"acl_dir:": {after: "dominion call @web file.mkdir /etc/func; dominion call @web file.mkdir /etc/func/minion-acl.d\n" +
 				"dominion call @web file.append /etc/dominion/minion.yaml content=@block\n" + restartWebAgents},
@@ -289,14 +289,14 @@ func olderSystems() []page {
 		path: "examples/func/README.md",
 		on:   "laptop",
 	}, {
-		path: "docs/ganeti-confd.md",
+		path: "docs/migrate/ganeti-confd.md",
 		notes: map[string]note{
 			"cluster show": {before: awaitCandidates},
 			"confd query":  {says: "web1"},
 			"confd serve":  {before: "install -D -t /var/lib/ganeti config.data hmac.key", dialogue: []string{"1814", ctrlC}},
 		},
 	}, {
-		path:   "docs/python.md",
+		path:   "docs/daily/python.md",
 		before: awaitCandidates + "dominion map build; dominion cluster key show >hmac.key; export PIP_BREAK_SYSTEM_PACKAGES=1 PIP_NO_INDEX=1",
 		notes: map[string]note{
 			"dominion.Client": {after: "python3 block", says: "web2 "},
@@ -305,7 +305,7 @@ func olderSystems() []page {
 			"WaitForReply":    {after: "python3 block", says: "web1"},
 		},
 	}, {
-		path:   "docs/func-modules.md",
+		path:   "docs/migrate/func-modules.md",
 		before: "mkdir -p " + oldModules + " /mnt/old/etc/func/modules",
 		after:  "web1$ rm -r /etc/dominion/modules.d/rack.py /etc/func/modules",
 		notes: map[string]note{
@@ -320,8 +320,8 @@ func olderSystems() []page {
 
 func networkBoot() []page {
 	return []page{{
-		path: "docs/provisioning.md",
-		// This repeats docs/first-boot.md with a small capsule.
+		path: "docs/provision/provisioning.md",
+		// This repeats docs/provision/first-boot.md with a small capsule.
 		before: `mkdir -p /srv/chroots/debian13/{etc,sbin,usr}; cp /bin/busybox /srv/chroots/debian13/sbin/init; cp -a /srv/chroots/debian1{3,2}
 			echo 'provision: {enabled: true, listen: "192.0.2.1:51237"}' >>/etc/dominion/overlord.yaml; systemctl restart dominion-overlord
 			` + settle + `dominion boot build-initramfs
@@ -334,7 +334,7 @@ func networkBoot() []page {
 			"disk.img":    {after: "install -D block /srv/trial/nodescripts/init/all/50-disk; dominion nodescript lint --statedir /srv/trial"},
 		},
 	}, {
-		path: "docs/power.md",
+		path: "docs/provision/power.md",
 		// ipmi_sim does not list its ciphers, and ipmitool would wait for that list.
 		before: `systemd-run -q -p WorkingDirectory="$WORK/bmc" ipmi_sim -n -c lan.conf -f commands -s .
 			printf '#!/bin/sh\nexec /usr/bin/ipmitool -C 3 "$@"\n' | install /dev/fd/0 /usr/local/bin/ipmitool
@@ -344,21 +344,21 @@ func networkBoot() []page {
 			"power cycle":  {dialogue: []string{"to continue", "1\n"}, after: "grep power:0 bmc/power"},
 		},
 	}, {
-		path: "docs/node-import.md",
+		path: "docs/provision/node-import.md",
 	}, {
-		path:  "docs/dhcp.md",
+		path:  "docs/provision/dhcp.md",
 		after: "mkdir -p /srv/tftp; systemctl restart dnsmasq",
 	}, {
-		path: "docs/nodescript.md",
+		path: "docs/provision/nodescript.md",
 		notes: map[string]note{
 			"I am":    {after: "cp block 10-greet"},
 			"20-trap": {by: "TestDocs in internal/provision/nodescript"},
 			"30-good": {by: "TestDocs in internal/provision/nodescript"},
 		},
 	}, {
-		path: "docs/vnfs.md",
+		path: "docs/provision/vnfs.md",
 	}, {
-		path:   "docs/perceus.md",
+		path:   "docs/migrate/perceus.md",
 		before: "mkdir -p /mnt/old/var/lib/perceus/{nodescripts/init/all,vnfs,database}; rm -r /var/lib/dominion/overlord/perceus/nodescripts/*",
 		notes: map[string]note{
 			"provision:":  {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
@@ -369,17 +369,17 @@ func networkBoot() []page {
 
 func largerFleets() []page {
 	return []page{{
-		path: "docs/troubleshooting.md",
+		path: "docs/operate/troubleshooting.md",
 		notes: map[string]note{
 			"journalctl": {on: "web1"},
 		},
 	}, {
-		path: "docs/alerts.md",
+		path: "docs/operate/alerts.md",
 		notes: map[string]note{
 			"allow_networks": {by: "TestFleetOperatorSetsDestinations"},
 		},
 	}, {
-		path: "docs/networks.md",
+		path: "docs/operate/networks.md",
 		notes: map[string]note{
 			"--listen :443":       {by: "TestInstallLineThroughProxy"},
 			"token create":        {by: "TestInstallLineThroughProxy"},
@@ -390,7 +390,7 @@ func largerFleets() []page {
 			"option httpchk":      {by: "TestFleetBalancerFindsTheActiveHost"},
 		},
 	}, {
-		path: "docs/container.md",
+		path: "docs/start/container.md",
 		notes: map[string]note{
 			"stage.sh":         {by: "TestFleetImageRunsAFleet"},
 			"podman build":     {by: "TestFleetImageRunsAFleet"},
@@ -405,7 +405,7 @@ func largerFleets() []page {
 			"StatefulSet":      {by: "TestFleetOverlordStartsOnAVolumeWithFSGroup"},
 		},
 	}, {
-		path:   "docs/sub-overlords.md",
+		path:   "docs/operate/sub-overlords.md",
 		before: "site1$ PIN=$(cat pin)",
 		after:  "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
 		notes: map[string]note{
@@ -413,7 +413,7 @@ func largerFleets() []page {
 			"map show  ":         {says: "site1"},
 		},
 	}, {
-		path:   "docs/access.md",
+		path:   "docs/security/access.md",
 		before: "ci1$ PIN=$(cat pin)",
 		after:  "db1$ systemctl stop web9\nrm token",
 		notes: map[string]note{
@@ -423,37 +423,37 @@ func largerFleets() []page {
 			"minions remove": {says: "removed web9"},
 		},
 	}, {
-		path: "docs/conditions.md",
+		path: "docs/security/conditions.md",
 		notes: map[string]note{
 			"php-fpm": {after: checkPolicy}, "getDayOfWeek": {after: checkPolicy},
 			"nagios": {after: usePolicy + `try="dominion policy check nagios.only.check.run web1 check.run"
 				$try check_load args=-w args=400 args=-c args=800; if $try negate args=/bin/sh; then false; fi`},
 		},
 	}, {
-		path: "docs/teams.md", // access.md has removed alice
+		path: "docs/security/teams.md", // access.md has removed alice
 		before: `(umask 077; dominion operator add alice >token)
 			laptop$ XDG_CONFIG_HOME=$(mktemp -d) dominion login --overlord dc1 --pin "$PIN" --token-file token alice
 			rm token`,
 		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
 		notes: map[string]note{"auditor": {after: usePolicy}, "policy check": {status: 3}},
 	}, {
-		path: "docs/sso.md",
+		path: "docs/security/sso.md",
 		notes: map[string]note{
 			"client_id": {after: checkOverlord}, "runners": {after: checkOverlord},
 			"login --sso": {by: "TestFleetSignOnInBrowserAndByDeviceCode"},
 		},
 	}, {
-		path: "docs/sso-providers.md",
+		path: "docs/security/sso-providers.md",
 		notes: map[string]note{
 			"microsoftonline": {after: checkOverlord}, "accounts.google": {after: checkOverlord},
 			"example.okta": {after: checkOverlord}, "realms/staff": {after: checkOverlord},
 			"application/o": {after: checkOverlord},
 		},
 	}, {
-		path:  "docs/logins.md",
+		path:  "docs/security/logins.md",
 		notes: map[string]note{"--key": {by: "TestFleetKeyStaysInSoftHSM"}},
 	}, {
-		path:   "docs/backup.md", // a new session shows an agent the newest checkpoint
+		path:   "docs/operate/backup.md", // a new session shows an agent the newest checkpoint
 		before: "mkdir /backup; ssh-keygen -q -t ed25519 -N '' -f backup-key",
 		after:  `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
 		notes: map[string]note{
@@ -468,12 +468,12 @@ func largerFleets() []page {
 			"enable --now dominion-o":   {after: settle + "dominion recover --confirm"},
 		},
 	}, {
-		path: "docs/retention.md",
+		path: "docs/operate/retention.md",
 		notes: map[string]note{
 			"retention:": {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
 		},
 	}, {
-		path:   "docs/postgresql.md",
+		path:   "docs/operate/postgresql.md",
 		before: "cp db.crt /etc/db.crt",
 		notes: map[string]note{
 			"createuser": {dialogue: []string{"role:", "PASSWORD\n", "again:", "PASSWORD\n"}},
@@ -483,13 +483,13 @@ func largerFleets() []page {
 			},
 		},
 	}, {
-		path:   "docs/standby.md",
+		path:   "docs/operate/standby.md",
 		before: "echo \"URL='$URL'\" >url; cp ~/.pgpass pgpass\ndc2$ . ./url; PIN=$(cat pin); cp db.crt /etc; cp pgpass ~/.pgpass",
 		after: `dominion operator add carol >token
 			laptop$ dominion login --overlord dc2,dc1 --pin "$PIN" --token-file token carol; dominion run -t web1 -- true
 			rm token`,
 	}, {
-		path: "docs/security.md",
+		path: "docs/security/security.md",
 		notes: map[string]note{
 			"overlords:": {on: "new", after: `sed "s/sha256:…/$(dominion pin)/" block >next.yaml`},
 			"mv /etc": {
@@ -507,7 +507,7 @@ func rosterPages() []page {
 	const digest = `[0-9a-f]{64}`
 	yes := []string{"[y/N]", "y\n"}
 	return []page{{
-		path: "docs/roster.md",
+		path: "docs/security/roster.md",
 		on:   "laptop",
 		before: `new$ dominion pin >pin; (umask 077; dominion operator add alice >a.token; dominion operator add bob >b.token)
 			dominion login --context a --overlord new --pin "$(cat pin)" --token-file a.token alice
@@ -519,7 +519,7 @@ func rosterPages() []page {
 			"-Y verify": {says: "Good"},
 		},
 	}, {
-		path: "docs/approvals.md",
+		path: "docs/security/approvals.md",
 		on:   "laptop",
 		notes: map[string]note{
 			"emergency": {after: `dominion roster show | sed '/^teams:/,$d' | cat - block | dominion roster edit --file -
@@ -528,7 +528,7 @@ func rosterPages() []page {
 			"$ID\"\n": {dialogue: yes, says: "approved by bob"},
 		},
 	}, {
-		path:  "docs/roster-work.md",
+		path:  "docs/security/roster-work.md",
 		on:    "laptop",
 		notes: map[string]note{"policy check": {status: 3, varies: `line \d+`}},
 	}}

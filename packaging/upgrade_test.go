@@ -23,11 +23,11 @@ func (m machine) installRelease(role, config string) {
 		"echo '" + config + "' | sudo tee /etc/dominion/" + role + ".yaml; sudo systemctl enable --now " + unit)
 }
 
-// An administrator follows docs/upgrade.md from the release. Then agents from every kind of installation get
+// An administrator follows docs/operate/upgrade.md from the release. Then agents from every kind of installation get
 // another build, and one of them reboots during its trial.
 func TestUpgradePage(t *testing.T) {
 	t.Parallel()
-	page := func(text string) string { return blockWith(t, "docs/upgrade.md", text) }
+	page := func(text string) string { return blockWith(t, "docs/operate/upgrade.md", text) }
 	n := box.NewNetwork(t, "bookworm", "python3", "rpm")
 	server, old := add(t, n, "dc1", tarball), add(t, n, "old")
 	server.installRelease("overlord", `autosign: [{names: old}]`)

@@ -33,7 +33,7 @@ fi
 command -v gcc >/dev/null 2>&1 && [ -e /usr/include/stdlib.h ] || need="$need gcc libc6-dev" # for the race detector
 command -v nodeset >/dev/null 2>&1 || need="$need clustershell"
 command -v curl >/dev/null 2>&1 || need="$need curl"
-command -v jq >/dev/null 2>&1 || need="$need jq" # for an example of docs/files.md
+command -v jq >/dev/null 2>&1 || need="$need jq" # for an example of docs/daily/files.md
 command -v openssl >/dev/null 2>&1 || need="$need openssl"
 command -v sqlite3 >/dev/null 2>&1 || need="$need sqlite3"
 [ -x /usr/sbin/ganeti-confd ] || need="$need ganeti"

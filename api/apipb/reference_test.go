@@ -20,7 +20,8 @@ import (
 
 const indexHead = `# API reference
 
-[The HTTP API](../api.md) shows how to make these calls. The path of each is ` + "`/dominion.v1.SERVICE/CALL`" + `.
+[The HTTP API](../reference/api.md) shows how to make these calls.
+The path of each is ` + "`/dominion.v1.SERVICE/CALL`" + `.
 
 `
 
@@ -118,7 +119,7 @@ func (p *servicePage) writeCall(m protoreflect.MethodDescriptor) {
 	fmt.Fprintf(p, "\n## %s\n\n`POST /%s/%s`\n%s", m.Name(), m.Parent().FullName(), m.Name(), p.notes.paragraph(m))
 	response := "The response"
 	if m.IsStreamingServer() {
-		response = "Each message of the [stream](../api.md#streams)"
+		response = "Each message of the [stream](../reference/api.md#streams)"
 	}
 	p.writeFields("The request", m.Input())
 	p.writeFields(response, m.Output())

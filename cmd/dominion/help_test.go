@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/minion"
+	"dominion/internal/testing/repotest/pagetest"
 	"dominion/module"
 )
 
@@ -305,10 +305,7 @@ func TestIgnoredGlobalFlagsAreHidden(t *testing.T) {
 
 // The program accepts the commands of the manual. A command within a sentence may lack its arguments.
 func TestCommandsOfTheManual(t *testing.T) {
-	pages, err := filepath.Glob("../../docs/*.md")
-	if err != nil || len(pages) == 0 {
-		t.Fatalf("pages: %v, %v", pages, err)
-	}
+	pages := pagetest.Written(t, "../../docs")
 	inline := regexp.MustCompile("`((?:sudo )?dominion [^`]*)`")
 	for _, page := range append(pages, "../../README.md", "../../examples/README.md") {
 		b, err := os.ReadFile(page)

@@ -119,7 +119,7 @@ func pageFleet(t *testing.T, page string) *fleettest.Fleet {
 	return f
 }
 
-// Each form of docs/targets.md names the right machines.
+// Each form of docs/daily/targets.md names the right machines.
 func TestTargetExamples(t *testing.T) {
 	b, err := os.ReadFile("testdata/targets.md")
 	if err != nil {

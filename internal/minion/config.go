@@ -36,7 +36,7 @@ const DefaultConfig = "/etc/dominion/minion.yaml"
 
 // Config holds the keys of minion.yaml, which configures the agent of one machine. Every key has a
 // default: an overlord and a pin are enough. make generate copies the comments of the keys to
-// docs/configuration.md.
+// docs/reference/configuration.md.
 type Config struct {
 	// Name of this machine. One from `dominion minions rename` wins over it.
 	// Default: the kernel's host name, which often lacks the domain. Example: `web1.example.org`.
@@ -53,7 +53,7 @@ type Config struct {
 	// Default: none. Example: `sha256:…`.
 	Pin string `yaml:"pin"`
 	// Digest of the roster that this machine waits for, unless it has one. `dominion roster adopt` writes the key,
-	// so that no older agent starts. See docs/roster.md.
+	// so that no older agent starts. See docs/security/roster.md.
 	// Default: none. Example: `sha256:…`.
 	Roster string `yaml:"roster"`
 
@@ -61,7 +61,7 @@ type Config struct {
 	// for `dominion cert sign`.
 	// Default: none. Example: `/etc/dominion/minion.token`.
 	TokenFile string `yaml:"token_file"`
-	// HTTP proxy for all connections to overlords, without a login. See docs/networks.md.
+	// HTTP proxy for all connections to overlords, without a login. See docs/operate/networks.md.
 	// Default: none; `https_proxy` is tried after a direct connection. Example: `http://proxy.example.org:3128`.
 	Proxy string `yaml:"proxy"`
 	// File with `USER:PASSWORD` for that proxy. Others must not be able to read it.
@@ -89,11 +89,11 @@ type Config struct {
 	// The last eighth is for terminals.
 	// Default: half of `max_running`. Example: `4`.
 	MaxStreams int `yaml:"max_streams"`
-	// Recordings of terminals. See docs/shell.md.
+	// Recordings of terminals. See docs/daily/shell.md.
 	Terminal Terminal `yaml:"terminal"`
 
 	// Absolute path of your own modules. Only root and the agent's user may have write access to it and its
-	// parents. See docs/writing-modules.md.
+	// parents. See docs/daily/writing-modules.md.
 	// Default: `/etc/dominion/modules.d`. Example: `/opt/modules`.
 	ModulesDir string `yaml:"modules_dir"`
 	// Let orders install and remove these modules (`dominion module push`).
@@ -102,10 +102,10 @@ type Config struct {
 	// Limit of private memory for each process of such a module.
 	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
-	// Absolute path of your own facts. Write access is limited as for `modules_dir`. See docs/own-facts.md.
+	// Absolute path of your own facts. Write access is limited as for `modules_dir`. See docs/daily/own-facts.md.
 	// Default: `/etc/dominion/facts.d`. Example: `/opt/facts`.
 	FactsDir string `yaml:"facts_dir"`
-	// Report packages, users and more to the overlord, with their changes. See docs/inventory.md.
+	// Report packages, users and more to the overlord, with their changes. See docs/daily/inventory.md.
 	// Default: `on`. Example: `off`.
 	Inventory *bool `yaml:"inventory"`
 	// Sections of the inventory that are left out.
@@ -114,17 +114,17 @@ type Config struct {
 	// Absolute path of the Nagios plugins. Write access is limited as for `modules_dir`.
 	// Default: `/usr/lib/nagios/plugins`, else `/usr/lib64/nagios/plugins`. Example: `/opt/plugins`.
 	ChecksDir string `yaml:"checks_dir"`
-	// The user of these plugins, and what orders may run. See docs/monitoring.md.
+	// The user of these plugins, and what orders may run. See docs/operate/monitoring.md.
 	Checks Checks `yaml:"checks"`
 
 	// Up to 64 rules that raise events. Each needs `check`, `outside`, or else `when` or `critical`. See
-	// docs/monitoring.md.
+	// docs/operate/monitoring.md.
 	// Default: none. Example: `[{name: busy, when: load.m5 > 8.0}]`.
 	Events []rules.Rule `yaml:"events"`
 
-	// The server for confd queries, while this machine is a candidate. See docs/ganeti-confd.md.
+	// The server for confd queries, while this machine is a candidate. See docs/migrate/ganeti-confd.md.
 	Confd Confd `yaml:"confd"`
-	// The XML-RPC interface for programs written for Func. See docs/func.md.
+	// The XML-RPC interface for programs written for Func. See docs/migrate/func.md.
 	Func Func `yaml:"func"`
 
 	// File is where the keys were read from. It is empty without a file.

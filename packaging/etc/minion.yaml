@@ -1,4 +1,4 @@
-# The minion, Dominion's agent. It needs overlords and pin; docs/configuration.md lists all keys.
+# The minion, Dominion's agent. It needs overlords and pin; docs/reference/configuration.md lists all keys.
 # After a change: dominion config check && systemctl restart dominion-minion
 
 # The overlord, with each of its hosts. The default port is 51235.

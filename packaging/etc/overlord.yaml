@@ -1,4 +1,4 @@
-# The overlord, Dominion's server. Every key is optional; docs/configuration.md lists all of them.
+# The overlord, Dominion's server. Every key is optional; docs/reference/configuration.md lists all of them.
 # After a change: dominion config check && systemctl restart dominion-overlord
 
 # The name in its certificate. The first start fixes it. Default: the host name.

@@ -41,7 +41,7 @@ overlord/NAME. Later starts do not need the flag.
 
 --store keeps the state in PostgreSQL. Further hosts can then --join with a
 token for the overlord's own name. One host is active, and the others take over
-within seconds; see docs/standby.md.
+within seconds; see docs/operate/standby.md.
 
 dominion reload or SIGHUP reloads the policy, autosign, sso, provision.approve
 and the log level. SIGTERM gives running calls 30 s to finish; a second one exits

@@ -43,9 +43,11 @@ All words after PLUGIN go to the plugin. A usage error also gives 3.
 By default, whoever may run checks is root on the machine: plugins run as the
 agent's user, and some, such as negate, run any program. To prevent that, set
 checks.user, and checks.plugins or checks.commands, in each minion.yaml; see
-docs/monitoring.md. Then give the monitoring server a key for checks alone:
+docs/operate/monitoring.md. Then give the monitoring server a key for checks
+alone:
   dominion operator add nagios --only check.run
-A policy line can also limit that key to fixed commands: docs/conditions.md.`,
+A policy line can also limit that key to fixed commands; see
+docs/security/conditions.md.`,
 		Example: `  # Check the load
   dominion check web1 check_load -w 4 -c 8
   # Check the disks, with a shorter timeout

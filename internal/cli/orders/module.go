@@ -23,7 +23,7 @@ const maxModule = 480 << 10
 func (a *app) moduleCmd() *cobra.Command {
 	return cli.ParentCommand("module", "Install your own modules on machines",
 		`Module installs, removes and lists custom modules. These are programs in any
-language that describe their methods; see docs/writing-modules.md. To list all
+language that describe their methods; see docs/daily/writing-modules.md. To list all
 methods that you can call, use dominion modules.
 
 A machine accepts push and remove only if its minion.yaml has modules_push:

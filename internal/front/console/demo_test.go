@@ -39,7 +39,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	b.await("#problems", "tokyo-app4 since", "Show all")
 	if os.Getenv("UPDATE_MANUAL") != "" {
 		b.do(chromedp.EmulateViewport(1280, 900))
-		b.saveScreenshot("../../../docs/console.png", chromedp.CaptureScreenshot())
+		b.saveScreenshot("../../../docs/daily/console.png", chromedp.CaptureScreenshot())
 	}
 	b.checkLooks("overview")
 	if !evaluate[bool](b, "document.images[0].naturalWidth > 0") {

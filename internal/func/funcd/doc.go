@@ -1,5 +1,5 @@
 // Package funcd is the Func face of a minion: XML-RPC over HTTP and mutual TLS, for the programs of sites
-// that ran Func. docs/func.md is for their users.
+// that ran Func. docs/migrate/func.md is for their users.
 //
 // The parts, from the inside out:
 //

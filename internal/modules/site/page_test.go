@@ -13,7 +13,7 @@ import (
 // TestPage: the smallest module on the page for authors works as it stands there, and
 // the page names the words that are reserved.
 func TestPage(t *testing.T) {
-	b, err := os.ReadFile("../../../docs/writing-modules.md")
+	b, err := os.ReadFile("../../../docs/daily/writing-modules.md")
 	must(t, err)
 	_, after, ok := strings.Cut(string(b), "```sh\n")
 	text, _, ended := strings.Cut(after, "```")

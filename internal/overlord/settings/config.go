@@ -34,7 +34,7 @@ const DefaultState = "/var/lib/dominion/overlord"
 const DefaultConfig = "/etc/dominion/overlord.yaml"
 
 // Config is overlord.yaml. Every key may be left out. make generate copies the comments of the keys to
-// docs/configuration.md.
+// docs/reference/configuration.md.
 type Config struct {
 	// Directory for keys, store and socket. It gets mode 0700.
 	// Default: `/var/lib/dominion/overlord`. Example: `/srv/dominion`.
@@ -42,7 +42,7 @@ type Config struct {
 	// DNS name in the overlord's certificate. The first start fixes it, and later starts refuse another.
 	// Default: the host name. Example: `dc1.example.org`.
 	Name string `yaml:"name"`
-	// URL of a PostgreSQL database, without a password. See docs/postgresql.md.
+	// URL of a PostgreSQL database, without a password. See docs/operate/postgresql.md.
 	// Default: the SQLite file `STATE/store.db`. Example: `postgres://dominion@db1/dominion`.
 	Store string `yaml:"store"`
 	// Address for machines and operators. With port 0 the kernel chooses a port. `STATE/address` has the
@@ -53,19 +53,19 @@ type Config struct {
 	// Default: the first of `names`, the address in `listen`, or the main IP address. Example:
 	// `dc1.example.org`.
 	Address string `yaml:"address"`
-	// Balancers, as addresses or networks, whose connections begin with a PROXY header. See docs/networks.md.
+	// Balancers, as addresses or networks, whose connections begin with a PROXY header. See docs/operate/networks.md.
 	// Default: none. Example: `[192.0.2.10]`.
 	ProxyProtocolFrom []string `yaml:"proxy_protocol_from"`
 	// More DNS names and IP addresses for the overlord's certificate. A sub-overlord ignores them.
 	// Default: none. Example: `[dominion.example.org, 192.0.2.1]`.
 	Names []string `yaml:"names"`
-	// Rules that enrol machines without a token. See docs/access.md.
+	// Rules that enrol machines without a token. See docs/security/access.md.
 	// Default: none. Example: `[{names: "web*"}]`.
 	Autosign []AutosignRule `yaml:"autosign"`
-	// File that limits operators. A file named here must exist. See docs/access.md.
+	// File that limits operators. A file named here must exist. See docs/security/access.md.
 	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/policy.yaml`.
 	Policy string `yaml:"policy"`
-	// Single sign-on by OpenID Connect. See docs/sso.md.
+	// Single sign-on by OpenID Connect. See docs/security/sso.md.
 	SSO SSOConfig `yaml:"sso"`
 	// Loopback address that serves /metrics without a certificate.
 	// Default: none. Example: `127.0.0.1:9235`.
@@ -86,7 +86,7 @@ type Config struct {
 	// An operator must confirm a change on more machines than this.
 	// Default: `100`. Example: `20`.
 	Guard int `yaml:"guard"`
-	// Send orders by the map, unless the command has `--delegate=false`. See docs/sub-overlords.md.
+	// Send orders by the map, unless the command has `--delegate=false`. See docs/operate/sub-overlords.md.
 	// Default: `false`. Example: `true`.
 	Delegate bool `yaml:"delegate"`
 	// Let `minions`, `ping` and `status` show the whole tree, unless the command has `--delegate=false`.
@@ -94,16 +94,16 @@ type Config struct {
 	DelegateViews bool `yaml:"delegate_views"`
 	// Let the command line and the console refuse a change with a likely mistake, such as excluding a name that no
 	// machine has, unless it has `--force`. Otherwise they only warn. `dominion setup` turns this on for new fleets.
-	// See docs/mistakes.md. Default: `false`. Example: `true`.
+	// See docs/daily/mistakes.md. Default: `false`. Example: `true`.
 	StrictOrders bool `yaml:"strict_orders"`
 
-	// Programs that list the members of groups named `@SOURCE/GROUP`. See docs/targets.md.
+	// Programs that list the members of groups named `@SOURCE/GROUP`. See docs/daily/targets.md.
 	Groups GroupsConfig `yaml:"groups"`
-	// Programs that run for enrolments, revocations and events. See docs/hooks.md.
+	// Programs that run for enrolments, revocations and events. See docs/operate/hooks.md.
 	Hooks HooksConfig `yaml:"hooks"`
-	// Machines that are away. See docs/monitoring.md.
+	// Machines that are away. See docs/operate/monitoring.md.
 	Presence PresenceConfig `yaml:"presence"`
-	// Limits of terminals and tunnels. See docs/shell.md.
+	// Limits of terminals and tunnels. See docs/daily/shell.md.
 	Streams StreamsConfig `yaml:"streams"`
 
 	// Address of the overlord above; separate several hosts by commas. It makes this a sub-overlord, and needs
@@ -117,7 +117,7 @@ type Config struct {
 	// Default: none. Example: `/etc/dominion/proxy.login`.
 	ParentProxyLoginFile string `yaml:"parent_proxy_login_file"`
 	// Address of another host of this overlord, for the first start. It needs `store`, `pin` and a token, and
-	// excludes `parent`. See docs/standby.md.
+	// excludes `parent`. See docs/operate/standby.md.
 	// Default: none. Example: `dc1a.example.org`.
 	Join string `yaml:"join"`
 	// Fingerprint of the fleet's root key, from `dominion pin`. Only with `parent` or `join`.
@@ -134,11 +134,11 @@ type Config struct {
 	Terminal minion.Terminal `yaml:"terminal"`
 	// As in minion.yaml, for the agent inside a sub-overlord.
 	Checks minion.Checks `yaml:"checks"`
-	// How long the store keeps jobs and audit records. See docs/retention.md.
+	// How long the store keeps jobs and audit records. See docs/operate/retention.md.
 	Retention RetentionConfig `yaml:"retention"`
-	// The archives of `dominion backup --daily`. See docs/backup.md.
+	// The archives of `dominion backup --daily`. See docs/operate/backup.md.
 	Backup BackupConfig `yaml:"backup"`
-	// The cache of copied files in `STATE/blobs`. See docs/files.md.
+	// The cache of copied files in `STATE/blobs`. See docs/daily/files.md.
 	Blobs BlobConfig `yaml:"blobs"`
 	// As in minion.yaml, for the agent inside a sub-overlord.
 	// Default: `/etc/dominion/modules.d`. Example: `/opt/modules`.
@@ -152,7 +152,7 @@ type Config struct {
 	// As in minion.yaml, for the agent inside a sub-overlord.
 	// Default: `on`. Example: `off`.
 	Inventory *bool `yaml:"inventory"`
-	// Network boot of bare machines. See docs/provisioning.md.
+	// Network boot of bare machines. See docs/provision/provisioning.md.
 	Provision ProvisionConfig `yaml:"provision"`
 
 	// Token is a join token that does not come from a file. It overrides TokenFile.

@@ -23,14 +23,14 @@ import (
 
 const (
 	repository = "../../.."
-	page       = repository + "/docs/configuration.md"
+	page       = repository + "/docs/reference/configuration.md"
 	generated  = "<!-- make generate writes the rest of this page from the comments of the configuration structs -->\n"
 )
 
 var (
 	// The comment of a key ends with its default and an example.
 	commentEnd = regexp.MustCompile("(?:Default: .+|Required)\\. Example: `([^`]+)`\\.$")
-	pageName   = regexp.MustCompile(`docs/([\w-]+\.md)`)
+	pageName   = regexp.MustCompile(`docs/(\w+/([\w-]+\.md))`)
 	// commentParts finds the meaning and the default in such a comment.
 	commentParts = regexp.MustCompile(`^(.*?)(?: (?:Default: (.+)|Required)\. Example: .*)?$`)
 )
@@ -44,7 +44,7 @@ type key struct {
 	below   []key
 }
 
-// TestConfigurationPage: docs/configuration.md has every key of both files as the code describes it.
+// TestConfigurationPage: docs/reference/configuration.md has every key of both files as the code describes it.
 func TestConfigurationPage(t *testing.T) {
 	old, err := os.ReadFile(page)
 	if err != nil {
@@ -135,7 +135,7 @@ func keysOf(t *testing.T, of reflect.Type, prefix string) []key {
 	return keys
 }
 
-// kindOf returns the type of a key, in the words of docs/values.md.
+// kindOf returns the type of a key, in the words of docs/reference/values.md.
 func kindOf(field reflect.StructField) string {
 	switch field.Type {
 	case reflect.TypeFor[config.Duration](), reflect.TypeFor[*config.Duration]():
@@ -197,7 +197,7 @@ func fieldComments(t *testing.T, of reflect.Type) map[string]string {
 func render(keys []key) string {
 	table, sections := pagetest.Header("key", "type", "default", "example", "meaning"), ""
 	for _, k := range keys {
-		parts := commentParts.FindStringSubmatch(pageName.ReplaceAllString(k.comment, "[$1]($1)"))
+		parts := commentParts.FindStringSubmatch(pageName.ReplaceAllString(k.comment, "[$2](../$1)"))
 		if k.kind != "" {
 			table += pagetest.Row("`"+k.name+"`", k.kind, cmp.Or(parts[2], "required"), "`"+k.example+"`", parts[1])
 		}

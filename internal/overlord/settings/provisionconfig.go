@@ -51,7 +51,7 @@ type ProvisionConfig struct {
 	// Default: none. Example: `console=ttyS0`.
 	KernelArgs string `yaml:"kernel_args"`
 	// Address for Perceus's protocol, which has no authentication or encryption: see
-	// docs/security-features.md. `STATE/legacy_address` has the address in use.
+	// docs/security/security-features.md. `STATE/legacy_address` has the address in use.
 	// Default: none. Example: `10.1.0.1:987`.
 	LegacyListen string `yaml:"legacy_listen"`
 	// Rules that approve nodes at first contact, or the word all. A node must match every key of a rule.

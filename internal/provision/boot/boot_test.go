@@ -31,7 +31,7 @@ const readyScript = `#!/bin/sh
 echo 'cd /tmp && getfile greeting && cat greeting'
 `
 
-// provisioning prepares the overlord's files as docs/first-boot.md does, with the kernel below root.
+// provisioning prepares the overlord's files as docs/provision/first-boot.md does, with the kernel below root.
 func (l *lab) provisioning(root string, flags ...string) {
 	l.t.Helper()
 	l.write(filepath.Join(l.files, "greeting"), "hello\n", 0o644)

@@ -11,9 +11,9 @@ import (
 	"dominion/internal/provision/nodescript"
 )
 
-// TestDocs runs the examples of docs/nodescript.md.
+// TestDocs runs the examples of docs/provision/nodescript.md.
 func TestDocs(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/nodescript.md")
+	page, err := os.ReadFile("../../../docs/provision/nodescript.md")
 	if err != nil {
 		t.Fatal(err)
 	}

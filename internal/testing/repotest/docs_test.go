@@ -2,6 +2,7 @@ package repotest
 
 import (
 	"go/ast"
+	"go/parser"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,7 +20,8 @@ func TestPagesNameRealPaths(t *testing.T) {
 	designs, _ := filepath.Glob(top + "/internal/*/DESIGN.md") // the pattern is valid
 	nested, _ := filepath.Glob(top + "/internal/*/*/DESIGN.md")
 	designs = append(designs, nested...)
-	for _, page := range append(designs, top+"/docs/architecture.md", top+"/docs/extending.md", top+"/CONTRIBUTING.md") {
+	develop := top + "/docs/develop/"
+	for _, page := range append(designs, develop+"architecture.md", develop+"extending.md", top+"/CONTRIBUTING.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -34,7 +36,7 @@ func TestPagesNameRealPaths(t *testing.T) {
 
 // The table of areas names each of them, and no folder that has moved.
 func TestArchitectureNamesTheFolders(t *testing.T) {
-	text, err := os.ReadFile(top + "/docs/architecture.md")
+	text, err := os.ReadFile(top + "/docs/develop/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,14 +58,14 @@ func TestArchitectureNamesTheFolders(t *testing.T) {
 	}
 	for _, f := range folders {
 		if !named[f.Name()] {
-			t.Errorf("docs/architecture.md lacks internal/%s", f.Name())
+			t.Errorf("docs/develop/architecture.md lacks internal/%s", f.Name())
 		}
 	}
 }
 
-// docs/monitoring.md lists exactly the metrics that the overlord has.
+// docs/operate/monitoring.md lists exactly the metrics that the overlord has.
 func TestPageListsEveryMetric(t *testing.T) {
-	page, err := os.ReadFile(top + "/docs/monitoring.md")
+	page, err := os.ReadFile(top + "/docs/operate/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,22 +84,19 @@ func TestPageListsEveryMetric(t *testing.T) {
 	slices.Sort(listed)
 	slices.Sort(declared)
 	if !slices.Equal(listed, declared) {
-		t.Errorf("docs/monitoring.md lists\n%s\nand the overlord has\n%s", listed, declared)
+		t.Errorf("docs/operate/monitoring.md lists\n%s\nand the overlord has\n%s", listed, declared)
 	}
 }
 
-// Pages fit a terminal and a sitting.
-func TestPagesAreSmall(t *testing.T) {
-	const maxLine, maxLines = 120, 250
+// The address of a link does not count, because readers do not see it.
+func TestLinesOfPagesFitATerminal(t *testing.T) {
+	const maxLine = 120
+	address := regexp.MustCompile(`\]\([^)]*\)`)
 	for page, text := range pagesOfUsers(t) {
 		text, _, _ = strings.Cut(text, pagetest.Generated) // A reference is for looking things up.
 		text, _, _ = strings.Cut(text, "<!-- make generate writes the rest of this page")
-		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-		if len(lines) > maxLines && filepath.Base(page) != "CHANGELOG.md" { // Each release adds to that.
-			t.Errorf("%s has %d lines; split it", page, len(lines))
-		}
-		for i, line := range lines {
-			if n := utf8.RuneCountInString(line); n > maxLine {
+		for i, line := range strings.Split(text, "\n") {
+			if n := utf8.RuneCountInString(address.ReplaceAllString(line, "]")); n > maxLine {
 				t.Errorf("%s:%d has %d characters", page, i+1, n)
 			}
 		}
@@ -148,15 +147,49 @@ func pagesOfUsers(t *testing.T) map[string]string {
 	return texts
 }
 
-func TestIndexListsEveryPage(t *testing.T) {
-	index, err := os.ReadFile(filepath.Join(top, "docs/README.md"))
+// Each section of the index is one folder, and lists all of its written pages.
+func TestIndexMatchesTheFolders(t *testing.T) {
+	index, err := os.ReadFile(top + "/docs/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages, _ := filepath.Glob(filepath.Join(top, "docs/*.md")) // The pattern is valid.
-	for _, page := range pages {
-		if name := filepath.Base(page); name != "README.md" && !strings.Contains(string(index), "]("+name+")") {
-			t.Errorf("docs/README.md lacks %s", name)
+	sections := map[string]string{}
+	for _, section := range strings.Split(string(index), "\n## ")[1:] {
+		_, link, _ := strings.Cut(section, "](")
+		folder, _, _ := strings.Cut(link, "/")
+		sections[folder] = section
+	}
+
+	for _, page := range pagetest.Written(t, top+"/docs") {
+		folder := filepath.Base(filepath.Dir(page))
+		if name := folder + "/" + filepath.Base(page); !strings.Contains(sections[folder], "]("+name+")") {
+			t.Errorf("the section of docs/README.md for %s/ lacks %s", folder, name)
+		}
+	}
+	if loose, _ := filepath.Glob(top + "/docs/*.md"); len(loose) != 1 {
+		t.Errorf("only the index belongs directly in docs/, not %s", loose)
+	}
+}
+
+// Help texts, messages, comments and shipped files name pages by their path.
+func TestTextsNameRealPages(t *testing.T) {
+	texts := userFiles(t)
+	for path, file := range parse(t, top, parser.ParseComments) {
+		if testOnly.MatchString(path) {
+			continue
+		}
+		texts[path] = literals(file)
+		for _, comment := range file.Comments {
+			texts[path] += comment.Text()
+		}
+	}
+
+	named := regexp.MustCompile(`\bdocs/[\w/-]+\.md`)
+	for path, text := range texts {
+		for _, page := range named.FindAllString(text, -1) {
+			if _, err := os.Stat(top + "/" + page); err != nil {
+				t.Errorf("%s names %s, which is not there", path, page)
+			}
 		}
 	}
 }

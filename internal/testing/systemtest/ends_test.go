@@ -110,7 +110,7 @@ func testFirstStartBehind(t *testing.T) {
 	s.root.run("audit", "verify").exits(0)
 }
 
-// A fleet moves to another root key as docs/security.md says: the machines join the new
+// A fleet moves to another root key as docs/security/security.md says: the machines join the new
 // fleet beside the old one, which goes on meanwhile.
 func testAnotherRootKey(t *testing.T) {
 	old, next := newSite(t, program.Clock(t)), newSite(t, program.Clock(t))

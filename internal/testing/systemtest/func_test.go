@@ -14,7 +14,7 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// funcPython calls a machine with Python's own xmlrpc.client, as docs/func.md says; only
+// funcPython calls a machine with Python's own xmlrpc.client, as docs/migrate/func.md says; only
 // the machine's address is given, because there is no DNS here.
 const funcPython = `
 import http.client, ssl, sys, xmlrpc.client as x

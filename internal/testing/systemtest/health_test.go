@@ -139,7 +139,7 @@ func TestFleetBalancerFindsTheActiveHost(t *testing.T) {
 	p := newPair(t, program.Today(t), 0)
 	first, second := p.hosts[0], p.hosts[1]
 
-	page, err := os.ReadFile("../../../docs/networks.md")
+	page, err := os.ReadFile("../../../docs/operate/networks.md")
 	noError(t, err)
 	backend := regexp.MustCompile("backend dominion\n +option httpchk[^`]*").Find(page)
 	addresses := strings.NewReplacer("192.0.2.1:51235", first.address, "192.0.2.2:51235", second.address)

@@ -138,7 +138,7 @@ func (im *builtImage) start() (stop func()) {
 	}
 }
 
-// This is docs/container.md with buildah in the place of podman.
+// This is docs/start/container.md with buildah in the place of podman.
 func TestFleetImageRunsAFleet(t *testing.T) {
 	t.Parallel()
 	night.Only(t)

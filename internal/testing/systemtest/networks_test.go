@@ -328,7 +328,7 @@ func TestFleetReleasedThroughBalancer(t *testing.T) {
 	s.up("--autosign", "m*")
 	config := "defaults\n mode tcp\n timeout connect 60s\n timeout client 60s\n timeout server 60s\n" +
 		"backend dominion\n server top " + s.address + "\n"
-	manual := string(readFile(t, "../../../docs/networks.md"))
+	manual := string(readFile(t, "../../../docs/operate/networks.md"))
 	var fronts []string
 	for i, rule := range []string{"if { req.ssl_alpn fleet/1 }", "if !{ req.ssl_sni -m found }"} {
 		if !strings.Contains(manual, "use_backend dominion "+rule) {

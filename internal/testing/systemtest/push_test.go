@@ -15,7 +15,7 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// The promises of docs/files.md about configuration files, sizes and names.
+// The promises of docs/daily/files.md about configuration files, sizes and names.
 func TestFleetPush(t *testing.T) {
 	t.Parallel()
 	binary := program.Today(t)
@@ -79,7 +79,7 @@ func pushFields(s *site) {
 
 // pushRestartExample runs the manual's script, with a line in a file in place of the restart.
 func pushRestartExample(s *site) {
-	page, err := os.ReadFile("../../../docs/files.md")
+	page, err := os.ReadFile("../../../docs/daily/files.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -330,7 +330,7 @@ func TestFleetWaitingTableIsWhole(t *testing.T) {
 	for _, w := range works {
 		begun[w.kind] = true
 	}
-	page, err := os.ReadFile("../../../docs/waiting.md")
+	page, err := os.ReadFile("../../../docs/daily/waiting.md")
 	for kinds := range slices.Chunk(judge.Kinds(), 7) { // A page has no room for more.
 		table, rule := "| change |", "|---|"
 		for _, k := range kinds {
@@ -347,7 +347,7 @@ func TestFleetWaitingTableIsWhole(t *testing.T) {
 			table += "\n"
 		}
 		if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
-			t.Errorf("docs/waiting.md (%v) lacks this table:\n%s", err, table)
+			t.Errorf("docs/daily/waiting.md (%v) lacks this table:\n%s", err, table)
 		}
 	}
 }

@@ -118,9 +118,9 @@ func TestFleetWaitingTableHasEachState(t *testing.T) {
 		table += "\n"
 	}
 
-	page, err := os.ReadFile("../../../docs/waiting.md")
+	page, err := os.ReadFile("../../../docs/daily/waiting.md")
 	if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
-		t.Errorf("docs/waiting.md (%v) lacks this table:\n%s", err, table)
+		t.Errorf("docs/daily/waiting.md (%v) lacks this table:\n%s", err, table)
 	}
 }
 

@@ -2,7 +2,7 @@
 // use it, so a form that works in one place works in all. It accepts a form only if the form has one meaning.
 //
 // An error names the forms that are accepted, and never repeats the value, which may be a secret. The
-// caller adds the place. docs/values.md lists the forms.
+// caller adds the place. docs/reference/values.md lists the forms.
 package input
 
 import (

@@ -55,7 +55,7 @@ func TestDocs(t *testing.T) {
 
 const indexHead = `# Modules
 
-Every agent has these modules, and you can [write your own](../writing-modules.md).
+Every agent has these modules, and you can [write your own](../daily/writing-modules.md).
 
     dominion modules service.restart                # show a method's arguments and result
     dominion call 'web*' service.restart nginx      # call it
@@ -75,7 +75,7 @@ func index(mods []module.Module, schemas []module.Schema) string {
 			}
 		}
 		if mod.Name == "func" { // too many for one row
-			methods = []string{"the methods of [Func](../from-func.md), with their old names and results"}
+			methods = []string{"the methods of [Func](../migrate/from-func.md), with their old names and results"}
 		}
 		rows = append(rows, fmt.Sprintf("| [%s](%[1]s.md) | %s |\n", mod.Name, strings.Join(methods, ", ")))
 	}

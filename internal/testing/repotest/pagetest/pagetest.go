@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,4 +66,17 @@ func Header(titles ...string) string {
 // Escape returns plain text as Markdown.
 func Escape(text string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "<", "&lt;", "[", `\[`).Replace(text)
+}
+
+// Written returns the paths of the guides and reference pages below docs, without generated pages and protocols.
+func Written(t *testing.T, docs string) []string {
+	t.Helper()
+	pages, err := filepath.Glob(filepath.Join(docs, "*/*.md"))
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("%s has no pages: %v", docs, err)
+	}
+
+	return slices.DeleteFunc(pages, func(page string) bool {
+		return slices.Contains([]string{"api", "commands", "modules", "protocol"}, filepath.Base(filepath.Dir(page)))
+	})
 }

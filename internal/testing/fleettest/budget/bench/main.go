@@ -25,7 +25,7 @@ type options struct {
 func main() {
 	var opt options
 	flag.StringVar(&opt.prefix, "prefix", "TestBench", "the beginning of the benchmarks' names")
-	flag.StringVar(&opt.page, "page", "docs/performance.md", "the page that gets the tables")
+	flag.StringVar(&opt.page, "page", "docs/reference/performance.md", "the page that gets the tables")
 	flag.StringVar(&opt.only, "only", "", "run the benchmarks that this matches after the prefix, and write no page")
 	flag.BoolVar(&opt.trial, "trial", false, "use tiny sizes, and write no page")
 	flag.Parse()

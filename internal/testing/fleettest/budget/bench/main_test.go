@@ -97,7 +97,7 @@ func TestOnlyAWholeRunChangesThePage(t *testing.T) {
 
 func TestPagesOfTheManualHaveTheirMarks(t *testing.T) {
 	for _, name := range []string{"performance.md", "performance-scale.md"} {
-		text, err := os.ReadFile("../../../../../docs/" + name)
+		text, err := os.ReadFile("../../../../../docs/reference/" + name)
 		page := filepath.Join(t.TempDir(), name)
 		if err := errors.Join(err, os.WriteFile(page, text, 0o600), writePage(page, "")); err != nil {
 			t.Errorf("%s: %v", name, err)
