@@ -38,8 +38,9 @@ func TestDuration(t *testing.T) {
 		500 * time.Millisecond: {".5", "0.5s", "500000us", "500000µs"},
 		36 * time.Hour:         {"36h", "1d12h", "1.5 days", "12h 1d", "36 Hours"},
 		14 * 24 * time.Hour:    {"2w", "2 weeks", "14d"},
+		730 * 24 * time.Hour:   {"2y", "2 years", "1y 365d"},
 	}, map[string][]string{
-		"90s, 5min or 2d":  {"", "5M", "1y", "1 month", "-5s", "1h30", "1 30", "1,5h", "1..5s", "s", ".", "1e3", "0x10", "1:30", strings.Repeat("1s", 60)},
+		"90s, 5min or 2d":  {"", "5M", "0.05y", "0y 5d", "1 month", "-5s", "1h30", "1 30", "1,5h", "1..5s", "s", ".", "1e3", "0x10", "1:30", strings.Repeat("1s", 60)},
 		"under 292 years":  {"20000w"},
 		"a no-break space": {"5\u00a0min"},
 	})

@@ -72,7 +72,7 @@ func Bool(s string) (bool, error) {
 }
 
 // Duration reads numbers with units, such as 90s, 5 min or 1d 12h. A number alone is seconds, and a day
-// has 24 hours. The result is never negative.
+// has 24 hours. Years have 365 days, and must be whole. The result is never negative.
 func Duration(s string) (time.Duration, error) {
 	rest, sum := strings.TrimPrefix(trim(s), "+"), new(big.Rat)
 	for first := true; first || rest != ""; first = false {
@@ -81,7 +81,7 @@ func Duration(s string) (time.Duration, error) {
 		if first && word == "" && more == "" {
 			unit = time.Second
 		}
-		if n == nil || unit == 0 {
+		if n == nil || unit == 0 || unit == year && (!n.IsInt() || n.Sign() == 0) {
 			return 0, refuse(s, "a duration such as 90s, 5min or 2d")
 		}
 		sum.Add(sum, n.Mul(n, big.NewRat(int64(unit), 1)))
@@ -93,6 +93,9 @@ func Duration(s string) (time.Duration, error) {
 	}
 	return time.Duration(ns), nil
 }
+
+// Released programs know no years. Every duration that they must read, as in a roster, is shorter than a whole one.
+const year = 365 * 24 * time.Hour
 
 // timeUnit returns zero for an unknown unit.
 func timeUnit(word string) time.Duration {
@@ -116,6 +119,8 @@ func timeUnit(word string) time.Duration {
 		return 24 * time.Hour
 	case "w", "week", "weeks":
 		return 7 * 24 * time.Hour
+	case "y", "year", "years":
+		return year
 	}
 	return 0
 }
