@@ -31,13 +31,13 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
 
   - {operators: "alice", methods: "*,cert.*", read: "*", targets: "*"}
   - {team: web, members: "bob,carol"}
-  - {teams: web, methods: "@look", read: "facts,jobs", targets: "web*"}
+  - {teams: web, methods: "@read-only", read: "facts,jobs", targets: "web*"}
   - {teams: web, methods: service.restart, targets: "web*",
      when: 'args.name == "nginx"'}
 
   operators  who may act: names or globs, separated by commas; or teams
   methods    what they may call: methods or globs. "dominion run" calls
-             command.run. @look stands for all methods that only look
+             command.run. @read-only stands for all methods that only read
   targets    on which machines (dominion help targets)
   when       a condition in CEL over args, count, labels and now
   read       facts, jobs, outputs. If no line has it, all read everything
@@ -92,7 +92,8 @@ func addStanding(ctx context.Context, conn *client.Conn, d *document.Rights) err
 
 func (a *app) policyShowCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "show [OPERATOR]", Short: "Show the policy in force, or one operator's lines",
+		Use: "show [OPERATOR]", Aliases: []string{"list"},
+		Short: "Show the policy in force, or one operator's lines",
 		Long: `Show prints the lines that are in force, which may differ from the file. Without
 the right overlord.policy you see only your own.`,
 		Example: `  # Show the lines for bob and his teams

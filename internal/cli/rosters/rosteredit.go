@@ -104,6 +104,7 @@ func (p *proposal) proposeFile(ctx context.Context, file string) error {
 	if err != nil {
 		return cli.Usagef("%s: %v", file, err)
 	}
+	text = roster.Respell(text)
 	given, err := p.parse(text) // Its errors have the numbers of the user's lines.
 	if err != nil {
 		return err

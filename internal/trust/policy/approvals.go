@@ -101,6 +101,8 @@ func (l *line) findMistakeInRoster(m *Members) string {
 		}
 	}
 	switch {
+	case strings.Contains(strings.ToLower(l.written["methods"]), ReadOnly):
+		return "write " + ReadOnlyInRoster + " in place of " + ReadOnly + ", which older agents cannot read"
 	case l.when != nil && len(l.when.Labels) > 0:
 		return "a roster cannot test labels, since the overlord can forge them; use one of its groups"
 	case l.approvers != nil && l.approvals == 0:

@@ -73,7 +73,7 @@ func TestConditionSeesDecodedArguments(t *testing.T) {
 func TestLinesCoverOnlyTheirPeopleAndMethods(t *testing.T) {
 	p := withSchemas(t, `
 - {team: Web, members: "ann,*-web,sso.guest"}
-- {teams: "db,web", methods: "@look", targets: "*"}
+- {teams: "db,web", methods: "@read-only", targets: "*"}
 - {operators: bob, methods: service.restart, targets: "*"}`)
 	for _, test := range []struct {
 		who    Subject

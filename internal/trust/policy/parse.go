@@ -224,7 +224,7 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 		}
 	case "methods":
 		all := alternatives(text)
-		rest := slices.DeleteFunc(all, func(m string) bool { return strings.EqualFold(strings.TrimSpace(m), "@look") })
+		rest := slices.DeleteFunc(all, func(m string) bool { return isSpelt(m, ReadOnly) || isSpelt(m, ReadOnlyInRoster) })
 		if l.looks = len(rest) < len(all); len(rest) > 0 {
 			l.methods, err = parseMethods(strings.Join(rest, ","))
 		}
@@ -246,6 +246,14 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 	}
 	return err
 }
+
+// Both words stand for the methods that only read. Agents up to version 0.3.0 know only the second.
+const (
+	ReadOnly         = "@read-only"
+	ReadOnlyInRoster = "@look"
+)
+
+func isSpelt(method, word string) bool { return strings.EqualFold(strings.TrimSpace(method), word) }
 
 // ownGroups refuses groups of programs. Permissions must not depend on a program's answer, or on whether
 // it answers.

@@ -10,7 +10,7 @@
 //
 //	operators      patterns of operator names (target.Glob), separated by commas
 //	teams          names of teams, in the place of operators
-//	methods        patterns of whole method names, or @look
+//	methods        patterns of whole method names, or @read-only
 //	read           facts, jobs, outputs or *; see View
 //	targets        an expression (target.Parse)
 //	when           a condition (where.Calls)
@@ -72,7 +72,7 @@ type line struct {
 	operators people
 	teams     []string
 	methods   []method
-	looks     bool         // Its methods include @look.
+	looks     bool         // Its methods include @read-only.
 	targets   *target.Expr // It is nil in a line with login or team.
 	all       bool         // targets is "*"
 	when      *where.CallCondition

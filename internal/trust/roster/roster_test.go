@@ -42,6 +42,7 @@ func TestMistakesAreRefusedWithTheirReason(t *testing.T) {
 		{"'db*'", "'@other'", "no group"},
 		{"'@db'", "'@prod'", "no group @prod"},
 		{"'ops,dba'", "opps", "no team"},
+		{"'@look'", "'@read-only'", "write @look in place of @read-only"},
 		{"approvals: 2", "approvals: 9", "from 0 to 8"},
 		{"approvals: 2", `when: 'labels.env == "a"'`, "cannot test labels"},
 		{"approvals: 2", `when: 'args.name.trim() == "a"'`, "a roster cannot use trim()"},
