@@ -1,0 +1,58 @@
+package guess
+
+import "strings"
+
+// A FlagAdvice is what a command offers in the place of a flag of another tool.
+type FlagAdvice struct {
+	Flag string // Flag is the name of a flag. The advice applies only to a command that has it.
+	Text string // Text is empty if that flag simply takes the place of the guessed one.
+}
+
+const (
+	runsAsRoot = "machines run it as root; for another account, give --user NAME"
+	sendsToAll = "the order goes to all machines at once; for stages, give --batch N"
+)
+
+// flags has the flags of other tools, with their dashes. The first row that fits a command applies.
+var flags = []struct {
+	words  string
+	advice FlagAdvice
+}{
+	{"-r -R -a --recursive --archive -p -z --compress -v -P --progress", FlagAdvice{"exclude-files",
+		"leave it out: directories, compression and progress need no flag"}},
+	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{Flag: "dry-run"}},
+	{"--live --tail --watch", FlagAdvice{Flag: "follow"}},
+	{"--json", FlagAdvice{"output", "for JSON, give -o json"}},
+	{"--out --format --outputter", FlagAdvice{Flag: "output"}},
+	{"--become --sudo -K --ask-become-pass", FlagAdvice{"user", runsAsRoot}},
+	{"-b", FlagAdvice{"fold", "machines run it as root; for stages, give --batch N; " +
+		"to show equal outputs once, --fold"}},
+	{"-u --unit", FlagAdvice{"priority", "name the unit without a flag, after the target"}},
+	{"--become-user --runas --as -u -l", FlagAdvice{Flag: "user"}},
+	{"-b --batch-size --serial --rolling", FlagAdvice{Flag: "batch"}},
+	{"--batch-wait --delay", FlagAdvice{Flag: "pause"}},
+	{"--forks --fanout --parallel --concurrency", FlagAdvice{"batch", sendsToAll}},
+	{"--subset --pick", FlagAdvice{Flag: "sample"}},
+	{"--chdir --cwd --workdir", FlagAdvice{Flag: "dir"}},
+	{"--background --detach -d -B", FlagAdvice{Flag: "async"}},
+	{"--yes -y --assume-yes", FlagAdvice{"yes-count", "to skip the question, give --yes-count N"}},
+	{"--hostfile -i --inventory", FlagAdvice{Flag: "hosts-from"}},
+	{"-G --grain --fact --filter --selector --label --tag", FlagAdvice{"where",
+		`give a condition, such as --where 'labels.env == "prod"' or --where 'facts.os == "debian"'`}},
+	{"-w -g -L -H --host --hosts --target --targets --group --machine --machines --all -a", FlagAdvice{"where",
+		"name the machines without a flag: web1,web2 or '@web', or '*' for all"}},
+	{"--down --disconnected --unreachable", FlagAdvice{Flag: "offline"}},
+	{"--duration", FlagAdvice{Flag: "for"}},
+	{"--expires --expiry --duration", FlagAdvice{Flag: "ttl"}},
+	{"--active --running --firing", FlagAdvice{Flag: "open"}},
+}
+
+// Flag returns advice for an unknown flag with its dashes. has reports whether the command has a flag of a name.
+func Flag(typed string, has func(name string) bool) (advice FlagAdvice, ok bool) {
+	for _, f := range flags {
+		if strings.Contains(" "+f.words+" ", " "+typed+" ") && has(f.advice.Flag) {
+			return f.advice, true
+		}
+	}
+	return FlagAdvice{}, false
+}

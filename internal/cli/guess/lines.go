@@ -1,0 +1,115 @@
+package guess
+
+import (
+	"slices"
+	"strings"
+
+	"dominion/internal/text/lazyregexp"
+	"dominion/internal/text/shellword"
+)
+
+// builtInMethod matches a method of a module that Salt has too. Other words with a dot may be host names.
+var builtInMethod = lazyregexp.New(
+	`^(test|service|package|file|disk|user|group|network|sysctl|mount|facts|process|log|reboot)\.[a-z_]+$`)
+
+// translateLine returns the command for a whole line of Salt, Ansible or clush, with or without that program's name.
+func translateLine(words []string) string {
+	if slices.Contains([]string{"salt", "salt-run", "ansible", "clush", "pdsh"}, words[0]) && len(words) > 1 {
+		words = words[1:]
+	}
+
+	switch {
+	case strings.HasPrefix(words[0], "-"):
+		return translateClush(words)
+	case slices.Contains(words, "-m"), len(words) > 2 && words[1] == "-a":
+		return translateAnsible(words)
+	case builtInMethod().MatchString(words[0]):
+		return "call TARGET " + words[0]
+	case strings.Contains(words[0], ".") && findAdvice(methods, words[0]) != "":
+		return findAdvice(methods, words[0])
+	case len(words) > 1:
+		return translateSalt(words)
+	}
+	return ""
+}
+
+// translateSalt reads TARGET FUNCTION [VALUE]...
+func translateSalt(words []string) string {
+	hasOptions := slices.ContainsFunc(words, isOption)
+	switch {
+	case strings.Contains(words[1], ".") && findAdvice(methods, words[1]) != "":
+		return translateMethod(words, hasOptions)
+	case !builtInMethod().MatchString(words[1]):
+		return ""
+	case hasOptions:
+		return "call TARGET " + words[1]
+	}
+
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = shellword.Quote(word)
+	}
+	return "call " + strings.Join(quoted, " ")
+}
+
+// translateAnsible reads PATTERN [-m MODULE] [-a ARGUMENTS].
+func translateAnsible(words []string) string {
+	module, arguments, isUnderstood := "command", "", !strings.ContainsAny(words[0], ":!&~")
+	for rest := words[1:]; len(rest) > 0; rest = rest[1:] {
+		switch {
+		case rest[0] == "-m" && len(rest) > 1:
+			module, rest = rest[1], rest[1:]
+		case rest[0] == "-a" && len(rest) > 1:
+			arguments, rest = rest[1], rest[1:]
+		default:
+			isUnderstood = false
+		}
+	}
+
+	call := []string{words[0], module}
+	if words[0] == "all" {
+		call[0] = "*"
+	}
+	if arguments != "" {
+		call = append(call, arguments)
+	}
+	hasSettings := strings.Contains(arguments, "=") // Ansible reads chdir= and creates= anywhere in a command.
+	if advice := translateMethod(call, !isUnderstood || hasSettings); advice != "" {
+		return advice
+	}
+	return "modules"
+}
+
+// translateClush reads [-b] (-a | -w NODES | -g GROUP) COMMAND...
+func translateClush(words []string) string {
+	const template = "run TARGET --shell -- COMMAND"
+	var targets []string
+	for ; len(words) > 0 && strings.HasPrefix(words[0], "-"); words = words[1:] {
+		switch flag := strings.Replace(words[0], "-b", "-", 1); {
+		case flag == "-":
+		case flag == "-a":
+			targets = append(targets, "*")
+		case flag == "-w" && len(words) > 1:
+			targets, words = append(targets, words[1]), words[1:]
+		case flag == "-g" && len(words) > 1 && !strings.Contains(words[1], ","):
+			targets, words = append(targets, "@"+words[1]), words[1:]
+		case len(targets) > 0 && (flag == "-c" || flag == "--copy"):
+			return "copy FILE TARGET:PATH"
+		case len(targets) > 0:
+			return template
+		default:
+			return ""
+		}
+	}
+
+	switch {
+	case len(targets) == 0:
+		return ""
+	case len(targets) > 1 || slices.ContainsFunc(words, isClushOption):
+		return template
+	}
+	return fillValues(template, []string{targets[0], strings.Join(words, " ")})
+}
+
+// isClushOption reports whether a word after the command may have been meant to leave out machines.
+func isClushOption(word string) bool { return word == "-x" || word == "-X" }

@@ -1,0 +1,69 @@
+package guess
+
+import "strings"
+
+// methods has the functions of Salt and the modules of Ansible. The placeholders are in the order of Salt's arguments.
+var methods = []row{
+	{"cmd.run cmd.shell cmd.run_all shell command raw", "run TARGET --shell -- COMMAND"},
+	{"cmd.script script", "script FILE TARGET"},
+	{"ping", "ping TARGET"},
+	{"grains.items grains.item grains.get grains.ls setup gather_facts facts", "call TARGET facts.all"},
+	{"grains.setval grains.set", "label set TARGET KEY=VALUE"},
+	{"pkg.install apt yum dnf package", "call TARGET package.install PACKAGE"},
+	{"pkg.remove pkg.purge", "call TARGET package.remove PACKAGE"},
+	{"pkg.upgrade", "call TARGET package.upgrade"},
+	{"pkg.list_upgrades", "call TARGET package.pending"},
+	{"pkg.list_pkgs package_facts", "call TARGET package.list"},
+	{"pkg.version", "call TARGET package.installed PACKAGE"},
+	{"service systemd systemd_service", "call TARGET service.restart SERVICE"},
+	{"service.get_all service_facts", "call TARGET service.list"},
+	{"system.reboot reboot", "call TARGET reboot.now"},
+	{"status.uptime uptime", "run TARGET -- uptime"},
+	{"status.loadavg status.meminfo", "call TARGET metric.read"},
+	{"status.diskusage disk.percent", "call TARGET disk.usage"},
+	{"network.ip_addrs network.interfaces", "call TARGET network.addresses"},
+	{"ps.pgrep", "call TARGET process.match PATTERN"},
+	{"test.version test.versions_report", "call TARGET agent.version"},
+	{"cp.get_file cp.get_dir copy synchronize template", "copy FILE TARGET:PATH"},
+	{"cp.push fetch", "fetch TARGET:PATH DIR"},
+	{"slurp", "call TARGET file.read PATH"},
+	{"stat file.stats file.file_exists", "call TARGET file.stat PATH"},
+	{"lineinfile", "call TARGET file.append PATH content=LINE"},
+	{"blockinfile", "modules file.block"},
+	{"get_url cp.get_url", "modules file.download"},
+	{"file", "modules file"},
+	{"user", "call TARGET user.add NAME"},
+	{"user.delete", "call TARGET user.remove NAME"},
+	{"user.list_users user.getent", "call TARGET user.list"},
+	{"authorized_key ssh.set_auth_key", "modules user.key_add"},
+	{"cron cron.set_job", "schedule set NAME TARGET --cron SPEC -- COMMAND"},
+	{"sys.doc sys.list_functions sys.list_modules", "modules"},
+	{"saltutil.running jobs.active", "job list --open"},
+	{"jobs.list_jobs", "job list"},
+	{"jobs.lookup_jid", "job results ID"},
+	{"saltutil.kill_job saltutil.term_job", "job cancel ID"},
+	{"manage.up manage.status", "machines"},
+	{"manage.down", "machines --offline"},
+	{"state.apply state.highstate state.sls", useAnsible},
+	{"pillar.items pillar.get", "for data about machines: dominion label list"},
+}
+
+// Method returns advice for a call of a method that does not exist, or "". words are the target, the method and its
+// values. With hasFlags, the advice has placeholders.
+func Method(words []string, hasFlags bool) string {
+	return formatAdvice(translateMethod(words, hasFlags))
+}
+
+func translateMethod(words []string, hasFlags bool) string {
+	advice := findAdvice(methods, strings.TrimPrefix(words[1], "ansible.builtin."))
+	if hasFlags || !takesTargetFirst(advice) {
+		return advice
+	}
+	return fillValues(advice, append([]string{words[0]}, words[2:]...))
+}
+
+// takesTargetFirst reports whether the values of a command are in the order of Salt's.
+func takesTargetFirst(advice string) bool {
+	_, rest, _ := strings.Cut(advice, " ")
+	return strings.HasPrefix(rest+" ", "TARGET ")
+}

@@ -1,0 +1,38 @@
+package guess
+
+import (
+	"strconv"
+	"strings"
+
+	"dominion/internal/text/lazyregexp"
+	"dominion/internal/text/shellword"
+)
+
+var (
+	labelSelector  = lazyregexp.New(`^([a-z][a-z0-9_]*)=([\w.-]+)$`)
+	saltMatcher    = lazyregexp.New(`^[GPEILSN]@`)
+	loginName      = lazyregexp.New(`^([a-z_][\w-]*)@([\w.-]+)$`)
+	ansiblePattern = lazyregexp.New(`^[\w.*-]+(:[!&]?[\w.*-]+)+$`)
+	ansibleRange   = lazyregexp.New(`\[\d+:\d+\]`)
+)
+
+// Target returns advice for a word that is no valid target, or "".
+func Target(word string) string {
+	if m := labelSelector().FindStringSubmatch(word); m != nil {
+		condition := "labels." + m[1] + " == " + strconv.Quote(m[2])
+		return "to choose machines by a label, write: '*' --where " + shellword.Quote(condition)
+	}
+	if saltMatcher().MatchString(word) {
+		return `to choose machines by a fact, write for example: '*' --where 'facts.os == "debian"'`
+	}
+	if m := loginName().FindStringSubmatch(word); m != nil {
+		return "to act as another user, write: " + m[2] + " --user " + m[1]
+	}
+	if ansiblePattern().MatchString(word) {
+		return "join targets with a comma, ! or &, and write a group as @NAME: '@web,@db!web3'"
+	}
+	if ansibleRange().MatchString(word) {
+		return "write a range with a hyphen: " + shellword.Quote(strings.ReplaceAll(word, ":", "-"))
+	}
+	return ""
+}
