@@ -54,18 +54,41 @@ func section(help, title string) string {
 	return rest + "\n"
 }
 
-func TestHelpListsEachCommandOnce(t *testing.T) {
+func TestMainHelpFitsOneScreenAndNamesEachCommandOnce(t *testing.T) {
 	root := newApp().Root()
 	help := helpOf(t, root)
-	if n := strings.Count(section(help, "Common commands:"), "\n  "); n < 8 || n > 12 || strings.Index(help, "Common commands:") > 300 {
+	if n := strings.Count(help, "\n"); n > 40 || regexp.MustCompile(`.{81}`).MatchString(help) {
+		t.Errorf("the help has %d lines; want at most 40, of 80 columns:\n%s", n, help)
+	}
+
+	common, more := section(help, "Common commands:"), section(help, "More commands")
+	if n := strings.Count(common, "\n  "); n < 8 || n > 13 || strings.Index(help, "Common commands:") > 300 {
 		t.Errorf("the help should begin with some ten commands, and has %d:\n%s", n, help)
 	}
+	more = regexp.MustCompile(`(?m)^.*:$|^  \S.*?  `).ReplaceAllString(more, "") // These are titles.
 	for _, c := range root.Commands() {
-		if n := strings.Count(help, "\n  "+c.Name()+"  "); !c.Hidden && n != 1 {
+		n := strings.Count(common, "\n  "+c.Name()+"  ")
+		for word := range strings.FieldsSeq(more) {
+			if word == c.Name() {
+				n++
+			}
+		}
+		if !c.Hidden && n != 1 {
 			t.Errorf("%s is listed %d times", c.Name(), n)
 		}
 	}
-	for title, name := range map[string]string{"Network boot:": "vnfs", "Cluster facts": "confd", "Help topics": "statuses"} {
+}
+
+func TestHelpAllListsEverything(t *testing.T) {
+	help := printedHelp(t, "--all")
+	for _, c := range visible(newApp().Root())[1:] {
+		if name := strings.TrimPrefix(c.CommandPath(), "dominion "); strings.Count(help, "\n  "+name+"  ") != 1 {
+			t.Errorf("%s is not listed once", name)
+		}
+	}
+	for title, name := range map[string]string{
+		"Network boot:": "vnfs", "Ganeti confd:": "confd", "Help topics": "statuses", "Global flags:": "-o,",
+	} {
 		if !strings.Contains(section(help, title), "\n  "+name+" ") {
 			t.Errorf("%s is not under %q", name, title)
 		}
@@ -181,9 +204,16 @@ func parseCommand(line string) (*cobra.Command, error) {
 	if len(args) > 0 && slices.Contains(root.ValidArgs, args[0]) { // An older program has its own grammar.
 		return nil, nil
 	}
+	words := args
 	c, args, err := root.Find(args)
 	if err != nil || c.DisableFlagParsing {
 		return nil, err
+	}
+	for above := c; above.HasParent(); above = above.Parent() {
+		isShow := above.Name() == "list" && slices.Contains(words, "show")
+		if !slices.Contains(words, above.Name()) && !isShow {
+			return c, fmt.Errorf("it uses another name of %s, and the manual teaches one", above.CommandPath())
+		}
 	}
 	c.InitDefaultHelpFlag()
 	c.InheritedFlags() // adds them to Flags
@@ -207,6 +237,8 @@ func TestParseExample(t *testing.T) {
 		"dominion version --context lab":                                   false,
 		"dominion call web1 service.restrat nginx":                         false,
 		"dominion call web1 disk.usage over=much":                          false,
+		"dominion minions":                                                 false,
+		"dominion job ls":                                                  false,
 		"dominion job nosuch":                                              false,
 		"dominion ping a --nosuch":                                         false,
 		"sudo dominion call web1":                                          false,
@@ -251,6 +283,9 @@ func TestOldNamesAreHidden(t *testing.T) {
 		{"call", "--limit", "--max-machines"},
 		{"ping", "--limit", "--max-machines"},
 		{"minions", "--limit", "--max-machines"},
+		{"machines", "--away", "--offline"},
+		{"group set", "--live", "--dynamic"},
+		{"schedule", "stop", "remove"},
 		{"watch", "--limit", "--max-machines"},
 		{"module push", "--limit", "--max-machines"},
 		{"confd serve", "--limit", "--rate"},

@@ -32,7 +32,7 @@ func findOn(t *testing.T, goos, path string) *cobra.Command {
 func TestMacRefusesCommandsThatNeedLinux(t *testing.T) {
 	for _, path := range []string{
 		"dominion backup", "dominion boot build-initramfs", "dominion confd serve", "dominion config", "dominion demo",
-		"dominion hook send", "dominion import", "dominion minion", "dominion minion reset", "dominion nodescript",
+		"dominion alert send", "dominion import", "dominion minion", "dominion minion reset", "dominion nodescript",
 		"dominion overlord", "dominion perceus vnfs", "dominion provisiond", "dominion recover", "dominion reload",
 		"dominion restore", "dominion setup", "dominion setup minion", "dominion store", "dominion vnfs",
 		"certmaster-request", "func check", "funcd", "perceus vnfs",
@@ -45,7 +45,7 @@ func TestMacRefusesCommandsThatNeedLinux(t *testing.T) {
 			t.Errorf("%s on macOS: exit status %d, %q", path, status, text)
 		}
 	}
-	for _, name := range []string{"login", "install", "run", "copy", "fetch", "minions", "node list", "confd query", "audit verify"} {
+	for _, name := range []string{"login", "install", "run", "copy", "fetch", "machines", "node list", "confd query", "audit verify"} {
 		if cmd := findOn(t, "darwin", "dominion "+name); strings.Contains(cmd.Short, "Linux only") {
 			t.Errorf("dominion %s is refused on macOS", name)
 		}

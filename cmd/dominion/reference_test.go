@@ -43,7 +43,7 @@ func TestCommandPagesAreCurrent(t *testing.T) {
 	for _, topic := range topics {
 		pages[topic+".md"] = fmt.Sprintf("# dominion help %s\n\n```text\n%s```\n", topic, printedHelp(t, topic))
 	}
-	flags := strings.TrimPrefix(section(printedHelp(t), "Global flags:"), "\n")
+	flags := strings.TrimPrefix(section(printedHelp(t, "--all"), "Global flags:"), "\n")
 	pages["README.md"] = index + "\n## Global flags\n\nA command's help lists those that it uses.\n\n```text\n" + flags + "```\n"
 	pagetest.CompareFolder(t, "../../docs/commands", pages)
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -83,11 +82,7 @@ func terminalWidth(f *os.File) int {
 
 // Main runs one command line and returns the exit status.
 func (a *App) Main(ctx context.Context, args []string) int {
-	first := ""
-	if len(args) > 0 {
-		first = args[0]
-	}
-	root := a.rootFor(first) //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
+	root := a.rootFor(args) //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
 	if a.Program.named(a.name).Root == nil {
 		a.name, args = cutOldName(root.ValidArgs, args)
 	}
@@ -95,6 +90,8 @@ func (a *App) Main(ctx context.Context, args []string) int {
 		if root = n.Root(a); n.Words != nil {
 			args = n.Words(root, args)
 		}
+	} else {
+		args = expandPlural(root, args)
 	}
 	a.Words = args
 	a.Program.AdaptTo(runtime.GOOS, root)
@@ -113,8 +110,8 @@ func (a *App) Main(ctx context.Context, args []string) int {
 		return ExitOK
 	}
 	code, text := Verdict(err)
-	if pasted := checkPastedWords(args, -1); pasted != nil && code == ExitUsage && !errors.As(err, new(*ranError)) {
-		_, text = Verdict(pasted) // the likelier cause
+	if code == ExitUsage {
+		text = explainUsageError(cmd, args, err)
 	}
 	if text != "" {
 		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd.CommandPath(), ui.EscapeText(a.AddressHints(text)))

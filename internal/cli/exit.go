@@ -79,7 +79,7 @@ func Verdict(err error) (int, string) {
 	}
 	switch e.Code {
 	case call.NoMatch:
-		return ExitNoMatch, e.Detail + "; enrolled machines: dominion minions"
+		return ExitNoMatch, e.Detail + "; enrolled machines: dominion machines"
 	case call.Invalid, call.Unconfirmed:
 		return ExitUsage, messageWithoutCode(err, e)
 	default:

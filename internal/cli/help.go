@@ -2,20 +2,12 @@ package cli
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-
-	"dominion/internal/text/input"
 )
-
-// commonCommands come first in dominion --help, in the order in which a new user needs them.
-var commonCommands = []string{"demo", "setup", "minions", "ping", "run", "call", "copy", "job", "events", "status", "console"}
 
 // maxHelpWidth limits the lines of flags on a wide terminal, in columns.
 const maxHelpWidth = 100
@@ -39,6 +31,16 @@ func (a *App) help(cmd *cobra.Command, _ []string) {
 		}
 	}
 	p := &helpPage{width: min(a.Width(), maxHelpWidth)}
+	if cmd.HasParent() {
+		p.writeCommand(cmd)
+	} else {
+		p.writeOverview(cmd)
+	}
+	_, _ = io.WriteString(cmd.OutOrStdout(), p.String()) // the last flush reports any error
+}
+
+// writeCommand writes the help of a command below the root.
+func (p *helpPage) writeCommand(cmd *cobra.Command) {
 	fmt.Fprintf(p, "%s\n\nUsage:\n", cmp.Or(cmd.Long, cmd.Short+"."))
 	if _, words, takes := strings.Cut(cmd.Use, " "); takes || !cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p, "  %s\n", strings.TrimSpace(cmd.CommandPath()+" "+words))
@@ -46,7 +48,14 @@ func (a *App) help(cmd *cobra.Command, _ []string) {
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p, "  %s COMMAND\n", cmd.CommandPath())
 	}
-	p.commands(cmd)
+
+	var rows []helpRow
+	for _, c := range cmd.Commands() {
+		if c.IsAvailableCommand() {
+			rows = append(rows, helpRow{c.Name(), c.Short})
+		}
+	}
+	p.section("Commands:", rows, measureNames(rows))
 	if cmd.Example != "" {
 		fmt.Fprintf(p, "\nExamples:\n%s\n", cmd.Example)
 	}
@@ -54,40 +63,6 @@ func (a *App) help(cmd *cobra.Command, _ []string) {
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p, "\nFor the details of a command: %s COMMAND --help\n", cmd.CommandPath())
 	}
-	_, _ = io.WriteString(cmd.OutOrStdout(), p.String()) // the last flush reports any error
-}
-
-// commands lists the subcommands. Those of the root are listed by group, and the help topics follow.
-func (p *helpPage) commands(cmd *cobra.Command) {
-	const common = "common"
-	rows, column := make(map[string][]helpRow), 0
-	for _, c := range cmd.Commands() {
-		if !c.IsAvailableCommand() {
-			continue
-		}
-		group := c.GroupID
-		if !cmd.HasParent() && slices.Contains(commonCommands, c.Name()) {
-			group = common
-		}
-		rows[group], column = append(rows[group], helpRow{c.Name(), c.Short}), max(column, len(c.Name()))
-	}
-	if cmd.HasParent() {
-		p.section("Commands:", rows[""], column)
-		return
-	}
-	slices.SortFunc(rows[common], func(a, b helpRow) int {
-		return slices.Index(commonCommands, a.name) - slices.Index(commonCommands, b.name)
-	})
-	p.section("Common commands:", rows[common], column)
-	for _, g := range cmd.Groups() {
-		p.section(g.Title, rows[g.ID], column)
-	}
-	p.section("Other commands:", rows[""], column)
-	var topics []helpRow
-	for _, t := range helpTopics {
-		topics = append(topics, helpRow{t.name, t.short})
-	}
-	p.section("Help topics (dominion help TOPIC):", topics, column)
 }
 
 // section writes a title and its rows, if there are any. column is the width of the names.
@@ -123,16 +98,29 @@ func wrapWords(text string, width int) []string {
 
 // helpCmd replaces cobra's, which knows no topics and ends with status 0 for an unknown command.
 func (a *App) helpCmd() *cobra.Command {
-	return &cobra.Command{
+	var all bool
+	cmd := &cobra.Command{
 		Use: "help [COMMAND... | TOPIC]", Short: "Show the help of a command or a topic",
 		Example: `  # Show the help of a command
   dominion help job list
   # Read how to name machines
-  dominion help targets`,
+  dominion help targets
+  # Search all commands
+  dominion help --all | grep -i certificate`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeHelp,
-		RunE:              func(cmd *cobra.Command, words []string) error { return a.helpOn(cmd.Root(), words) },
+		RunE: func(cmd *cobra.Command, words []string) error {
+			if all && len(words) == 0 || len(words) == 1 && words[0] == "all" {
+				p := &helpPage{width: min(a.Width(), maxHelpWidth)}
+				cmd.Root().InitDefaultHelpFlag()
+				p.writeAllCommands(cmd.Root())
+				return a.Write([]byte(p.String()))
+			}
+			return a.helpOn(cmd.Root(), words)
+		},
 	}
+	cmd.Flags().BoolVar(&all, "all", false, "list all commands, help topics and global flags")
+	return cmd
 }
 
 // helpOn prints the help of a topic, or of the command that words name below parent.
@@ -148,35 +136,6 @@ func (a *App) helpOn(parent *cobra.Command, words []string) error {
 	}
 	found.InitDefaultHelpFlag()
 	return found.Help()
-}
-
-// explainFlagError adds the next step to the parser's words for an unknown flag.
-func explainFlagError(cmd *cobra.Command, err error) error {
-	missing, unknown := errors.AsType[*pflag.NotExistError](err)
-	if _, malformed := errors.AsType[*pflag.InvalidSyntaxError](err); !unknown && !malformed {
-		return err
-	}
-	advice := SuggestFlag(cmd, err)
-	if unknown && strings.IndexAny(missing.GetSpecifiedShortnames(), ".0123456789") == 0 {
-		err = fmt.Errorf("-%s was read as a flag", missing.GetSpecifiedShortnames())
-	}
-	if advice == "" && strings.Contains(cmd.Use, " ") { // The command takes words.
-		advice = "; if it is a value, write -- before it, after all flags"
-	}
-	return fmt.Errorf("%w%s; see: %s --help", err, advice, cmd.CommandPath())
-}
-
-// SuggestFlag returns the words that name this command's flag for an unknown one of other tools, or "".
-func SuggestFlag(cmd *cobra.Command, err error) string {
-	missing, isUnknown := errors.AsType[*pflag.NotExistError](err)
-	if !isUnknown {
-		return ""
-	}
-	ours := map[string]string{"check": "dry-run", "noop": "dry-run", "live": "follow"}[missing.GetSpecifiedName()]
-	if f := cmd.Flags().Lookup(ours); f == nil || f.Hidden {
-		return ""
-	}
-	return " (did you mean --" + ours + "?)"
 }
 
 func completeHelp(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
@@ -204,25 +163,4 @@ func subcommand(cmd *cobra.Command, words []string) (found *cobra.Command, rest 
 		}
 	}
 	return cmd, words
-}
-
-// unknownCommand returns the usage error for a word that names no subcommand of parent. With
-// topics, it also suggests a help topic.
-func unknownCommand(parent *cobra.Command, word string, topics bool) error {
-	names := slices.Clone(parent.ValidArgs)
-	for _, c := range parent.Commands() {
-		if c.IsAvailableCommand() {
-			names = append(names, c.Name())
-		}
-	}
-	for _, t := range helpTopics {
-		if topics {
-			names = append(names, t.name)
-		}
-	}
-	hint := ""
-	if near := append(findSynonyms(parent, word), input.Nearest(word, names)...); len(near) > 0 {
-		hint = " (did you mean " + near[0] + "?)"
-	}
-	return fmt.Errorf("unknown command %q%s; see: %s --help", word, hint, parent.CommandPath())
 }

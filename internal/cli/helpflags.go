@@ -53,7 +53,7 @@ func (p *helpPage) flags(cmd *cobra.Command) {
 	}
 	p.section("Global flags:", flagRows(global), column)
 	if durations {
-		p.WriteString("\nWrite a DURATION as 90 (seconds), 5m, 1h30m or 7d.\n")
+		p.WriteString("\nWrite a DURATION as 90 (seconds), 5m, 1h30m, 7d, 2w or 1y.\n")
 	}
 }
 

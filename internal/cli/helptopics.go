@@ -44,7 +44,7 @@ Examples:
   # Check the databases, except one
   dominion ping '@db!db07'
   # List the Debian machines that have at least 64 GB
-  dominion minions --where 'facts.os == "debian" && facts.memory_gb >= 64'
+  dominion machines --where 'facts.os == "debian" && facts.memory_gb >= 64'
   # See which machines a command would run on
   dominion run 'web*,db*&*1' --dry-run -- uptime
 `

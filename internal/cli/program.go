@@ -42,10 +42,13 @@ func (p Part) build(a *App) (cmds []*cobra.Command) {
 	return cmds
 }
 
-// findOrder returns the entry of [Part.Orders] with this name, or nil.
-func (p *Program) findOrder(name string) func(*App) *cobra.Command {
+// findOrder returns the entry of [Part.Orders] that the first word names, or nil.
+func (p *Program) findOrder(words []string) func(*App) *cobra.Command {
+	if len(words) == 0 {
+		return nil
+	}
 	for _, part := range p.Parts {
-		if build := part.Orders[name]; build != nil {
+		if build := part.Orders[words[0]]; build != nil {
 			return build
 		}
 	}
@@ -89,7 +92,7 @@ func (p *Program) Run(ctx context.Context, name string, words []string) int {
 		return n.Main(ctx, name, words)
 	}
 	// An order to one machine would spend a sixth of its CPU on its only collection. An agent must stay small instead.
-	if len(words) > 0 && p.findOrder(words[0]) != nil {
+	if p.findOrder(words) != nil {
 		var tuner sync.WaitGroup
 		defer tuner.Wait()
 		tuned, stop := context.WithCancel(ctx)

@@ -2,18 +2,23 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
 
 // The groups of commands in dominion --help.
 const (
-	GroupOrders  = "orders"
-	GroupFleet   = "fleet"
-	GroupTrust   = "trust"
-	GroupDaemons = "daemons"
-	GroupBoot    = "boot"
-	GroupCluster = "cluster"
+	GroupOrders    = "orders"
+	GroupTunnels   = "tunnels"
+	GroupFleet     = "fleet"
+	GroupAgents    = "agents"
+	GroupMonitor   = "monitor"
+	GroupTrust     = "trust"
+	GroupApprovals = "approvals"
+	GroupDaemons   = "daemons"
+	GroupBoot      = "boot"
+	GroupCluster   = "cluster"
 )
 
 // InGroup puts commands into a group of dominion --help, and returns them.
@@ -25,26 +30,25 @@ func InGroup(group string, cmds ...*cobra.Command) []*cobra.Command {
 }
 
 // Root builds the command tree. It keeps no global state.
-func (a *App) Root() *cobra.Command { return a.rootFor("") }
+func (a *App) Root() *cobra.Command { return a.rootFor(nil) }
 
-// rootFor builds as much of the command tree as a command line with this first word needs. Scripts give orders in loops,
+// rootFor builds as much of the command tree as a command line with these words needs. Scripts give orders in loops,
 // and building all other commands would take a tenth of an order's time.
-func (a *App) rootFor(word string) *cobra.Command {
+func (a *App) rootFor(words []string) *cobra.Command {
 	var version bool
 	root := &cobra.Command{
 		Use:   "dominion",
 		Short: "Run a fleet of Linux machines",
-		Long: `Dominion runs a fleet of Linux machines. The server is called overlord, and the
-agent on each machine minion. You give signed orders, and an audit log records
-them. The programs of Func and Perceus run as commands too: dominion func --help`,
-		Example: `  # Try a whole fleet on this machine
-  dominion demo
-  # Set up the server
-  sudo dominion setup overlord
-  # Restart a service on twenty machines
-  dominion call 'web[01-20]' service.restart nginx
-  # Run a command on a group
-  dominion run '@web' -- uname -r`,
+		Long: `Dominion runs a fleet of Linux machines. The server is called the overlord, and
+the agent on each machine a minion. Every order is signed and recorded.
+
+The programs of Func and Perceus run as commands too: dominion func --help`,
+		Example: `  # Run a command on the group web
+  dominion run '@web' -- uname -r
+  # Restart a service on twenty machines, five at a time
+  dominion call 'web[01-20]' service.restart nginx --batch 5
+  # Copy a file to all machines
+  dominion copy motd '*:/etc/motd'`,
 		Args:          noWords,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -70,14 +74,18 @@ them. The programs of Func and Perceus run as commands too: dominion func --help
 	root.PersistentFlags().StringVarP(&a.Output, "output", "o", "text", "print as `FORMAT`: text, json, jsonl or csv")
 	a.complete(root)
 	root.AddGroup(
-		&cobra.Group{ID: GroupOrders, Title: "More orders:"},
-		&cobra.Group{ID: GroupFleet, Title: "Fleet and monitoring:"},
-		&cobra.Group{ID: GroupTrust, Title: "Access and audit:"},
-		&cobra.Group{ID: GroupDaemons, Title: "Server and agent:"},
-		&cobra.Group{ID: GroupBoot, Title: "Network boot:"},
-		&cobra.Group{ID: GroupCluster, Title: "Cluster facts (Ganeti's confd):"},
+		&cobra.Group{ID: GroupOrders, Title: "Orders"},
+		&cobra.Group{ID: GroupTunnels, Title: "Tunnels"},
+		&cobra.Group{ID: GroupFleet, Title: "Fleet"},
+		&cobra.Group{ID: GroupAgents, Title: "Agents"},
+		&cobra.Group{ID: GroupMonitor, Title: "Monitoring"},
+		&cobra.Group{ID: GroupTrust, Title: "Access"},
+		&cobra.Group{ID: GroupApprovals, Title: "Approvals"},
+		&cobra.Group{ID: GroupDaemons, Title: "Server"},
+		&cobra.Group{ID: GroupBoot, Title: "Network boot"},
+		&cobra.Group{ID: GroupCluster, Title: "Ganeti confd"},
 	)
-	if build := a.Program.findOrder(word); build != nil {
+	if build := a.Program.findOrder(words); build != nil {
 		root.AddCommand(build(a))
 		return root
 	}
@@ -86,6 +94,7 @@ them. The programs of Func and Perceus run as commands too: dominion func --help
 		root.AddCommand(part.build(a)...)
 		a.applyTraits(root, part)
 	}
+	acceptSynonyms(root, words)
 	root.ValidArgs = a.Program.listOldNames(root)
 	a.completeTargetFlags(root)
 	return root
@@ -105,7 +114,11 @@ func ParentCommand(use, short, long, example string, children ...*cobra.Command)
 		Use: use, Short: short, Long: long, Example: example,
 		Args: noWords,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return Usagef("give a command; see: %s --help", cmd.CommandPath())
+			var verbs []string
+			for _, child := range visibleCommands(cmd) {
+				verbs = append(verbs, child.Name())
+			}
+			return Usagef("give a command: %s; see: %s --help", strings.Join(verbs, ", "), cmd.CommandPath())
 		},
 	}
 	c.AddCommand(children...)

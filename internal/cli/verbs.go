@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
@@ -10,13 +11,14 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/cli/guess"
 )
 
 // People guess these subcommands, because other commands have them.
 var (
 	listVerbs  = strings.Fields("list ls show get")
-	otherVerbs = strings.Fields(`add begin cancel check clean cleanup clear create delete end help info now prune
-		purge remove restore rm rotate run set start status stop verify`)
+	otherVerbs = strings.Fields(`add begin cancel check clean cleanup clear create delete end help info new now
+		prune purge remove restore rm rotate run set start status stop verify`)
 )
 
 // An Operand describes the first argument of a command, which a guessed verb would be taken for.
@@ -27,6 +29,8 @@ type Operand struct {
 	// Lists says that the command lists without arguments, and Filters that it does so with arguments too.
 	Lists, Filters bool
 	ListCommand    string // ListCommand is another command that lists, or empty.
+	// Verbs has the verbs that the command takes before its only argument. Each stands for a boolean flag, or for none.
+	Verbs map[string]string
 }
 
 // MachineOperand returns the operand of a command that lists machines, or those of a target.
@@ -42,13 +46,13 @@ func (o *Operand) guard(a *App, cmd *cobra.Command) {
 	}
 
 	cmd.Args = func(cmd *cobra.Command, words []string) error {
-		if beginsWithVerb(cmd, words) {
+		if o.beginsWithVerb(cmd, words) {
 			return nil
 		}
 		return check(cmd, words)
 	}
 	cmd.RunE = func(cmd *cobra.Command, words []string) (err error) {
-		if beginsWithVerb(cmd, words) {
+		if o.beginsWithVerb(cmd, words) {
 			if words, err = o.readVerb(a, cmd, words); err != nil {
 				return Ran(err)
 			}
@@ -58,20 +62,40 @@ func (o *Operand) guard(a *App, cmd *cobra.Command) {
 		}
 		return run(cmd, words)
 	}
+	if complete := cmd.ValidArgsFunction; complete != nil && o.Verbs != nil {
+		cmd.ValidArgsFunction = func(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
+			if o.beginsWithVerb(cmd, words) {
+				words = words[1:]
+			}
+			return complete(cmd, words, word)
+		}
+	}
 }
 
-func beginsWithVerb(cmd *cobra.Command, words []string) bool {
-	return len(words) > 0 && cmd.ArgsLenAtDash() != 0 &&
-		slices.Contains(slices.Concat(listVerbs, otherVerbs), strings.ToLower(words[0]))
+func (o *Operand) beginsWithVerb(cmd *cobra.Command, words []string) bool {
+	if len(words) == 0 || cmd.ArgsLenAtDash() == 0 {
+		return false
+	}
+	verb := strings.ToLower(words[0])
+	_, isOwn := o.Verbs[verb]
+	return isOwn || slices.Contains(listVerbs, verb) || slices.Contains(otherVerbs, verb)
 }
 
 // readVerb returns the arguments that were meant, or refuses the verb.
 func (o *Operand) readVerb(a *App, cmd *cobra.Command, words []string) ([]string, error) {
 	verb := words[0]
-	if o.Exists != nil {
+	flag, isOwn := o.Verbs[strings.ToLower(verb)]
+	if o.Exists != nil && (!isOwn || len(words) == 1) {
 		if exists, err := o.Exists(a, cmd, verb); exists || err != nil {
 			return words, err
 		}
+	}
+
+	switch {
+	case isOwn && flag == "":
+		return words[1:], nil
+	case isOwn:
+		return words[1:], cmd.Flags().Set(flag, "true")
 	}
 
 	wantsList := IsListVerb(strings.ToLower(verb))
@@ -82,7 +106,7 @@ func (o *Operand) readVerb(a *App, cmd *cobra.Command, words []string) ([]string
 		return words[1:], nil
 	}
 
-	advice := "see: " + cmd.CommandPath() + " --help"
+	advice := cmp.Or(guess.Subcommand(getCommandWords(cmd), words), "see: "+cmd.CommandPath()+" --help")
 	switch {
 	case cmd.Flags().Lookup(verb) != nil:
 		advice = "did you mean --" + verb + "?"

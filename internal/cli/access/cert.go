@@ -167,8 +167,9 @@ when it asks again.`,
 
 func (a *app) certListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME]", Short: "List the certificates",
-		Long: "List shows all granted certificates, including revoked ones. NAME may be a glob.",
+		Use: "list [NAME]", Aliases: []string{"show"},
+		Short: "List the certificates",
+		Long:  "List shows all granted certificates, including revoked ones. NAME may be a glob.",
 		Example: `  # List the certificates of some machines
   dominion cert list 'web*'
   # List all as JSON lines

@@ -76,10 +76,11 @@ and nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
 
 func (a *app) operatorListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the operators' certificates", Example: `  # List them as JSON
+		Use: "list [NAME]", Aliases: []string{"show"},
+		Short: "List the operators' certificates", Example: `  # List them as JSON
   dominion operator list -o json`,
-		Args: cli.Args(0, 0, "nothing"),
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		Args: cli.Args(0, 1, "at most an operator's name"), ValidArgsFunction: a.CompleteOperator,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Admin.Operators(ctx, connect.NewRequest(&apipb.OperatorsRequest{}))
 			if err != nil {
 				return err
@@ -87,6 +88,10 @@ func (a *app) operatorListCmd() *cobra.Command {
 			var docs []document.Cert
 			for _, c := range resp.Msg.GetOperators() {
 				docs = append(docs, document.CertOf(c))
+			}
+			docs, err = cli.KeepNamed("operator", docs, words, func(c document.Cert) string { return c.Name })
+			if err != nil {
+				return err
 			}
 			return a.listCerts("operators", docs)
 		}),

@@ -40,10 +40,10 @@ func (a *app) newToken(secret string, info *apipb.Token) error {
 
 func (a *app) tokenListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the tokens", Example: `  # List them as JSON
+		Use: "list [ID]", Aliases: []string{"show"}, Short: "List the tokens", Example: `  # List them as JSON
   dominion token list -o json`,
-		Args: cli.Args(0, 0, "nothing"),
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		Args: cli.Args(0, 1, "at most a token's id"),
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
 			if err != nil {
 				return err
@@ -51,6 +51,10 @@ func (a *app) tokenListCmd() *cobra.Command {
 			var docs []document.Token
 			for _, t := range resp.Msg.GetTokens() {
 				docs = append(docs, document.TokenOf("", t))
+			}
+			docs, err = cli.KeepNamed("token", docs, words, func(t document.Token) string { return t.ID })
+			if err != nil {
+				return err
 			}
 			return cli.List(a.App, "tokens", docs, []string{"ID", "NAME", "ROLE", "USED", "EXPIRES", "BY", "NOTE"}, tokenRow)
 		}),
@@ -74,7 +78,8 @@ func tokenRow(t document.Token) []string {
 
 func (a *app) tokenRevokeCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Revoke a token", Long: "Revoke ends a token. Machines that enrolled with it stay enrolled.",
+		Use: "revoke ID", Aliases: []string{"remove"},
+		Short: "Revoke a token", Long: "Revoke ends a token. Machines that enrolled with it stay enrolled.",
 		Example: `  # Revoke a token by its id
   dominion token revoke 1a2b3c4d`,
 		Args: cli.Args(1, 1, "the id that token list shows"),

@@ -17,7 +17,7 @@ func Part() cli.Part {
 		Commands: buildCommands,
 		Traits: map[string]cli.Traits{
 			"install": {
-				Operand: &cli.Operand{Noun: "host", Exists: mayBeHost, ListCommand: "dominion minions"},
+				Operand: &cli.Operand{Noun: "host", Exists: mayBeHost, ListCommand: "dominion machines"},
 			},
 			"move": {Operand: &cli.Operand{Noun: "host"}},
 		},
@@ -26,5 +26,5 @@ func Part() cli.Part {
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupFleet, a.moveCmd(), a.installCmd(), a.upgradeCmd())
+	return cli.InGroup(cli.GroupAgents, a.moveCmd(), a.installCmd(), a.upgradeCmd())
 }

@@ -48,7 +48,8 @@ addresses and disks for confd queries. They start and move nothing.`,
 
 func (a *app) instanceListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME]", Short: "List the instances", Example: `  # List all instances
+		Use: "list [NAME]", Aliases: []string{"show"},
+		Short: "List the instances", Example: `  # List all instances
   dominion cluster instance list
   # Print one as JSON
   dominion cluster instance list www -o json`,

@@ -21,7 +21,7 @@ func (d *demo) addScenery(ctx context.Context) error {
 		return err
 	}
 	commands := [][]string{
-		{"group", "set", "db", "db*", "--live"},
+		{"group", "set", "db", "db*", "--dynamic"},
 		{"group", "set", "berlin", "berlin-app[1,2,3,4]"},
 		{"group", "set", "tokyo", "tokyo-app[1,2,3,4]"},
 		{"group", "set", "canary", "web01"},

@@ -170,7 +170,7 @@ The fleet runs until you press Ctrl-C here. In another terminal:
 
   export DOMINION_STATE=%s
   . %s
-  dominion minions
+  dominion machines
   dominion run 'web*' -- uname -r
   dominion call 'web*' test.add 1 2
   func 'web*' call command run 'uname -s'

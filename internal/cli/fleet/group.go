@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -10,10 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
+	"dominion/internal/text/shellword"
 	"dominion/target"
 )
 
@@ -30,7 +33,7 @@ on the overlord's host can provide more groups; see dominion group list.`,
   # Add two machines
   dominion group add web web21,web22
   # Make a group that includes future machines
-  dominion group set db 'db*' --live
+  dominion group set db 'db*' --dynamic
   # Use a group
   dominion ping @web`,
 		a.groupListCmd(), a.groupShowCmd(),
@@ -117,16 +120,23 @@ func (a *app) listGroups(docs []document.Group) error {
 
 func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode) *cobra.Command {
 	req := &apipb.SetGroupRequest{Mode: mode}
-	cmd := &cobra.Command{
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
 		Use:     use + " NAME MEMBERS",
 		Short:   short,
 		Long:    short + ".\nMEMBERS consists of names, ranges and globs, such as web[01-20],db*.",
 		Example: "  # " + short + "\n  dominion group " + use + " web 'web[01-20],web30'",
-		Args:    cli.Args(2, 2, "a group's name and its members"),
+		Args:    checkGroupWords,
 
 		ValidArgsFunction: a.CompleteGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req.Name, req.Members = cli.GroupName(words[0]), words[1]
+			if mode == apipb.SetGroupRequest_REPLACE && cli.WantsNew(cmd) {
+				if err := refuseExistingGroup(ctx, conn, req.Name); err != nil {
+					return err
+				}
+			}
+
 			_, statErr := os.Lstat(req.Members)
 			done, err := admin.ChangeGroup(ctx, conn, req, statErr == nil)
 			if err != nil {
@@ -147,10 +157,33 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 		cli.ForceFlag(cmd)
 	}
 	if mode == apipb.SetGroupRequest_REPLACE {
-		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
-		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts or labels meet `CONDITION`")
+		cmd.Aliases = []string{"create", "new"}
+		cli.OldFlagName(cmd, "live", "dynamic")
+		cmd.Flags().BoolVar(&req.Live, "dynamic", false, "keep the expression, so that machines that enrol later are members too")
+		cmd.Flags().StringVar(&req.Where, "where", "", "with --dynamic: only machines whose facts or labels meet `CONDITION`")
 	}
 	return cmd
+}
+
+// checkGroupWords checks the arguments of set, add and remove. Without members, remove does not delete the group,
+// because a script with an empty variable would then lose it.
+func checkGroupWords(cmd *cobra.Command, words []string) error {
+	if cmd.Name() == "remove" && len(words) == 1 {
+		return cli.Usagef("name the machines to take out of the group; to remove the whole group: "+
+			"dominion group delete %s", shellword.Quote(words[0]))
+	}
+	return cli.Args(2, 2, "a group's name and its members")(cmd, words)
+}
+
+func refuseExistingGroup(ctx context.Context, conn *client.Conn, name string) error {
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name}))
+	switch {
+	case err != nil && call.CodeOf(err) != call.NotFound:
+		return err
+	case err == nil && len(resp.Msg.GetGroups()) > 0:
+		return fmt.Errorf("the group %s exists; to replace its members, write set; to add some, write add", name)
+	}
+	return nil
 }
 
 func (a *app) groupDeleteCmd() *cobra.Command {

@@ -47,7 +47,7 @@ SECTION is one of these; the first is the default:
 		Example: `  # See which versions of OpenSSL the fleet has
   dominion inventory '*' packages 'openssl*'
   # List the machines with an older one
-  dominion minions --where 'source("openssl") < version("3.0.15-1")'
+  dominion machines --where 'source("openssl") < version("3.0.15-1")'
   # See what a machine had on Monday
   dominion inventory web1 packages --as-of monday
   # Find a port
@@ -192,7 +192,7 @@ func (a *app) askInventory(
 	if err := inventory.CheckSections(r.Sections...); err != nil {
 		return cli.Usagef("%v; the target comes first, as in: %s '*' packages openssl", err, cmd.CommandPath())
 	}
-	if err := which.settle(cmd); err != nil {
+	if err := which.settle(a, cmd); err != nil {
 		return err
 	}
 	conn, err := a.Dial(ctx)

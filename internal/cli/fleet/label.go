@@ -23,7 +23,7 @@ func (a *app) labelCmd() *cobra.Command {
 	cmd := cli.ParentCommand("label", "Tag machines with their rack, role or owner",
 		`A label is a key and a value that you give a machine. The overlord keeps it, so
 the machine may be away, and cannot change it. Use it as labels.KEY in --where,
---order-by and the --fields of dominion minions.
+--order-by and the --fields of dominion machines.
 
 A key has small letters, digits and underscores. A machine has at most 64
 labels. Changing them needs the right groups.set.`,
@@ -32,9 +32,9 @@ labels. Changing them needs the right groups.set.`,
   # Choose machines by a label
   dominion ping '*' --where 'labels.env == "prod"'
   # Show labels as columns
-  dominion minions --fields name,labels.rack,labels.env
+  dominion machines --fields name,labels.rack,labels.env
   # Make a group of them, for the policy, rules and alerts
-  dominion group set prod '*' --live --where 'labels.env == "prod"'`,
+  dominion group set prod '*' --dynamic --where 'labels.env == "prod"'`,
 		a.labelListCmd(), a.labelSetCmd(), a.labelRemoveCmd(), a.labelImportCmd())
 	cmd.SuggestFor = []string{"tag", "tags"}
 	return cmd
@@ -42,7 +42,8 @@ labels. Changing them needs the right groups.set.`,
 
 func (a *app) labelSetCmd() *cobra.Command {
 	return a.withLabelChange(&cobra.Command{
-		Use: "set TARGET KEY=VALUE...", Short: "Give machines labels",
+		Use: "set TARGET KEY=VALUE...", Aliases: []string{"add"},
+		Short: "Give machines labels",
 		Long: `Set adds labels, or changes their values. The other labels stay. A name that
 you spell out need not be enrolled yet.
 
@@ -60,8 +61,9 @@ you spell out need not be enrolled yet.
 
 func (a *app) labelRemoveCmd() *cobra.Command {
 	return a.withLabelChange(&cobra.Command{
-		Use: "remove TARGET KEY...", Short: "Take labels from machines",
-		Long: "Remove takes the labels with these keys from the machines.\n\n" + cli.TargetHelp,
+		Use: "remove TARGET KEY...", Aliases: []string{"unset"},
+		Short: "Take labels from machines",
+		Long:  "Remove takes the labels with these keys from the machines.\n\n" + cli.TargetHelp,
 		Example: `  # Remove a label everywhere
   dominion label remove '*' rack`,
 		Args: cli.Args(2, -1, "a target and a key"),
@@ -126,9 +128,10 @@ func (a *app) changeLabels(ctx context.Context, conn *client.Conn, r *apipb.SetL
 func (a *app) labelListCmd() *cobra.Command {
 	var which jobview.Selection
 	cmd := &cobra.Command{
-		Use: "list [TARGET]", Short: "List the labels, each with its machines",
+		Use: "list [TARGET]", Aliases: []string{"show"},
+		Short: "List the labels, each with its machines",
 		Long: `List shows the labels that were set at this overlord. For a row for each
-machine, use dominion minions --fields name,labels.`,
+machine, use dominion machines --fields name,labels.`,
 		Example: `  # List all labels
   dominion label list
   # Show those of one machine

@@ -50,17 +50,18 @@ open, and so run -t works. No further step runs, not even one with always.
 func (a *app) maintenanceCmd() *cobra.Command {
 	m := &maintaining{a: a}
 	cmd := &cobra.Command{
-		Use: "maintenance [TARGET]", Short: "Keep changes and alerts from machines for a time", Long: maintenanceHelp,
+		Use:   "maintenance [list | set | remove | cancel] [TARGET]",
+		Short: "Keep changes and alerts from machines for a time", Long: maintenanceHelp,
 		Example: `  # Take a machine out for two hours
-  dominion maintenance web3 --for 2h --reason 'new disk'
+  dominion maintenance set web3 --for 2h --reason 'new disk'
   # Bring it back early
-  dominion maintenance web3 --end
+  dominion maintenance remove web3
   # Plan one for tonight
-  dominion maintenance 'db*' --at 23:00 --until 01:00 --reason 'new switch'
+  dominion maintenance set 'db*' --at 23:00 --until 01:00 --reason 'new switch'
   # See which machines are out
-  dominion maintenance --list
+  dominion maintenance list
   # Keep changes from the machine that you are logged in to
-  sudo dominion maintenance --here --for 30m --reason debugging`,
+  sudo dominion maintenance set --here --for 30m --reason debugging`,
 		Args: cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.CompleteTarget,
 		SuggestFor: []string{"silence", "downtime", "blackout", "cordon"},
 	}
@@ -80,9 +81,9 @@ func (a *app) maintenanceCmd() *cobra.Command {
 	f.StringVar(&m.until, "until", "", "begin one that ends at `TIME` in your time zone: 18:00, '2027-01-05 04:00'")
 	f.StringVar(&m.at, "at", "", "begin at `TIME` in your time zone: 23:00, '2027-01-05 04:00', +2h (default: now)")
 	f.StringVar(&m.reason, "reason", "", "show `TEXT` to those whose orders leave the machines out")
-	f.BoolVar(&m.end, "end", false, "end the maintenance now")
+	f.BoolVar(&m.end, "end", false, "end the maintenance now, as the verb remove does")
 	f.BoolVar(&m.cancel, "cancel", false, "cancel a planned maintenance; --at picks one of several")
-	f.BoolVar(&m.list, "list", false, "list the machines in maintenance, and planned ones")
+	f.BoolVar(&m.list, "list", false, "list the machines in maintenance, and planned ones, as the verb list does")
 	f.BoolVar(&m.here, "here", false, "in place of TARGET: this machine's own agent, which --state may name")
 	return cmd
 }
@@ -98,7 +99,8 @@ func (m *maintaining) settle(cmd *cobra.Command, words []string) error {
 	}
 	switch {
 	case actions != 1:
-		return cli.Usagef("give one of --for 2h, --until 18:00, --end, --cancel and --list; a maintenance always has an end")
+		return cli.Usagef("a new maintenance needs an end: give one of --for 2h and --until 18:00; " +
+			"the verbs list, remove and cancel take neither")
 	case given("reason") && (m.end || m.cancel || m.list):
 		return cli.Usagef("--reason needs --for or --until")
 	case given("at") && (m.end || m.list):

@@ -66,7 +66,7 @@ func (m *maintaining) showChange(c admin.MaintenanceChange) error {
 	case m.end:
 		return m.a.Text("ended the maintenance of %s\n", m.a.Fold(c.Periods.ListMachines()))
 	case m.cancel && len(c.Periods) == 0:
-		return m.a.Text("there was no such planned maintenance; for one that has begun, give --end\n")
+		return m.a.Text("there was no such planned maintenance; for one that has begun, write remove\n")
 	case m.cancel:
 		return m.a.Text("cancelled the planned maintenance of %s\n", m.a.Fold(c.Periods.ListMachines()))
 	}

@@ -26,10 +26,11 @@ import (
 func (a *app) minionsCmd() *cobra.Command {
 	var v minionsView
 	cmd := &cobra.Command{
-		Use:   "minions [TARGET]",
-		Short: "List the machines, see who is away, rename or remove one",
-		Long: `Minions lists the enrolled machines with their state, agent version and address.
-A minion is the agent on a machine. Without TARGET, it lists all.
+		Use:     "machines [list | show] [TARGET]",
+		Aliases: []string{"minions", "machine", "hosts", "agents"},
+		Short:   "List the machines, or show, rename or remove one",
+		Long: `List the enrolled machines with their state, agent version and address. Without
+TARGET, it lists all. With the verb show, it adds their groups, labels and facts.
 
 With --delegate it lists the machines below sub-overlords too, and VIA names
 their overlord. Those behind a sub-overlord that does not answer come from the
@@ -48,26 +49,28 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
 
 ` + cli.TargetHelp,
 		Example: `  # List all machines
-  dominion minions
-  # List those that are away
-  dominion minions --away
+  dominion machines
+  # Show one machine with its groups, labels and facts
+  dominion machines show web1
+  # List those that are offline
+  dominion machines --offline
   # List the machines at every level
-  dominion minions --delegate
+  dominion machines --delegate
   # Find an old package, also on machines that are away
-  dominion minions --where 'source("openssl") < version("3.0.15-1")'
+  dominion machines --where 'source("openssl") < version("3.0.15-1")'
   # Export the list
-  dominion minions --fields name,groups,facts.os,facts.memory_gb -o csv
+  dominion machines --fields name,groups,facts.os,facts.memory_gb -o csv
   # Remove a machine
-  dominion minions remove db1
+  dominion machines remove db1
   # List the Debian machines, largest first
-  dominion minions --where 'facts.os == "debian"' --sort -facts.memory_gb
+  dominion machines --where 'facts.os == "debian"' --sort -facts.memory_gb
   # Print all facts of a group
-  dominion minions '@db' --facts -o jsonl`,
+  dominion machines '@db' --facts -o jsonl`,
 		Args:              cli.Args(0, 1, "at most one target"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		if err := v.settle(cmd); err != nil {
+		if err := v.settle(a, cmd); err != nil {
 			return err
 		}
 		if len(words) == 1 {
@@ -76,7 +79,7 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
 		return a.minions(ctx, cmd, &v)
 	})
 	v.register(a, cmd)
-	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, away, lost, unreachable or cloned; any other value is the overlord's state directory")
+	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, offline, lost, unreachable or cloned; any other value is the overlord's state directory")
 	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd(), a.minionsRenameCmd())
 	return cmd
 }
@@ -125,7 +128,7 @@ func (a *app) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	return nil
 }
 
-// minionList is an overlord's answer to dominion minions.
+// minionList is an overlord's answer to dominion machines.
 type minionList struct {
 	docs    []machinelist.Machine
 	unknown string   // It has the folded names that no machine has.
@@ -152,9 +155,9 @@ func (a *app) minionsSetCmd() *cobra.Command {
 		Long: `Set gives the overlord the address of a minion that listens (dominion minion
 --listen). An empty address means that the minion connects to the overlord.`,
 		Example: `  # Let the overlord dial db1
-  dominion minions set db1 address=db1.example.org:51234
+  dominion machines set db1 address=db1.example.org:51234
   # Stop dialling it
-  dominion minions set db1 address=`,
+  dominion machines set db1 address=`,
 		Args:              cli.Args(2, 2, "a machine's name and address=HOST:PORT"),
 		ValidArgsFunction: a.CompleteTarget,
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
@@ -192,7 +195,7 @@ and audit records stay.
 To give its name and groups to a new machine, use this instead:
   dominion token create --name NAME --replace --install`,
 		Example: `  # Remove a machine
-  dominion minions remove db1 --reason 'sold'`,
+  dominion machines remove db1 --reason 'sold'`,
 
 		ValidArgsFunction: a.CompleteTarget,
 	}, pki.Minion, func(ctx context.Context, conn *client.Conn, name string, _ *apipb.RevokeCertResponse) error {
@@ -208,7 +211,7 @@ To give its name and groups to a new machine, use this instead:
 	})
 }
 
-// stateFlag is --state of dominion minions. In other commands that flag names the overlord's state
+// stateFlag is --state of dominion machines. In other commands that flag names the overlord's state
 // directory, so here it takes either a machine state or a directory, and may be given twice.
 type stateFlag struct {
 	a *app
@@ -225,13 +228,13 @@ func (stateFlag) Type() string { return "string" }
 func (f stateFlag) Set(text string) error {
 	_, err := os.Stat(filepath.Join(text, "overlord.sock"))
 	switch word := strings.ToLower(text); {
-	case err != nil && word == "away":
+	case err != nil && (word == "away" || word == "offline"):
 		f.v.away = true
 	case err != nil && slices.Contains([]string{"connected", "lost", "unreachable", "cloned"}, word):
 		f.v.state = word
 	default:
 		if _, err := os.Stat(text); err != nil && !strings.Contains(text, "/") {
-			return errors.New("give connected, away, lost, unreachable or cloned, or the overlord's state directory")
+			return errors.New("give connected, offline, lost, unreachable or cloned, or the overlord's state directory")
 		}
 		f.a.State = text
 	}

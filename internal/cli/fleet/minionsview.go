@@ -23,7 +23,7 @@ import (
 	"dominion/target"
 )
 
-// minionsView holds the options of dominion minions.
+// minionsView holds the options of dominion machines.
 type minionsView struct {
 	cli.TargetFlags
 	target string // empty: all
@@ -35,6 +35,7 @@ type minionsView struct {
 	away   bool
 	state  string // only machines in this state; empty: all
 
+	details       bool // details adds groups and labels to the table, and the facts below it.
 	keepsUnjudged bool // request also names the machines that the condition cannot judge.
 }
 
@@ -42,7 +43,9 @@ func (v *minionsView) register(a *app, cmd *cobra.Command) {
 	v.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)
 	fl := cmd.Flags()
-	fl.BoolVar(&v.away, "away", false, "only machines that are not connected")
+	fl.BoolVar(&v.away, "offline", false, "only machines that are not connected")
+	cli.OldFlagName(cmd, "away", "offline")
+	fl.BoolVar(&v.details, "details", false, "also show groups, labels and facts, as the verb show does")
 	fl.BoolVar(&v.facts, "facts", false, "show all facts of each machine")
 	fl.StringSliceVar(&v.fields, "fields", nil, "show these `FIELDS`, separated by commas (default: name to note)")
 	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`; -FIELD reverses (default name)")
@@ -56,7 +59,11 @@ func (v *minionsView) register(a *app, cmd *cobra.Command) {
 const usualFields = 7 // the default columns are the first 7 of machinelist.FieldNames
 
 // settle validates the flags.
-func (v *minionsView) settle(cmd *cobra.Command) error {
+func (v *minionsView) settle(a *app, cmd *cobra.Command) error {
+	v.facts = v.facts || v.details
+	if v.details && a.Output == cli.OutText && !cmd.Flags().Changed("fields") {
+		v.fields = strings.Fields("name state since version address groups labels note")
+	}
 	if err := v.Set(cmd, &v.opt); err != nil {
 		return err
 	}
@@ -106,6 +113,12 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 func (v *minionsView) show(a *app, docs []machinelist.Machine) error {
 	if err := machinelist.Sort(docs, v.sort); err != nil {
 		return err
+	}
+	if a.Output == cli.OutText && v.details {
+		table := minionsView{fields: v.fields, sort: v.sort}
+		if err := cmp.Or(table.show(a, docs), a.Text("\n")); err != nil {
+			return err
+		}
 	}
 	if a.Output == cli.OutText && v.facts {
 		for _, d := range docs {

@@ -1,4 +1,4 @@
-// Package fleet has the commands that list machines and sort them: minions, ping, status, group, label, maintenance,
+// Package fleet has the commands that list machines and sort them: machines, ping, status, group, label, maintenance,
 // inventory and changes.
 package fleet
 
@@ -13,6 +13,15 @@ type app struct{ *cli.App }
 
 // Part returns what this package adds to the program.
 func Part() cli.Part {
+	machines, maintenance := cli.MachineOperand(), cli.MachineOperand()
+	machines.Verbs = map[string]string{
+		"show": "details", "info": "details", "describe": "details", "inspect": "details",
+	}
+	maintenance.Verbs = map[string]string{
+		"set": "", "add": "", "create": "", "begin": "", "start": "",
+		"remove": "end", "delete": "end", "rm": "end", "end": "end", "stop": "end",
+		"cancel": "cancel",
+	}
 	return cli.Part{
 		Commands: buildCommands,
 		Orders: map[string]func(*cli.App) *cobra.Command{
@@ -27,9 +36,9 @@ func Part() cli.Part {
 				},
 			}},
 			"inventory":          {Operand: cli.MachineOperand()},
-			"maintenance":        {Operand: cli.MachineOperand()},
+			"machines":           {Operand: machines},
+			"maintenance":        {Operand: maintenance},
 			"maintenance --here": {IsLocal: true},
-			"minions":            {Operand: cli.MachineOperand()},
 		},
 	}
 }

@@ -41,9 +41,9 @@ You need the right agent.rename on both names. No other order may wait for the
 machine. Policies and live groups that spell the old name out are not changed.
 The command names the schedules that the machine loses or gains.`,
 		Example: `  # Rename a machine
-  dominion minions rename db1 db2
+  dominion machines rename db1 db2
   # Rename one below a sub-overlord
-  dominion minions rename --delegate app1 app7`,
+  dominion machines rename --delegate app1 app7`,
 		Args: cli.Args(2, 2, "the machine's name, and its new one"), ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) (err error) {

@@ -40,7 +40,7 @@ ENDING marks certificates that should have been renewed.
 Lines that begin with a word in capitals are problems. The exit status is 3 if
 the store cannot be written, the audit log is damaged, the policy was refused,
 a restore is unfinished, or half of the connected machines refuse every order.
-dominion minions shows their reasons. With --strict every problem gives 3.
+dominion machines shows their reasons. With --strict every problem gives 3.
 
 With --delegate, the lines about machines and agents cover the whole tree, and
 each sub-overlord has a line. SUB-OVERLORD marks its own problems, such as a
@@ -189,7 +189,7 @@ func agentVersions(ctx context.Context, conn *client.Conn) []document.Version {
 func versionRows(versions []document.Version) (t ui.Table) {
 	for i, v := range versions {
 		if i == maxVersionRows {
-			return append(t, []string{"agents", fmt.Sprintf("%d more versions; see: dominion minions", len(versions)-i)})
+			return append(t, []string{"agents", fmt.Sprintf("%d more versions; see: dominion machines", len(versions)-i)})
 		}
 		names := truncate.Marked(target.Readable(v.Names), maxVersionNames)
 		t = append(t, []string{"agents", fmt.Sprintf("%s on %d: %s", v.Version, v.Count, names)})

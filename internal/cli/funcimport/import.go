@@ -82,7 +82,7 @@ into a tree that you install on machines. See docs/migrate/func-modules.md.
 
 To move a fleet, try --dry-run and then create the token. Use Func to copy the
 program, minion.yaml and the token to the machines, and to start the agents.
-dominion minions shows which have enrolled. See also docs/migrate/func.md.`,
+dominion machines shows which have enrolled. See also docs/migrate/func.md.`,
 		Example: `  # See what would be imported
   dominion import func /mnt/old --dry-run
   # Move the web servers first

@@ -79,6 +79,9 @@ func (f *OrderFlags) Register(cmd *cobra.Command) {
 	}
 }
 
+// RegisterForReading adds only the flags that a command needs which reads, and shows the answer at once.
+func (f *OrderFlags) RegisterForReading(cmd *cobra.Command) { f.delegate.Register(cmd) }
+
 // Set validates the flags and applies them to o.
 func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 	given := cmd.Flags().Changed

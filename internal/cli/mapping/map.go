@@ -255,7 +255,7 @@ func (a *app) findTree(ctx context.Context, file string) (*delegation.Node, erro
 func (a *app) mapShowCmd() *cobra.Command {
 	var file, svg string
 	cmd := &cobra.Command{
-		Use:   "show",
+		Use: "show", Aliases: []string{"list"},
 		Short: "Show the map as a tree",
 		Long: `Show draws each overlord with its machines. Machines that did not answer when
 the map was built appear with the reason. Shared names and removed entries

@@ -28,7 +28,8 @@ func (a *app) eventsCmd() *cobra.Command {
 		since string
 	)
 	cmd := &cobra.Command{
-		Use: "events [TARGET]", Short: "Show problems, such as machines that are away",
+		Use: "events [TARGET]", Aliases: []string{"event"},
+		Short: "Show problems, such as machines that are away",
 		Long: `Events shows the newest events, in order of time. A machine raises an event when
 one of its rules changes state: ok, warning, unknown or critical. The overlord
 raises one when a machine is away. To make rules, see: dominion rule

@@ -36,26 +36,28 @@ has changed state. An alert waits for up to a day until it is accepted.
 As root on the overlord's host, these commands keep files in
 /etc/dominion/hooks.d/event. From your own computer they keep hooks in the
 overlord's store, and need the right overlord.alerts. No restart is needed.`
-	cmd := cli.ParentCommand("hook", "Send alerts by mail, to a chat or to a pager", long,
+	cmd := cli.ParentCommand("alert", "Send alerts by mail, to a chat or to a pager", long,
 		`  # Send alerts by mail
-  dominion hook add mail oncall@example.org --smtp mail.example.org
+  dominion alert add mail oncall@example.org --smtp mail.example.org
   # Post them to the URL in a file
-  dominion hook add slack @url.txt
+  dominion alert add slack @url.txt
   # Let the overlord send a test mail
-  dominion hook test mail`,
+  dominion alert test mail`,
 		h.addCmd(), h.setCmd(),
 		&cobra.Command{
-			Use: "list", Short: "List the event hooks", Example: "  # List the hooks\n  dominion hook list",
-			Args: cli.Args(0, 0, "nothing"), RunE: h.do(h.list),
+			Use: "list [NAME]", Aliases: []string{"show"}, Short: "List the destinations of alerts",
+			Long:    "List shows where alerts go. For the problems themselves, see: dominion events --open",
+			Example: "  # List the destinations\n  dominion alert list",
+			Args:    cli.Args(0, 1, "at most a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.list),
 		},
 		&cobra.Command{
 			Use: "test NAME", Short: "Let the overlord send a test",
-			Example: "  # Test the hook named mail\n  dominion hook test mail",
+			Example: "  # Test the hook named mail\n  dominion alert test mail",
 			Args:    cli.Args(1, 1, "a hook's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.test),
 		},
 		&cobra.Command{
 			Use: "remove NAME", Short: "Remove a hook and its waiting alerts",
-			Example: "  # Remove the hook named mail\n  dominion hook remove mail",
+			Example: "  # Remove the hook named mail\n  dominion alert remove mail",
 			Args:    cli.Args(1, 1, "a hook's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.remove),
 		},
 		&cobra.Command{
@@ -63,6 +65,7 @@ overlord's store, and need the right overlord.alerts. No restart is needed.`
 			Example: "  # The line in a hook's file\n  dominion hook send \"$0\"",
 			Args:    cli.Args(1, 1, "a hook's file"), RunE: a.Action(h.send),
 		})
+	cmd.Aliases = []string{"hook"} // The files of destinations call "dominion hook send".
 	cmd.PersistentFlags().StringVar(&h.config, "config", "",
 		"the overlord's configuration `FILE` (default "+settings.DefaultConfig+")")
 	return cmd
@@ -90,7 +93,7 @@ func (h *hooks) say(d *apipb.Destination, before, after string) error {
 	return h.a.Text("%s %s%s\n", before, document.HookOf(d), h.a.AddressHints(after))
 }
 
-func (h *hooks) list(_ context.Context, p *hookPlace, _ []string) error {
+func (h *hooks) list(_ context.Context, p *hookPlace, words []string) error {
 	var docs []document.Hook
 	for _, d := range p.listed.GetDestinations() {
 		docs = append(docs, document.HookOf(d))
@@ -107,9 +110,16 @@ func (h *hooks) list(_ context.Context, p *hookPlace, _ []string) error {
 			}
 			docs = append(docs, document.HookOf(d))
 		}
-		h.a.Note("dominion hook list: these are only the files of this host: %v", p.silent)
+		h.a.Note("dominion alert list: these are only the files of this host: %v", p.silent)
 	}
-	err := cli.List(h.a.App, "hooks", docs, []string{"NAME", "DOES"}, func(d document.Hook) []string {
+	docs, err := cli.KeepNamed("alert", docs, words, func(d document.Hook) string { return d.Name })
+	if err != nil {
+		return err
+	}
+	if len(docs) == 0 && h.a.OutTerm {
+		defer h.a.Note("alerts have no destination yet; for the problems themselves, see: dominion events --open")
+	}
+	err = cli.List(h.a.App, "hooks", docs, []string{"NAME", "DOES"}, func(d document.Hook) []string {
 		return []string{d.Name, d.String()}
 	})
 	for _, d := range docs {
@@ -171,7 +181,7 @@ func (h *hooks) test(ctx context.Context, p *hookPlace, words []string) error {
 			return h.say(d, "sent a test:", "")
 		}
 		if !told {
-			h.a.Note("dominion hook test: waiting for an answer")
+			h.a.Note("dominion alert test: waiting for an answer")
 		}
 	}
 	if err := stream.Err(); err != nil {
@@ -190,7 +200,7 @@ func (h *hooks) testHere(ctx context.Context, p *hookPlace, name string) error {
 	if err != nil {
 		return err
 	}
-	h.a.Note("dominion hook test: this command sends the test itself, so repeat it when the overlord answers: %v",
+	h.a.Note("dominion alert test: this command sends the test itself, so repeat it when the overlord answers: %v",
 		p.silent)
 	if err := to.Test(ctx, p.site); err != nil {
 		return err

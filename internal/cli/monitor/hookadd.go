@@ -76,11 +76,11 @@ func (h *hooks) addCmd() *cobra.Command {
 other receiver, which gets a POST of {"text": …, "event": {…}, "events": […]}.
 Write a secret URL, key or header into a file and give @FILE.`,
 		Example: `  # Send mail through a server that needs a login
-  dominion hook add mail ops@example.org --user ops --password-file pw
+  dominion alert add mail ops@example.org --user ops --password-file pw
   # Post to a chat
-  dominion hook add slack @url.txt --name chat
+  dominion alert add slack @url.txt --name chat
   # Page for the critical events of one group
-  dominion hook add pagerduty @key.txt --level critical --group db`,
+  dominion alert add pagerduty @key.txt --level critical --group db`,
 		Args:      cli.Args(2, -1, "mail and addresses, or a kind and a URL"),
 		ValidArgs: notify.Kinds(),
 	}
@@ -103,7 +103,7 @@ Write a secret URL, key or header into a file and give @FILE.`,
 		}
 		for _, flag := range []string{"smtp", "from", "user", "password-file"} {
 			if to.Kind() != notify.Mail && cmd.Flags().Changed(flag) {
-				h.a.Note("dominion hook add: --%s is only for mail, and is left out", flag)
+				h.a.Note("dominion alert add: --%s is only for mail, and is left out", flag)
 			}
 		}
 		if p.dir == "" || stored || h.a.InContainer() { // A container's files do not outlast its image.
@@ -200,7 +200,7 @@ func (h *hooks) noteUnknownGroups(ctx context.Context, p *hookPlace, to notify.H
 	known, err := cli.GroupNames(ctx, p.conn, "")
 	for _, group := range to.Groups {
 		if _, _, sourced := target.Source(group); err == nil && !sourced && !slices.Contains(known, group) {
-			h.a.Note("dominion hook: there is no group %s, so the hook gets the alerts of all machines", group)
+			h.a.Note("dominion alert: there is no group %s, so the hook gets the alerts of all machines", group)
 		}
 	}
 }
@@ -226,9 +226,9 @@ func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 		return err
 	}
 	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) {
-		h.a.Note("dominion hook add: no alert is sent yet: %v", p.silent)
+		h.a.Note("dominion alert add: no alert is sent yet: %v", p.silent)
 	}
-	return h.say(to.Describe(name, file), verb, "; try it: sudo dominion hook test "+name)
+	return h.say(to.Describe(name, file), verb, "; try it: sudo dominion alert test "+name)
 }
 
 func writeHook(file string, to notify.Hook) error {
@@ -268,12 +268,12 @@ func (h *hooks) store(ctx context.Context, p *hookPlace, name string, to notify.
 		return fmt.Errorf("%s was stored without --merge-offline, because the overlord is too old; upgrade it", name)
 	}
 	h.noteDropped(resp.Msg.GetDropped())
-	return h.say(resp.Msg.GetDestination(), verb, "; try it: dominion hook test "+name)
+	return h.say(resp.Msg.GetDestination(), verb, "; try it: dominion alert test "+name)
 }
 
 func (h *hooks) noteDropped(secrets []string) {
 	if len(secrets) > 0 {
-		h.a.Note("dominion hook set: dropped with the old address: %s", strings.Join(secrets, ", "))
+		h.a.Note("dominion alert set: dropped with the old address: %s", strings.Join(secrets, ", "))
 	}
 }
 
@@ -286,9 +286,9 @@ func (h *hooks) setCmd() *cobra.Command {
 the kind of TLS, the CA or the proxy changes, the secrets that you do not give
 again are dropped.`,
 		Example: `  # Send only critical events
-  dominion hook set mail --level critical
+  dominion alert set mail --level critical
   # Send the events of all machines again
-  dominion hook set chat --group ''`,
+  dominion alert set chat --group ''`,
 		Args: cli.Args(1, 1, "a hook's name"), ValidArgsFunction: h.completeName,
 	}
 	cmd.RunE = h.do(func(ctx context.Context, p *hookPlace, words []string) error {
@@ -334,7 +334,7 @@ func (h *hooks) changeFile(file string, with notify.Hook, only []string) error {
 		return err
 	}
 	if !plain {
-		return fmt.Errorf("%s has lines of your own; edit it, or replace it with dominion hook add", file)
+		return fmt.Errorf("%s has lines of your own; edit it, or replace it with dominion alert add", file)
 	}
 	to, dropped, err := old.Change(with, only)
 	if err != nil {
@@ -345,5 +345,5 @@ func (h *hooks) changeFile(file string, with notify.Hook, only []string) error {
 	}
 	h.noteDropped(dropped)
 	name := filepath.Base(file)
-	return h.say(to.Describe(name, file), "changed", "; try it: sudo dominion hook test "+name)
+	return h.say(to.Describe(name, file), "changed", "; try it: sudo dominion alert test "+name)
 }

@@ -1,4 +1,4 @@
-// Package monitor has the commands that watch machines and report events: events, rule, hook and watch.
+// Package monitor has the commands that watch machines and report events: events, rule, alert and watch.
 package monitor
 
 import (
@@ -16,15 +16,15 @@ func Part() cli.Part {
 		Commands: buildCommands,
 		Traits: map[string]cli.Traits{
 			"events": {Operand: cli.MachineOperand()},
-			"hook add": {EmptyFlags: []cli.EmptyFlag{
+			"alert add": {EmptyFlags: []cli.EmptyFlag{
 				{Name: "name", Effect: "the hook gets the name of its kind; give a name"},
 			}},
-			"hook send": {IsLinuxOnly: true},
+			"alert send": {IsLinuxOnly: true},
 		},
 	}
 }
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupFleet, a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd())
+	return cli.InGroup(cli.GroupMonitor, a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd())
 }

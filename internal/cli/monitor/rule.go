@@ -27,7 +27,7 @@ import (
 func (a *app) ruleCmd() *cobra.Command {
 	return cli.ParentCommand("rule", "Raise events from metrics, such as a full disk", `The overlord keeps rules for a group, or for '*', and sends them to its machines
 at once. A machine raises an event when a rule changes state. A machine that is
-away needs no rule. To get alerts, see: dominion hook add
+away needs no rule. To get alerts, see: dominion alert add
 
 With each change you sign all rules of the group. They end if you are revoked,
 and rest while the policy does not let you set rules.`,
@@ -152,8 +152,9 @@ func isAboutChanges(r rules.Shared) bool { return r.Outside() != nil }
 func (a *app) ruleSetCmd() *cobra.Command {
 	var outside []string
 	var r rules.Shared
-	cmd := &cobra.Command{
-		Use:   "set GROUP NAME --when CONDITION",
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
+		Use: "set GROUP NAME --when CONDITION", Aliases: []string{"add"},
 		Short: "Add or replace a rule",
 		Long: `A CONDITION is written in CEL, over the metrics that the method metric.read
 shows. If rules share a name, the one in a machine's minion.yaml wins, then that
@@ -184,7 +185,12 @@ of a group, then that of '*'.`,
 				return err
 			}
 			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error {
-				d.Rules = append(slices.DeleteFunc(d.Rules, func(x rules.Shared) bool { return x.Name == r.Name }), r)
+				isReplaced := func(x rules.Shared) bool { return x.Name == r.Name }
+				if cli.WantsNew(cmd) && slices.ContainsFunc(d.Rules, isReplaced) {
+					return fmt.Errorf("%s has a rule %q; to replace it, write set in place of %s",
+						d.Group, r.Name, cmd.CalledAs())
+				}
+				d.Rules = append(slices.DeleteFunc(d.Rules, isReplaced), r)
 				return nil
 			})
 		}),
@@ -223,11 +229,11 @@ func (a *app) ruleRemoveCmd() *cobra.Command {
 
 func (a *app) ruleListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:   "list [GROUP]",
+		Use: "list [GROUP [NAME]]", Aliases: []string{"show"},
 		Short: "List the rules that the overlord keeps",
 		Example: `  # List all rules
   dominion rule list`,
-		Args: cli.Args(0, 1, "at most one group"),
+		Args: cli.Args(0, 2, "at most a group and a rule's name"),
 		RunE: a.WithConn(a.listRules),
 
 		ValidArgsFunction: a.CompleteGroup,
@@ -257,6 +263,10 @@ func (a *app) listRules(ctx context.Context, conn *client.Conn, group []string) 
 				Revoked: d.revoked, Denied: d.denied, Outside: r.Outside(), Stopped: stopped[d.Group],
 			})
 		}
+	}
+	rows, err = cli.KeepNamed("rule", rows, group[min(1, len(group)):], func(r document.Rule) string { return r.Name })
+	if err != nil {
+		return err
 	}
 	return cli.List(a.App, "rules", rows, []string{"GROUP", "RULE", "SIGNER", "FOR", "WHEN", "CRITICAL"}, func(r document.Rule) []string {
 		if r.Revoked {

@@ -15,8 +15,6 @@ import (
 )
 
 func (a *app) nodeCmd() *cobra.Command {
-	oldRemove := a.nodeRemoveCmd("delete")
-	oldRemove.Hidden = true
 	return cli.ParentCommand("node", "Manage machines that boot by network",
 		`A node is a machine that the overlord provisions. The overlord knows it by its MAC
 addresses. A new machine becomes a node at its first boot, and waits for approval.
@@ -32,7 +30,7 @@ TARGET takes names, globs, ranges and groups, as for orders, or one MAC address.
   dominion node power cycle n0003
   # Follow the boots
   dominion node watch`,
-		a.nodeAddCmd(), a.nodeApproveCmd(), a.nodeRemoveCmd("remove"), oldRemove, a.nodeListCmd(), a.nodeReplaceCmd(), a.nodeSetCmd(), a.nodeShowCmd(),
+		a.nodeAddCmd(), a.nodeApproveCmd(), a.nodeRemoveCmd(), a.nodeListCmd(), a.nodeReplaceCmd(), a.nodeSetCmd(), a.nodeShowCmd(),
 		a.nodeStatusCmd(), a.nodeSummaryCmd(), a.nodeImportCmd(),
 		a.nodePowerCmd(), a.nodeRetryCmd(), a.nodeWatchCmd())
 }
@@ -125,14 +123,13 @@ addresses with "dominion node status" first.`,
 	})
 }
 
-// nodeRemoveCmd returns the command under one of its names, remove or delete.
-func (a *app) nodeRemoveCmd(name string) *cobra.Command {
+func (a *app) nodeRemoveCmd() *cobra.Command {
 	return withForce(&cobra.Command{
-		Use: name + " TARGET", Short: "Remove nodes",
+		Use: "remove TARGET", Short: "Remove nodes",
 		Long: `Remove deletes nodes with their settings, and ends their boots. A machine that boots
 again becomes a new node. Its minion stays in the fleet; to remove both, run
-"dominion minions remove".`,
-		Example: "  # Remove one node\n  dominion node " + name + " n0007",
+"dominion machines remove".`,
+		Example: "  # Remove one node\n  dominion node remove n0007",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: words[0]}))

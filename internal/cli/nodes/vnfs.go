@@ -269,11 +269,11 @@ func exportTo(file string, write func(io.Writer) error) (size int64, err error) 
 func (a *app) vnfsListCmd() *cobra.Command {
 	var f StatedirFlag
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the capsules",
+		Use: "list [NAME]", Aliases: []string{"show"}, Short: "List the capsules",
 		Example: "  # List the images\n  dominion vnfs list\n  # For a script\n  dominion vnfs list -o json",
-		Args:    cli.Args(0, 0, "flags only"),
+		Args:    cli.Args(0, 1, "at most a capsule's name"),
 	}
-	cmd.RunE = a.vnfsDo(&f, func(_ context.Context, s *vnfs.Store, _ []string) error {
+	cmd.RunE = a.vnfsDo(&f, func(_ context.Context, s *vnfs.Store, words []string) error {
 		all, err := s.List()
 		if err != nil {
 			return err
@@ -281,6 +281,9 @@ func (a *app) vnfsListCmd() *cobra.Command {
 		var docs []capsuleDoc
 		for _, c := range all {
 			docs = append(docs, capsuleDocOf(c))
+		}
+		if docs, err = cli.KeepNamed("vnfs", docs, words, func(d capsuleDoc) string { return d.Name }); err != nil {
+			return err
 		}
 		if len(docs) == 0 && a.Output == cli.OutText {
 			return a.Text("no capsules; make one with: dominion vnfs import SOURCE\n")

@@ -3,12 +3,15 @@ package orders
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"dominion/call"
 	"dominion/internal/cli"
+	"dominion/internal/cli/guess"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/order"
 	"dominion/internal/text/input"
@@ -41,15 +44,17 @@ const confirmHelp = `You must confirm the number of machines for a destructive m
 change on more than 100 machines (guard in overlord.yaml). Type the number, or
 give --yes-count N.`
 
+// callFlags are the flags of dominion call.
+type callFlags struct {
+	flags        jobview.JobFlags
+	how          jobview.OrderFlags
+	view         jobview.ViewFlags
+	raw          string
+	live, follow bool
+}
+
 func (a *app) callCmd() *cobra.Command {
-	var (
-		flags  jobview.JobFlags
-		how    jobview.OrderFlags
-		view   jobview.ViewFlags
-		raw    string
-		live   bool
-		follow bool
-	)
+	var f callFlags
 	cmd := &cobra.Command{
 		Use:   "call TARGET MODULE.METHOD [VALUE | name=value]...",
 		Short: "Call a method on machines, such as service.restart",
@@ -74,65 +79,88 @@ func (a *app) callCmd() *cobra.Command {
 		ValidArgsFunction: a.CompleteCall,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		opt, err := flags.Options(cmd)
-		if err = cmp.Or(err, how.Set(cmd, &opt), view.Check(a.App, cmd)); err != nil {
+		return a.callMethod(ctx, cmd, &f, words)
+	})
+	f.flags.Register(cmd, "stop the method after `DURATION`; 0: no limit (default: the method's own)")
+	f.how.Register(cmd)
+	f.how.Stages.Register(cmd)
+	f.view.Register(cmd)
+	cmd.Flags().BoolVar(&f.live, "live", false, "show the method's output on standard error while it runs")
+	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
+		"print the lines of a log or a command as they come; stop when the reader leaves, and a log after 24h")
+	cmd.Flags().StringVar(&f.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
+	return cmd
+}
+
+// callMethod gives the order. words are the target, the method and its arguments.
+func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, words []string) error {
+	opt, err := f.flags.Options(cmd)
+	if err = cmp.Or(err, f.how.Set(cmd, &opt), f.view.Check(a.App, cmd)); err != nil {
+		return err
+	}
+	if f.raw != "" && len(words) > 2 {
+		return cli.Usagef("--args gives all arguments; leave out %q", words[2])
+	}
+	r := order.Request{Target: words[0], Method: input.Lower(words[1]), Options: opt}
+	o := jobview.NewOrdering(a.App, cmd.CommandPath(), &f.how, r)
+	o.View.Flags = f.view
+	o.View.SetMethod(r.Method)
+	if f.live && !f.how.Async {
+		o.View.Aside, o.View.Seen = jobview.NewLiveWriter(a.Stderr, a.Stderr, false), jobview.LiveBytes{}
+		o.Request.Options.Stream, o.Request.Options.OnScreen = true, a.ErrTerm
+	}
+	if o.Request.Method == "command.run" && len(words) > 2 && !strings.Contains(words[2], "=") {
+		if err := a.checkCommandFlags(ctx, cmd, 2); err != nil {
 			return err
 		}
-		if raw != "" && len(words) > 2 {
-			return cli.Usagef("--args gives all arguments; leave out %q", words[2])
+	}
+	if f.follow {
+		if err := o.PrepareFollow(cmd); err != nil {
+			return err
 		}
-		r := order.Request{Target: words[0], Method: input.Lower(words[1]), Options: opt}
-		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
-		o.View.Flags = view
-		o.View.SetMethod(r.Method)
-		if live && !how.Async {
-			o.View.Aside, o.View.Seen = jobview.NewLiveWriter(a.Stderr, a.Stderr, false), jobview.LiveBytes{}
-			o.Request.Options.Stream, o.Request.Options.OnScreen = true, a.ErrTerm
+	}
+	o.InputFlag = "stdin=@-"
+	var noMethod error
+	err = o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
+		read := func(schema module.Schema) ([]byte, error) {
+			if f.raw != "" {
+				return a.readArgs(f.raw)
+			}
+			if err := cli.RefuseFalseDryRun(schema, words, cmd.ArgsLenAtDash()); err != nil {
+				return nil, err
+			}
+			versions, err := o.Sender.Conn.Versions(ctx, r.Method)
+			if err != nil {
+				return nil, err
+			}
+			return cli.ParseWords(a.Stdin, versions, words[2:])
 		}
-		if o.Request.Method == "command.run" && len(words) > 2 && !strings.Contains(words[2], "=") {
-			if err := a.checkCommandFlags(ctx, cmd, 2); err != nil {
-				return err
+		o.Request.Arguments = func(schema module.Schema) ([]byte, error) {
+			args, err := read(schema)
+			if err != nil {
+				return nil, err
 			}
+			return o.AddFollowField(args)
 		}
-		if follow {
-			if err := o.PrepareFollow(cmd); err != nil {
-				return err
-			}
+		outcome, err := o.Send(ctx)
+		if err != nil && guess.Method(words, true) != "" {
+			_, noMethod = o.Sender.Conn.Schema(ctx, r.Method) // A site's own module may have such a name.
 		}
-		o.InputFlag = "stdin=@-"
-		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			read := func(schema module.Schema) ([]byte, error) {
-				if raw != "" {
-					return a.readArgs(raw)
-				}
-				if err := cli.RefuseFalseDryRun(schema, words, cmd.ArgsLenAtDash()); err != nil {
-					return nil, err
-				}
-				versions, err := o.Sender.Conn.Versions(ctx, r.Method)
-				if err != nil {
-					return nil, err
-				}
-				return cli.ParseWords(a.Stdin, versions, words[2:])
-			}
-			o.Request.Arguments = func(schema module.Schema) ([]byte, error) {
-				args, err := read(schema)
-				if err != nil {
-					return nil, err
-				}
-				return o.AddFollowField(args)
-			}
-			return o.Send(ctx)
-		})
+		return outcome, err
 	})
-	flags.Register(cmd, "stop the method after `DURATION`; 0: no limit (default: the method's own)")
-	how.Register(cmd)
-	how.Stages.Register(cmd)
-	view.Register(cmd)
-	cmd.Flags().BoolVar(&live, "live", false, "show the method's output on standard error while it runs")
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false,
-		"print the lines of a log or a command as they come; stop when the reader leaves, and a log after 24h")
-	cmd.Flags().StringVar(&raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
-	return cmd
+	if code := call.CodeOf(noMethod); code == call.NotFound || code == call.Invalid {
+		return adviseOnMethod(cmd, words, err)
+	}
+	return err
+}
+
+// adviseOnMethod replaces the error about an unknown method if that is one of Salt or Ansible. Its exit status stays.
+func adviseOnMethod(cmd *cobra.Command, words []string, err error) error {
+	hasFlags := false
+	cmd.Flags().Visit(func(f *pflag.Flag) { hasFlags = hasFlags || cmd.Root().PersistentFlags().Lookup(f.Name) == nil })
+	advice := guess.Method(words, hasFlags)
+	status, _ := cli.Verdict(cli.Ran(err))
+	return cli.ExitWith(status, fmt.Sprintf("there is no method %q; %s", words[1], advice))
 }
 
 // readArgs reads the value of --args: JSON, @FILE, or - for standard input.

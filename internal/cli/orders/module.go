@@ -40,7 +40,7 @@ true.`,
 func (a *app) modulePushCmd() *cobra.Command {
 	var dir, name string
 	cmd := a.moduleOrder(&cobra.Command{
-		Use:   "push TARGET NAME|FILE",
+		Use: "push TARGET NAME|FILE", Aliases: []string{"add", "install"},
 		Short: "Install or replace a module on machines",
 		Long: fmt.Sprintf(`Push sends a program to machines. Each machine checks the program's description,
 and installs it only if it is valid. The next call can use it.
@@ -90,7 +90,7 @@ machines. Running calls continue.`,
 
 func (a *app) moduleListCmd() *cobra.Command {
 	return a.moduleOrder(&cobra.Command{
-		Use:   "list TARGET",
+		Use: "list TARGET", Aliases: []string{"show"},
 		Short: "List the custom modules of machines",
 		Long: `List shows the custom modules of each machine, with versions and digests. It
 gives the reason if a module is disabled.`,

@@ -22,7 +22,7 @@ import (
 func (a *app) modulesCmd() *cobra.Command {
 	var disabled bool
 	cmd := &cobra.Command{
-		Use:   "modules [MODULE | MODULE.METHOD]",
+		Use: "modules [MODULE | MODULE.METHOD]", Aliases: []string{"methods"},
 		Short: "List the methods that you can call",
 		Long: `Modules lists the methods that machines offer. With MODULE.METHOD it shows the
 method's arguments and result. -o json and -o jsonl print the whole schemas.

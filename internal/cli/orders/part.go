@@ -1,5 +1,5 @@
-// Package orders has the commands that give orders and look after their jobs: call, run, script, steps, check, job,
-// schedule, module and modules.
+// Package orders has the commands that give orders and look after their jobs: call, run, script, steps, check, logs,
+// job, schedule, module and modules.
 package orders
 
 import (
@@ -41,7 +41,7 @@ func Part() cli.Part {
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
 	return slices.Concat(
-		cli.InGroup(cli.GroupOrders, a.checkCmd(), a.jobCmd(), a.stepsCmd(), a.scheduleCmd()),
-		cli.InGroup(cli.GroupFleet, a.modulesCmd(), a.moduleCmd()),
+		cli.InGroup(cli.GroupOrders, a.jobCmd(), a.stepsCmd(), a.scheduleCmd(), a.modulesCmd(), a.moduleCmd()),
+		cli.InGroup(cli.GroupMonitor, a.checkCmd(), a.logsCmd()),
 	)
 }

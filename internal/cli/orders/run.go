@@ -71,7 +71,7 @@ func (a *app) runCmd() *cobra.Command {
 		tty   ttyFlags
 	)
 	cmd := &cobra.Command{
-		Use:   "run TARGET -- COMMAND [ARGUMENT]...",
+		Use: "run TARGET -- COMMAND [ARGUMENT]...", Aliases: []string{"exec"},
 		Short: "Run a command on machines",
 		Long:  runLong,
 		Example: `  # Show the kernel of every machine

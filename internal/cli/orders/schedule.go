@@ -132,13 +132,13 @@ func (a *app) scheduleShowCmd() *cobra.Command {
 
 func (a *app) scheduleStopCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "stop NAME", Short: "End a schedule, and cancel its runs",
+		Use: "remove NAME", Aliases: []string{"stop"}, Short: "Remove a schedule, and cancel its runs",
 		Long: `A line with MAY RUN names the machines that could not be told. Another
 operator's schedule needs the right overlord.schedules. The steps are deleted;
 to keep them, use dominion schedule pause.`,
-		Example: `  # End a schedule
-  dominion schedule stop trim`,
-		SuggestFor: []string{"delete", "rm", "remove", "cancel"},
+		Example: `  # Remove a schedule
+  dominion schedule remove trim`,
+		SuggestFor: []string{"cancel"},
 		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			s, err := conn.StopSchedule(ctx, words[0])
@@ -149,7 +149,7 @@ to keep them, use dominion schedule pause.`,
 			manual, _ := order.ListManualRuns(ctx, conn, s.Name) // The stop has succeeded in any case.
 			for _, j := range manual {
 				hint := a.AddressHints("to stop it too: dominion job cancel " + j.ID.String())
-				a.Note("dominion schedule stop: a run by hand goes on; %s", hint)
+				a.Note("dominion schedule remove: a run by hand goes on; %s", hint)
 			}
 			return a.showWithdrawal("stopped", s)
 		}),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -53,8 +54,9 @@ type scheduleFlags struct {
 func (a *app) scheduleSetCmd() *cobra.Command {
 	var f scheduleFlags
 	cmd := &cobra.Command{
-		Use: "set NAME TARGET [MODULE.METHOD [VALUE]... | -- COMMAND...]", Short: "Add or replace a schedule",
-		Long: scheduleSetLong,
+		Use: "set NAME TARGET [MODULE.METHOD [VALUE]... | -- COMMAND...]", Aliases: []string{"add"},
+		Short: "Add or replace a schedule",
+		Long:  scheduleSetLong,
 		Example: `  # Trim the disks each Sunday between 3:00 and 3:30
   dominion schedule set trim 'db*' --cron '0 3 * * 0' --spread 30m -- fstrim -a
   # Install security updates each night
@@ -162,6 +164,9 @@ func (a *app) setSchedule(
 		return err
 	}
 	isInUse := err == nil && old.State != "stopped" && old.State != "ended"
+	if isInUse && cli.WantsNew(cmd) {
+		return fmt.Errorf("the schedule %s exists; to replace it, write set in place of %s", old.Name, cmd.CalledAs())
+	}
 	if isInUse && old.DryRun && !list.DryRun && !cmd.Flags().Changed("drift") {
 		mistake.Report(ctx, "the schedule "+old.Name+" only reports drift, and would now change the machines; "+
 			"give --drift again, or else --drift=false")

@@ -15,7 +15,7 @@ func Part() cli.Part {
 	return cli.Part{
 		Commands: buildCommands,
 		Traits: map[string]cli.Traits{
-			"approve": {Operand: &cli.Operand{Noun: "request", Lists: true}},
+			"approve": {Operand: &cli.Operand{Noun: "request", Lists: true, Verbs: map[string]string{"show": "show"}}},
 			"reject":  {Operand: &cli.Operand{Noun: "request", ListCommand: "dominion approve"}},
 		},
 	}
@@ -23,5 +23,5 @@ func Part() cli.Part {
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupTrust, a.rosterCmd(), a.approveCmd(), a.rejectCmd(), a.requestCmd())
+	return cli.InGroup(cli.GroupApprovals, a.rosterCmd(), a.approveCmd(), a.rejectCmd(), a.requestCmd())
 }

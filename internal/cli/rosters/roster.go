@@ -114,7 +114,8 @@ func (a *app) rosterShowCmd() *cobra.Command {
 	var wantsDraft bool
 	var dir string
 	cmd := &cobra.Command{
-		Use: "show", Short: "Print the roster, or its draft",
+		Use: "show", Aliases: []string{"list"},
+		Short: "Print the roster, or its draft",
 		Example: `  # Print the text that a keeper signs offline
   dominion roster show --draft > roster.yaml
 

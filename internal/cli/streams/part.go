@@ -24,5 +24,5 @@ func Part() cli.Part {
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupOrders, a.shellCmd(), a.connectCmd(), a.forwardCmd(), a.sshConfigCmd())
+	return cli.InGroup(cli.GroupTunnels, a.shellCmd(), a.connectCmd(), a.forwardCmd(), a.sshConfigCmd())
 }

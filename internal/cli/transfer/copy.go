@@ -58,7 +58,7 @@ func (a *app) copyCmd() *cobra.Command {
 		own   copyFlags
 	)
 	cmd := &cobra.Command{
-		Use:   "copy FILE|DIR TARGET:PATH",
+		Use: "copy FILE|DIR TARGET:PATH", Aliases: []string{"cp"},
 		Short: "Copy a file or a directory to machines",
 		Long:  copyLong,
 		Example: `  # Copy a file into a directory
@@ -84,6 +84,9 @@ func (a *app) copyCmd() *cobra.Command {
 		}
 		if err != nil {
 			return err
+		}
+		if strings.Index(words[0], ":/") > 0 && !strings.Contains(words[1], ":/") {
+			return cli.Usagef("copy sends files to machines; to get them from there, write fetch in place of copy")
 		}
 		c := &copying{from: words[0], have: make(map[string]copy.Progress)}
 		c.Ordering = jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Method: callargs.MethodPut, Arguments: c.arguments})

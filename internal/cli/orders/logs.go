@@ -1,0 +1,100 @@
+package orders
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+)
+
+// logFlags choose the lines of dominion logs.
+type logFlags struct {
+	lines                 int
+	since, grep, priority string
+	boot                  bool
+}
+
+func (a *app) logsCmd() *cobra.Command {
+	var own logFlags
+	var f callFlags
+	cmd := &cobra.Command{
+		Use: "logs TARGET [UNIT | /PATH]", Aliases: []string{"log"},
+		Short: "Show or follow the journal, or a log file, of machines",
+		Long: `Show the newest lines of the systemd journal on machines: all of it, or only one
+unit. With an absolute path, show the end of that file instead.
+
+This is a short form of dominion call with the methods log.journal and log.tail,
+and needs the right to call them.
+
+` + cli.TargetHelp,
+		Example: `  # Show the last lines of a service
+  dominion logs web1 nginx
+  # Show today's errors on a group
+  dominion logs '@web' --since today --priority err
+  # Follow a file on several machines until Ctrl-C
+  dominion logs 'web*' /var/log/nginx/error.log --follow`,
+		Args:              cli.Args(1, 2, "a target, and at most one unit or path"),
+		ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		method, err := own.buildCall(cmd, append(words, "")[1], time.Now())
+		if err != nil {
+			return err
+		}
+		return a.callMethod(ctx, cmd, &f, append([]string{words[0]}, method...))
+	})
+
+	f.flags.Register(cmd, "give up on a machine after `DURATION` (default: no limit)")
+	f.how.RegisterForReading(cmd)
+	fl := cmd.Flags()
+	fl.IntVarP(&own.lines, "lines", "n", 100, "show the newest `N` lines of each machine, at most 100000")
+	fl.BoolVarP(&f.follow, "follow", "f", false, "print new lines as they come, until Ctrl-C or for at most 24h")
+	fl.StringVar(&own.since, "since", "", "only journal entries since `TIME`: 2h, today, 04:00 (default: any time)")
+	fl.StringVar(&own.grep, "grep", "", "only journal entries that match `REGEXP`")
+	fl.StringVarP(&own.priority, "priority", "p", "", "only journal entries of `LEVEL` or worse: err, warning, info")
+	fl.BoolVarP(&own.boot, "boot", "b", false, "only journal entries since the last boot")
+	return cmd
+}
+
+// buildCall returns the method and the arguments that read a unit, a file, or with "" the whole journal.
+func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) ([]string, error) {
+	lines := "lines=" + strconv.Itoa(f.lines)
+	if strings.HasPrefix(source, "/") {
+		for _, name := range []string{"since", "grep", "priority", "boot"} {
+			if cmd.Flags().Changed(name) {
+				return nil, cli.Usagef("--%s is only for the journal; leave it out, or name a unit in place of the file", name)
+			}
+		}
+		return []string{"log.tail", "path=" + source, lines}, nil
+	}
+	if strings.Contains(source, "/") || strings.HasSuffix(source, ".log") {
+		return nil, cli.Usagef("%q looks like a file; give its absolute path", source)
+	}
+
+	words := []string{"log.journal", lines}
+	for _, field := range [][2]string{{"unit", source}, {"grep", f.grep}, {"priority", f.priority}} {
+		if field[1] != "" {
+			words = append(words, field[0]+"="+field[1])
+		}
+	}
+	if f.boot {
+		words = append(words, "boot=true")
+	}
+	if f.since == "" {
+		return words, nil
+	}
+
+	since, err := cli.ParseSince(f.since, now)
+	if err != nil {
+		return nil, err
+	}
+	if since.After(now) {
+		return nil, cli.Usagef("--since %s is in the future", f.since)
+	}
+	age := max(now.Sub(since).Round(time.Second), time.Second) // The method reads 0 as no limit.
+	return append(words, "since="+age.String()), nil
+}

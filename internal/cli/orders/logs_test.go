@@ -1,0 +1,27 @@
+package orders
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+func TestLogsBecomesACallOfTheJournalOrOfAFile(t *testing.T) {
+	now := time.Date(2027, 1, 5, 4, 30, 0, 0, time.UTC)
+	for _, tt := range []struct {
+		flags        logFlags
+		source, want string
+	}{
+		{logFlags{lines: 100}, "", "log.journal lines=100"},
+		{logFlags{lines: 5}, "/var/log/a=b", "log.tail path=/var/log/a=b lines=5"},
+		{logFlags{since: "today", boot: true}, "nginx", "log.journal lines=0 unit=nginx boot=true since=4h30m0s"},
+		{logFlags{since: "now", grep: "oom", priority: "err"}, "", "log.journal lines=0 grep=oom priority=err since=1s"},
+	} {
+		words, err := tt.flags.buildCall(new(cobra.Command), tt.source, now)
+		if got := strings.Join(words, " "); got != tt.want || err != nil {
+			t.Errorf("buildCall(%+v, %q) = %q, %v; want %q", tt.flags, tt.source, got, err, tt.want)
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"dominion/internal/cli/guess"
+	"dominion/internal/text/input"
+	"dominion/internal/text/lazyregexp"
+	"dominion/target"
+)
+
+// unknownCommand returns the usage error for a word that names no subcommand of parent. With
+// topics, it also suggests a help topic.
+func unknownCommand(parent *cobra.Command, word string, topics bool) error {
+	names := slices.Clone(parent.ValidArgs)
+	for _, c := range parent.Commands() {
+		if c.IsAvailableCommand() {
+			names = append(names, c.Name())
+		}
+	}
+	for _, t := range helpTopics {
+		if topics {
+			names = append(names, t.name)
+		}
+	}
+	hint := ""
+	if near := append(findSynonyms(parent, word), input.Nearest(word, names)...); len(near) > 0 {
+		hint = " (did you mean " + near[0] + "?)"
+	}
+	return fmt.Errorf("unknown command %q%s; see: %s --help", word, hint, parent.CommandPath())
+}
+
+// explainUsageError returns the message for an error with exit status 2. words is the whole command line.
+func explainUsageError(cmd *cobra.Command, words []string, err error) string {
+	_, text := Verdict(err)
+	hasRun := errors.As(err, new(*ranError))
+	pasted := checkPastedWords(words, -1)
+	switch {
+	case pasted != nil && !hasRun:
+		return pasted.Error() // This is the likelier cause.
+	case cmd.Root().Name() != "dominion" || text == "":
+		return text
+	case !hasRun:
+		return cmp.Or(explainGuess(cmd, words), text)
+	}
+
+	if advice := adviseOnTarget(cmd); advice != "" {
+		return text + "; " + advice
+	}
+	return text
+}
+
+// explainGuess returns a better message for a command line that cmd has refused before it ran, or "".
+// A guessed command comes with flags of its own, so the parser's complaint about these would mislead.
+func explainGuess(cmd *cobra.Command, words []string) string {
+	words = words[skipGlobalFlags(words):]
+	found, rest := subcommand(cmd.Root(), words)
+	if len(rest) == 0 || found != cmd {
+		return ""
+	}
+
+	advice := guess.Subcommand(getCommandWords(cmd), rest)
+	if !cmd.HasParent() {
+		advice = guess.Command(rest)
+	}
+	switch {
+	case advice != "" && strings.HasPrefix(rest[0], "-"):
+		return "give a command first; " + advice
+	case advice != "":
+		return fmt.Sprintf("unknown command %q; %s", rest[0], advice)
+	case cmd.HasSubCommands() && !takesArguments(cmd) && !strings.HasPrefix(rest[0], "-"):
+		return unknownCommand(cmd, rest[0], false).Error()
+	}
+	return ""
+}
+
+// verbChoice matches the verbs of an [Operand] in a usage line.
+var verbChoice = lazyregexp.New(`\[[a-z |]+\]`)
+
+// adviseOnTarget returns advice if the target of cmd is written as for another tool, or "".
+func adviseOnTarget(cmd *cobra.Command) string {
+	operands, words := strings.Fields(verbChoice().ReplaceAllString(cmd.Use, ""))[1:], cmd.Flags().Args()
+	at := slices.IndexFunc(operands, func(operand string) bool {
+		return slices.Contains([]string{"TARGET", "MACHINE"}, strings.Trim(operand, "[]."))
+	})
+	if at < 0 || at >= len(words) {
+		return ""
+	}
+	if _, err := target.Parse(words[at]); err == nil {
+		return ""
+	}
+	return guess.Target(words[at])
+}
+
+// explainFlagError adds the next step to the parser's words for an unknown flag.
+func explainFlagError(cmd *cobra.Command, err error) error {
+	missing, unknown := errors.AsType[*pflag.NotExistError](err)
+	advice := SuggestFlag(cmd, err)
+	if _, malformed := errors.AsType[*pflag.InvalidSyntaxError](err); !unknown && !malformed && advice == "" {
+		return err
+	}
+	if unknown && strings.IndexAny(missing.GetSpecifiedShortnames(), ".0123456789") == 0 {
+		err = fmt.Errorf("-%s was read as a flag", missing.GetSpecifiedShortnames())
+	}
+	if advice == "" && takesArguments(cmd) {
+		advice = "; if it is a value, write -- before it, after all flags"
+	}
+	return fmt.Errorf("%w%s; see: %s --help", err, advice, cmd.CommandPath())
+}
+
+// SuggestFlag returns the words that name this command's flag for a mistyped one, or for one of other tools, or "".
+func SuggestFlag(cmd *cobra.Command, err error) string {
+	invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err)
+	if isInvalid && invalid.GetFlag().Name == "max-machines" { // Its released name is --limit, as in Ansible.
+		return "; to take only some machines of a target, write: '@web&web1*'"
+	}
+
+	missing, isUnknown := errors.AsType[*pflag.NotExistError](err)
+	if !isUnknown {
+		return ""
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
+
+	typed, isLong := "-"+missing.GetSpecifiedName(), missing.GetSpecifiedShortnames() == ""
+	if isLong {
+		typed = "-" + typed
+	}
+	advice, ok := guess.Flag(typed, func(name string) bool { return slices.Contains(names, name) })
+	switch near := input.Nearest(missing.GetSpecifiedName(), names); {
+	case ok && advice.Text != "":
+		return "; " + advice.Text
+	case ok:
+		return " (did you mean --" + advice.Flag + "?)"
+	case isLong && len(near) > 0:
+		return " (did you mean --" + near[0] + "?)"
+	}
+	return ""
+}
