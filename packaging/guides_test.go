@@ -63,7 +63,7 @@ func guides() []page {
 		after: `dominion rule remove '*' by-hand; while dominion events --open | grep -q by-hand; do sleep 0.2; done`,
 		notes: map[string]note{
 			"useradd":          {before: "laptop$ dominion call web1 agent.inventory"}, // A reader is slower than the agent.
-			"dominion minions": {status: 4},
+			"dominion machines": {status: 4},
 		},
 	}, {
 		path: "docs/start/production.md",

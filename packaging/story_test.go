@@ -78,7 +78,7 @@ func firstDay() []page {
 		},
 	}, {
 		path:  "docs/start/install.md",
-		after: "dominion minions remove clone",
+		after: "dominion machines remove clone",
 		notes: map[string]note{
 			"apt install":        {on: "dc2"},
 			"dnf install":        {on: "site1", before: "mkdir -p /etc/dnf/vars; echo 12 >/etc/dnf/vars/releasever; echo -e '[main]\\ngpgcheck=0' >/etc/dnf/dnf.conf; dnf -qy install rpm/RPMS/*/*.rpm", dialogue: []string{"[y/N]", "y\n"}},
@@ -130,7 +130,7 @@ func dailyWork() []page {
 		notes: map[string]note{"--list": {says: "new disk"}},
 	}, {
 		path:  "docs/operate/rename.md",
-		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion minions rename shop2 web2\nweb2$ dominion setup minion --name web2",
+		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion machines rename shop2 web2\nweb2$ dominion setup minion --name web2",
 	}, {
 		path:  "docs/operate/move.md",
 		notes: map[string]note{"move": {varies: `problem: .* fallback`}},
@@ -179,7 +179,7 @@ func dailyWork() []page {
 		path:   "docs/daily/schedules.md",
 		before: "echo '- call: test.ping' >base.yaml",
 		notes:  map[string]note{"set drift": {says: "drift, active"}},
-		after:  "dominion schedule stop trim; dominion schedule stop drift",
+		after:  "dominion schedule remove trim; dominion schedule remove drift",
 	}, {
 		path:  "docs/security/audit-explain.md",
 		notes: map[string]note{"audit explain": {by: "TestFleetOperatorExplainsARevertedMachine"}},
@@ -219,7 +219,7 @@ func dailyWork() []page {
 		},
 	}, {
 		path:  "docs/operate/monitoring.md",
-		after: "rm -r /etc/dominion/hooks.d/event; dominion minions remove web3",
+		after: "rm -r /etc/dominion/hooks.d/event; dominion machines remove web3",
 		notes: map[string]note{
 			"dominion watch":  {dialogue: []string{"web2", ctrlC}, status: 130},
 			"events --follow": {before: "dominion rule set web always --when true", dialogue: []string{"always", ctrlC}, status: 130},

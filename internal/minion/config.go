@@ -38,7 +38,7 @@ const DefaultConfig = "/etc/dominion/minion.yaml"
 // default: an overlord and a pin are enough. make generate copies the comments of the keys to
 // docs/reference/configuration.md.
 type Config struct {
-	// Name of this machine. One from `dominion minions rename` wins over it.
+	// Name of this machine. One from `dominion machines rename` wins over it.
 	// Default: the kernel's host name, which often lacks the domain. Example: `web1.example.org`.
 	Name string `yaml:"name"`
 	// Directory for key, certificates, journal and log. It gets mode 0700.

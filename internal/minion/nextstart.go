@@ -100,7 +100,7 @@ func (d *daemon) checkNextStart(ctx context.Context) error {
 
 	if next.started.Name != d.started.Name && next.cfg.Name != d.cfg.Name {
 		return fmt.Errorf("name: this machine is %s, and would have to enrol again as %s; to rename it, see: "+
-			"dominion minions rename --help", d.cfg.Name, next.cfg.Name)
+			"dominion machines rename --help", d.cfg.Name, next.cfg.Name)
 	}
 	if _, err := next.cfg.Dialer.Proxy.Login(); err != nil {
 		return fmt.Errorf("proxy_login_file: %w", err)

@@ -201,7 +201,7 @@ func (a fleetAPI) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMin
 	}
 	st, ok := a.o.Fleet.State(name)
 	if !ok {
-		return nil, call.Errorf(call.NotFound, "no machine %q; dominion minions lists them", name)
+		return nil, call.Errorf(call.NotFound, "no machine %q; dominion machines lists them", name)
 	}
 	if st.Sub {
 		return nil, call.Errorf(call.Invalid, "%q is a sub-overlord: it dials its parent, and is not dialled", name)

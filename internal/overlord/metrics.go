@@ -15,7 +15,7 @@ func (o *Overlord) registerMetrics() {
 	}
 	gauge("dominion_minions", "Minions known.", func() float64 { n, _ := o.Fleet.Count(); return float64(n) })
 	gauge("dominion_minions_connected", "Minions with a session.", func() float64 { _, n := o.Fleet.Count(); return float64(n) })
-	gauge("dominion_minions_refusing", "Connected minions that refuse every order, or every change; dominion minions shows why.",
+	gauge("dominion_minions_refusing", "Connected minions that refuse every order, or every change; dominion machines shows why.",
 		func() float64 { return float64(len(o.Fleet.Refusing())) })
 	gauge("dominion_jobs_running", "Jobs with calls in progress.", func() float64 { return float64(o.jobs.Table.Count()) })
 	gauge("dominion_audit_records", "Records on the audit log.", func() float64 { return float64(o.Storage.LogSize()) })

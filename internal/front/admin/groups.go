@@ -34,7 +34,7 @@ func ChangeGroup(
 	}
 	if adds && !r.Live && strings.ContainsAny(r.Members, "*?") {
 		count := phrase.Plural(int(resp.Msg.GetGroup().GetCount()), "machine")
-		mistake.Note(ctx, count+", fixed; to include machines that enrol later, use group set --live")
+		mistake.Note(ctx, count+", fixed; to include machines that enrol later, use group set --dynamic")
 	}
 	NoteSchedulesOfGroup(ctx, conn, r.Name)
 	return resp.Msg, nil
@@ -42,7 +42,7 @@ func ChangeGroup(
 
 func checkGroupChange(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, isFile bool) error {
 	if r.Live || r.Where != "" {
-		if err := conn.Needs(ctx, "--live"); err != nil {
+		if err := conn.Needs(ctx, "--dynamic"); err != nil {
 			return err
 		}
 		if err := checkGroupCondition(ctx, conn, r); err != nil {

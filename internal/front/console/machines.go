@@ -198,7 +198,7 @@ func newMachineRow(m machinelist.Machine, fields []machinelist.Field) machineRow
 }
 
 func (d *machinesPage) commandWords(fields []machinelist.Field, tree bool) []string {
-	words := []string{"minions"}
+	words := []string{"machines"}
 	if d.Target != "*" {
 		words = append(words, d.Target)
 	}

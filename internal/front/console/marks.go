@@ -43,7 +43,7 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 	if err != nil {
 		return outcome{}, err
 	}
-	words := appendFlags([]string{"maintenance", machines}, "--for", text, "--reason", reason)
+	words := appendFlags([]string{"maintenance", "set", machines}, "--for", text, "--reason", reason)
 	q := Question{c.commandLine(words...), "keep changes and alerts from these machines, and drop their waiting orders"}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {
@@ -66,7 +66,7 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 
 func (c *Console) endMaintenance(ctx context.Context, r *request) (outcome, error) {
 	machines := readPicked(r.PostForm)
-	q := Question{c.commandLine("maintenance", machines, "--end"), "end the maintenance of these machines"}
+	q := Question{c.commandLine("maintenance", "remove", machines), "end the maintenance of these machines"}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {
 		return outcome{}, err

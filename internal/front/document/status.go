@@ -139,7 +139,7 @@ type Refusals struct {
 
 func (d Refusals) String() string {
 	return "orders refused by " + phrase.Plural(int(d.Refusing), "machine") + ": " + target.Readable(d.RefusingNames) +
-		"; to see why: dominion minions"
+		"; to see why: dominion machines"
 }
 
 // Tree is the JSON form of the overlords below this one.

@@ -14,7 +14,7 @@ const maxOverlordRows = 50
 
 // StatusProblems returns a row for each problem: a word in capitals, and the text.
 func StatusProblems(d document.Status) (t Table) {
-	minions := "dominion minions"
+	minions := "dominion machines"
 	if d.Tree != nil {
 		minions += " --delegate"
 	}
@@ -23,7 +23,7 @@ func StatusProblems(d document.Status) (t Table) {
 		if d.Away > document.MaxAwayNames {
 			more = fmt.Sprintf(" and %d more", d.Away-document.MaxAwayNames)
 		}
-		t = append(t, []string{"AWAY", target.Readable(d.AwayNames) + more + "; since when: " + minions + " --away"})
+		t = append(t, []string{"AWAY", target.Readable(d.AwayNames) + more + "; since when: " + minions + " --offline"})
 	}
 	t = append(t, problemRows(d.Tree)...)
 	if d.Cloned != "" {
@@ -40,7 +40,7 @@ func StatusProblems(d document.Status) (t Table) {
 		t = append(t, []string{"STORE", d.StoreProblem})
 	}
 	if d.Refusing > 0 {
-		t = append(t, []string{"REFUSING", strings.TrimSuffix(d.Refusals.String(), "dominion minions") + minions})
+		t = append(t, []string{"REFUSING", strings.TrimSuffix(d.Refusals.String(), "dominion machines") + minions})
 	}
 	for _, w := range d.Policy {
 		t = append(t, []string{"POLICY", w})

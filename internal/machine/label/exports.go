@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// wordsHeading is the column of dominion minions that has all labels of a machine, as Set.String writes them.
+// wordsHeading is the column of dominion machines that has all labels of a machine, as Set.String writes them.
 const wordsHeading = "labels"
 
 // The fields that Dominion's own tables have beside labels and results.

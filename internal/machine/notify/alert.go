@@ -38,7 +38,7 @@ const MaxNames = 20_000
 // maxFolded is the number of bytes that the machines get in a line of text.
 const maxFolded = 500
 
-// TestAlert returns the event of dominion hook test.
+// TestAlert returns the event of dominion alert test.
 func TestAlert() Alert {
 	now := time.Now().UTC()
 	const text = "This is a test; nothing is wrong."

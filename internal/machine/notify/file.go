@@ -16,10 +16,10 @@ import (
 // settingsLine begins the line of a hook's file that holds its settings as JSON.
 const settingsLine = "\n# settings: "
 
-// ErrOwnProgram is wrapped by the error about a file that dominion hook add did not write.
+// ErrOwnProgram is wrapped by the error about a file that dominion alert add did not write.
 var ErrOwnProgram = errors.New("a program of your own")
 
-// ErrDamaged is wrapped by the error about a file of dominion hook add that can send nothing.
+// ErrDamaged is wrapped by the error about a file of dominion alert add that can send nothing.
 var ErrDamaged = errors.New("its settings are damaged")
 
 // Nothing runs after exec, so whatever follows the settings makes no difference.
@@ -50,7 +50,7 @@ func ReadFile(path string) (h Hook, plain bool, err error) {
 	case errors.Is(err, ErrOwnProgram):
 		return Hook{}, false, own
 	case err != nil:
-		return Hook{}, false, fmt.Errorf("%s sends nothing: %w; replace it with dominion hook add", path, err)
+		return Hook{}, false, fmt.Errorf("%s sends nothing: %w; replace it with dominion alert add", path, err)
 	}
 	return h, plain, nil
 }

@@ -84,7 +84,7 @@ func (s *Service) fileOf(name string) string {
 }
 
 func errNoDestination(name string) error {
-	return call.Errorf(call.NotFound, "there is no hook %.80q; see: dominion hook list", name)
+	return call.Errorf(call.NotFound, "there is no hook %.80q; see: dominion alert list", name)
 }
 
 func errIsFile(name string) error {

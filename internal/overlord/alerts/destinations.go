@@ -26,7 +26,7 @@ type settings struct {
 	Root  bool        `json:"root"` // Root on the overlord's host chose the address, so it may be a local one.
 }
 
-// destination is a file of dominion hook add, or a stored destination. A change makes a new one.
+// destination is a file of dominion alert add, or a stored destination. A change makes a new one.
 type destination struct {
 	settings
 	name     string

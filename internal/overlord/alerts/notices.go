@@ -61,7 +61,7 @@ func (s *Service) problemLocked(name string) (text string, passing bool) {
 		return "its stored settings cannot be read; add it again", false
 	case d == nil && waiting > 0 && !s.gone[name]:
 		return fmt.Sprintf("%d waiting, but this host has no usable hook of that name; "+
-			"add it, or run: dominion hook remove %s", waiting, name), false
+			"add it, or run: dominion alert remove %s", waiting, name), false
 	case d == nil:
 		return "", false
 	}
@@ -81,7 +81,7 @@ func (s *Service) problemLocked(name string) (text string, passing bool) {
 		}
 		return text, passing
 	case lost.count > 0:
-		return fmt.Sprintf("%d dropped, since %s; read dominion events, then run: dominion hook test %s",
+		return fmt.Sprintf("%d dropped, since %s; read dominion events, then run: dominion alert test %s",
 			lost.count, lost.why, name), false
 	case len(missing) > 0:
 		return fmt.Sprintf("there is no group %s, so it gets the alerts of all machines", missing[0]), false
@@ -115,7 +115,7 @@ func (s *Service) Notices() (out []*apipb.Notice) {
 		add(apipb.NoticeInfo, "go to "+truncate.Marked(strings.Join(working, ", "), 200))
 	}
 	if len(out) == 0 && s.programs == 0 && s.Parent == nil { // A sub-overlord's events go to its parent.
-		add(apipb.NoticeAdvice, "go to nobody; see: dominion hook add --help")
+		add(apipb.NoticeAdvice, "go to nobody; see: dominion alert add --help")
 	}
 	return out
 }

@@ -176,7 +176,7 @@ func (r *Restore) findMissing() (missing []Omission) {
 	return missing
 }
 
-// scriptHead matches a script's interpreter, and the program that a script of dominion hook add runs.
+// scriptHead matches a script's interpreter, and the program that a script of dominion alert add runs.
 var scriptHead = lazyregexp.New(`^#! *(/\S+).*\n(?:exec '?(/[^\s']+)'? hook send )?`)
 
 // readPrograms returns the programs that the head of a script names. Some may be empty.

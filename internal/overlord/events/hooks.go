@@ -187,7 +187,7 @@ func (ek *Keeper) PrepareHooks() {
 	if t := time.Duration(ek.Config.Hooks.Timeout); t > 0 {
 		ek.Hooks.Timeout = t
 	}
-	ek.Hooks.Skip = func(file string) bool { // Package alerts has queues for the files of dominion hook add.
+	ek.Hooks.Skip = func(file string) bool { // Package alerts has queues for the files of dominion alert add.
 		if filepath.Dir(file) != ek.Hooks.Dir(PointEvent) {
 			return false
 		}

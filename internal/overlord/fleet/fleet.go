@@ -355,7 +355,7 @@ func (f *Fleet) SetDial(name, address string) error {
 	defer f.mu.Unlock()
 	m := f.known[name]
 	if m == nil {
-		return call.Errorf(call.NotFound, "no machine %q; dominion minions lists them", name)
+		return call.Errorf(call.NotFound, "no machine %q; dominion machines lists them", name)
 	}
 	m.DialAddress = address
 	return nil

@@ -132,6 +132,6 @@ func (s *Service) Notices() []*apipb.Notice {
 	if len(names) == 0 {
 		return nil
 	}
-	text := foldShort(names) + "; see: dominion maintenance --list"
+	text := foldShort(names) + "; see: dominion maintenance list"
 	return []*apipb.Notice{{Subject: "maintenance", Level: apipb.NoticeInfo, Text: text}}
 }

@@ -21,7 +21,7 @@ func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.Chec
 	switch why := after.Why(now); {
 	case before.Since.IsZero() && why != "":
 		if others, ok := w.access.LogLimit.Take(); ok {
-			w.Log.Error("a minion refuses orders", "machine", s.Peer().Name, "why", why, "next", "dominion minions", "not_told_before", others)
+			w.Log.Error("a minion refuses orders", "machine", s.Peer().Name, "why", why, "next", "dominion machines", "not_told_before", others)
 		}
 	case !before.Since.IsZero() && why == "":
 		w.Log.Info("a minion takes orders again", "machine", s.Peer().Name)

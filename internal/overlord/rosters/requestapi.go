@@ -179,7 +179,7 @@ func (k *Keeper) AnswerRequest(
 	case len(req.Msg.Approval) > 0:
 		err = k.approveLocked(ctx, r, req.Msg.Approval)
 	case r.evidence.Kind == roster.Schedule && r.stored.State == roster.Approved:
-		err = call.Errorf(call.Conflict, "the schedule is approved; see: dominion schedule stop")
+		err = call.Errorf(call.Conflict, "the schedule is approved; see: dominion schedule remove")
 	default:
 		detail := map[bool]string{true: "withdrawn by ", false: "rejected by "}[c.Name == r.evidence.Author] + c.Name
 		if reason := truncate.Line(mask.Text(req.Msg.Reason), call.MaxComment); reason != "" {

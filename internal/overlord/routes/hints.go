@@ -115,6 +115,9 @@ func (rt *Router) groupHint(ctx context.Context, name string) string {
 	if _, fixed := rt.Storage.Group(name); fixed || rt.Storage.LiveGroup(name) != nil {
 		return "it is a group; did you mean @" + name + "?"
 	}
+	if name == "all" {
+		return "for all machines, write '*'"
+	}
 	return ""
 }
 

@@ -77,7 +77,7 @@ func (rt *Router) mapNotices(s *survey, g gaps, named bool) (out []*apipb.Notice
 	addNames(level, g.missing, "machine is missing from the map", "machines are missing from the map",
 		"run: dominion map build --append")
 	addNames(level, g.conflicts, "name is not routed, because machines with different keys share it",
-		"names are not routed, because machines with different keys share them", "see: dominion minions --delegate")
+		"names are not routed, because machines with different keys share them", "see: dominion machines --delegate")
 	addNames(apipb.NoticeAdvice, g.gone, "machine of the map has left the fleet",
 		"machines of the map have left the fleet", "run: dominion map build")
 	return out

@@ -147,7 +147,7 @@ func TestPingReachesEveryLevel(t *testing.T) {
 			pong("hung", "mid", call.NoAnswer, false, "no answer within 5s, at mid"),
 			pong("o2", "old", call.NoSession, false, "stopped, at old"),
 			pong("site", "", call.UnknownName, false, "it is a group; did you mean @site?"),
-			pong("twin", "", call.UnknownName, false, detailClash+"; see: dominion minions --delegate"))
+			pong("twin", "", call.UnknownName, false, detailClash+"; see: dominion machines --delegate"))
 		wantLines(t, "hints", got.Hints,
 			"dead,low,old did not report the members of its groups: machines may be missing",
 			"no answer from bare, and the map has nothing below: machines may be missing")

@@ -92,7 +92,7 @@ func (a TreeAPI) planPings(
 		settle(name, "", call.UnknownName, cmp.Or(a.groupHint(ctx, name), "no machine of that name is enrolled"))
 	}
 	for _, name := range lists[1] {
-		settle(name, "", call.UnknownName, detailClash+"; see: dominion minions --delegate")
+		settle(name, "", call.UnknownName, detailClash+"; see: dominion machines --delegate")
 	}
 	byOverlord := make(map[*station][]string)
 	for _, name := range lists[2] {

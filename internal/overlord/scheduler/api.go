@@ -209,7 +209,7 @@ func (k *Keeper) makeRoomLocked(ctx context.Context, replacing *entry) error {
 	}
 	switch full := len(k.entries) >= maxVersions; {
 	case count >= schedules.Max, full && oldest == nil:
-		return call.Errorf(call.TooMany, "the overlord keeps at most %d schedules; see: dominion schedule stop",
+		return call.Errorf(call.TooMany, "the overlord keeps at most %d schedules; see: dominion schedule remove",
 			schedules.Max)
 	case full:
 		return k.removeLocked(ctx, oldest)

@@ -43,7 +43,7 @@ func (c HooksConfig) Site() (s notify.Site, err error) {
 		}
 		if s.Proxy.User != nil {
 			return s, errors.New("hooks: proxy: others can read this file; give a proxy with a login " +
-				"to each destination: dominion hook add --proxy @FILE")
+				"to each destination: dominion alert add --proxy @FILE")
 		}
 	}
 	for _, text := range c.AllowNetworks {

@@ -49,7 +49,7 @@ type LiveGroup struct {
 
 // ErrLive returns the error for an attempt to edit the members of a live group.
 func ErrLive(g store.Group) error {
-	flags := "--live"
+	flags := "--dynamic"
 	if g.Where != "" {
 		flags += " --where " + shellword.Quote(g.Where)
 	}

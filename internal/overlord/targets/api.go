@@ -100,7 +100,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
 		members, err = tr.setLiveGroup(ctx, c, &storage.LiveGroup{Group: store.Group{Name: name, Live: m.Members, Where: m.Where}, Expr: e})
 	case m.Live || m.Where != "":
-		err = call.Errorf(call.Invalid, "a condition needs --live, and a live group is set as a whole")
+		err = call.Errorf(call.Invalid, "a condition needs --dynamic, and a dynamic group is set as a whole")
 	default:
 		members, err = tr.Storage.SetGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), m.Mode)
 	}

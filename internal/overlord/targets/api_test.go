@@ -115,7 +115,7 @@ func TestRefusedGroupChangesNothing(t *testing.T) {
 		`"a b"`:                 {Name: "a b", Members: "web1"},
 		`"web["`:                {Name: "web", Members: "web["},
 		"names a group":         {Name: "web", Members: "@big"},
-		"needs --live":          {Name: "web", Members: "*", Where: "true"},
+		"needs --dynamic":       {Name: "web", Members: "*", Where: "true"},
 		"is set as a whole":     {Name: "web", Members: "*", Live: true, Mode: apipb.SetGroupRequest_ADD},
 		"at most 2000 bytes":    {Name: "web", Members: strings.Repeat("web1,", 400) + "db1", Live: true},
 		"there is no fact":      {Name: "web", Members: "*", Live: true, Where: "facts.memry_gb > 1"},

@@ -41,7 +41,7 @@ func TestFleetUnreachableMachinesAreNamed(t *testing.T) {
 		}
 	}
 
-	s.root.run("call", "nosuch*", "test.ping").exits(4).silent().tells(`dominion call: no machine matches "nosuch*"; enrolled machines: dominion minions`)
+	s.root.run("call", "nosuch*", "test.ping").exits(4).silent().tells(`dominion call: no machine matches "nosuch*"; enrolled machines: dominion machines`)
 	s.root.run("call", "nosuch*", "test.ping", "-o", "jsonl").exits(4).silent()
 	s.root.run("ping", "nosuch*").exits(4).silent().tells(`"nosuch*"`)
 	s.root.run("call", "nosuch", "test.ping").exits(3).tells("1 of 1 machine unreachable: nosuch: unknown name")

@@ -123,8 +123,8 @@ func TestFleetLastSeen(t *testing.T) {
 	s.seenBetween("m02", from, time.Now())
 	s.root.do("minions --away").prints("m01", "m02").lacks("m03")
 	s.root.do("minions --state connected --state " + s.state).prints("m03").lacks("m01")
-	s.root.run("minions", "--state", "gone").exits(2).tells("connected, away, lost, unreachable or cloned")
-	s.root.run("minions", "--where", `state == "lost"`).exits(2).tells("--away")
+	s.root.run("minions", "--state", "gone").exits(2).tells("connected, offline, lost, unreachable or cloned")
+	s.root.run("minions", "--where", `state == "lost"`).exits(2).tells("--offline")
 
 	from = time.Now()
 	s.overlord.stop()
