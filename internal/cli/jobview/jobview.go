@@ -43,6 +43,8 @@ type View struct {
 	Taker    func(*client.Output) error // It receives live output, which is then not shown.
 	Answered func(names []string)       // It is called with the machines that have answered.
 	Reshape  func(*client.Group)        // It changes each group before it is shown.
+	// Resume replaces the advice to watch the job again, for a job that is of no use without this reader.
+	Resume string
 	// Discard gets all results before one is shown. If it returns true, none is, because another order follows.
 	Discard func(results []*client.Group) bool
 	held    []*client.Group // held has the results that wait for Discard.
@@ -101,6 +103,10 @@ func (v *View) explainBreak(ctx context.Context, job *client.Job, err error) err
 			"stopped watching; the job goes on; cancel it with: dominion job cancel "+job.ID.String())
 	case ctx.Err() != nil && !job.Accepted():
 		return cli.InterruptedOr(ctx, &client.JobError{ID: job.ID, What: client.Ordering, Err: err})
+	case ctx.Err() != nil && v.Resume != "":
+		return cli.ExitWith(cli.ExitInterrupted, "interrupted; "+v.Resume)
+	case ok && je.Lost && v.Resume != "":
+		return fmt.Errorf("%w; %s", err, v.Resume)
 	case ctx.Err() != nil:
 		return cli.ExitWith(cli.ExitInterrupted,
 			"interrupted; the job may go on; see it again with: dominion job watch "+job.ID.String())

@@ -185,6 +185,9 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	if err != nil {
 		return order.Outcome{}, err
 	}
+	if len(r.Unknown) > 0 && v.App.ErrTerm { // The upload may take hours, and the results come only after it.
+		v.Tell("no machine is named %s", phrase.ReadableNames(r.Unknown))
+	}
 	c.unfailed = make(map[string]bool, len(r.Names))
 	for _, name := range r.Names {
 		c.unfailed[name] = true

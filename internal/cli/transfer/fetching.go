@@ -77,6 +77,7 @@ func (f *fetching) fetch(ctx context.Context, from, pattern string) error {
 		return b, jobview.CheckOverlordKnows(s, b)
 	}
 	o.View.Taker, o.View.Answered = w.Take, w.Answered
+	o.View.Resume = "the files are incomplete; repeat the command to resume"
 	if pattern != "" {
 		o.View.Discard = func(results []*client.Group) bool {
 			isCancelled := func(g *client.Group) bool { return g.Code == call.Cancelled }
