@@ -25,7 +25,7 @@ func (c *Console) showSchedule(ctx context.Context, r *request) (view, error) {
 
 func (c *Console) stopSchedule(ctx context.Context, r *request) (outcome, error) {
 	name := r.PathValue("name")
-	q := Question{c.commandLine("schedule", "stop", name), "stop the schedule " + name}
+	q := Question{c.commandLine("schedule", "remove", name), "stop the schedule " + name}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
