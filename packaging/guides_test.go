@@ -62,7 +62,7 @@ func guides() []page {
 			laptop$ dominion call '*' agent.inventory`,
 		after: `dominion rule remove '*' by-hand; while dominion events --open | grep -q by-hand; do sleep 0.2; done`,
 		notes: map[string]note{
-			"useradd":          {before: "laptop$ dominion call web1 agent.inventory"}, // A reader is slower than the agent.
+			"useradd":           {before: "laptop$ dominion call web1 agent.inventory"}, // A reader is slower than the agent.
 			"dominion machines": {status: 4},
 		},
 	}, {

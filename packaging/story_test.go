@@ -127,7 +127,7 @@ func dailyWork() []page {
 		notes: map[string]note{"group set prod": {says: "web[1,2]", after: "dominion group delete prod"}},
 	}, {
 		path:  "docs/daily/maintenance.md",
-		notes: map[string]note{"--list": {says: "new disk"}},
+		notes: map[string]note{"maintenance list": {says: "new disk"}},
 	}, {
 		path:  "docs/operate/rename.md",
 		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion machines rename shop2 web2\nweb2$ dominion setup minion --name web2",
@@ -216,6 +216,7 @@ func dailyWork() []page {
 			"plugin:":          {after: "cp block fleet.dominion.yml; install -D -t ~/.ansible/plugins/inventory contrib/ansible/dominion.py"},
 			"ansible-playbook": {says: "ok=1"},
 			"job list":         {says: "tunnel.connect"},
+			"mitogen_linear":   {by: "TestFleetAnsiblePlaybook"},
 		},
 	}, {
 		path:  "docs/operate/monitoring.md",
@@ -409,18 +410,18 @@ func largerFleets() []page {
 		before: "site1$ PIN=$(cat pin)",
 		after:  "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
 		notes: map[string]note{
-			"minions --delegate": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
-			"map show  ":         {says: "site1"},
+			"machines --delegate": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
+			"map show  ":          {says: "site1"},
 		},
 	}, {
 		path:   "docs/security/access.md",
 		before: "ci1$ PIN=$(cat pin)",
 		after:  "db1$ systemctl stop web9\nrm token",
 		notes: map[string]note{
-			"--to token":     {after: "rm token"},
-			"operators:":     {after: "cp block /var/lib/dominion/overlord/policy.yaml; dominion config check; rm /var/lib/dominion/overlord/policy.yaml"},
-			"cert revoke":    {says: "would revoke"},
-			"minions remove": {says: "removed web9"},
+			"--to token":      {after: "rm token"},
+			"operators:":      {after: "cp block /var/lib/dominion/overlord/policy.yaml; dominion config check; rm /var/lib/dominion/overlord/policy.yaml"},
+			"cert revoke":     {says: "would revoke"},
+			"machines remove": {says: "removed web9"},
 		},
 	}, {
 		path: "docs/security/conditions.md",

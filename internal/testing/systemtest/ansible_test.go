@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -133,22 +134,39 @@ func TestFleetAnsibleRunsNoTemplateInAName(t *testing.T) {
 func TestFleetAnsiblePlaybook(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	comparePlaybook(t, 2, "plain", "tunnel")
+	comparePlaybook(t, 2, "plain", "tunnel", "mitogen")
 }
 
-// comparePlaybook runs testdata/playbook.yml in the given ways: "plain" ssh, or through a "tunnel". It wants the same changes
-// and recap, and returns the total time of each way. The machines share one sshd, and each has a directory of its own.
-func comparePlaybook(t *testing.T, machines int, ways ...string) (plain, tunnel time.Duration) {
+// readMitogenSettings returns the variables of Ansible that the manual sets in ansible.cfg.
+func readMitogenSettings(t *testing.T) (variables string) {
+	t.Helper()
+	page := fileText(t, "../../../docs/daily/ansible.md")
+	for _, m := range regexp.MustCompile(`(?m)^(strategy\w*) = (\S+)$`).FindAllStringSubmatch(page, -1) {
+		variables += "ANSIBLE_" + strings.ToUpper(m[1]) + "=" + m[2] + " "
+	}
+	if !strings.Contains(variables, "STRATEGY=mitogen") {
+		t.Fatalf("the manual sets %q; want a strategy of Mitogen", variables)
+	}
+	return variables
+}
+
+// comparePlaybook runs testdata/playbook.yml in the given ways: "plain" ssh, through a "tunnel", or with "mitogen"
+// through one. It wants the same changes and recap, and returns the total time of each way. The machines share one
+// sshd, and each has a directory of its own.
+func comparePlaybook(t *testing.T, machines int, ways ...string) map[string]time.Duration {
 	s := startSite(t, program.Today(t), machines)
 	alice := s.login("alice")
 	sh, login := s.ansible(alice), s.sshd()+" HostName 127.0.0.1\n"
 	s.write("plain.conf", login+" StrictHostKeyChecking accept-new\n")
-	s.write("tunnel.conf", alice.run("ssh-config").exits(0).out.String()+login)
+	tunnel := alice.run("ssh-config").exits(0).out.String() + login
+	s.write("tunnel.conf", tunnel)
+	s.write("mitogen.conf", tunnel)
+	settings := map[string]string{"mitogen": readMitogenSettings(t)}
 	playbook, err := filepath.Abs("testdata/playbook.yml")
 	noError(t, err)
 	took, first := map[string]time.Duration{}, ""
 	for i, way := range ways { // each run has its own connections and its own folder
-		c := sh.run("-c", fmt.Sprintf(`ANSIBLE_SSH_ARGS="-F $PWD/%[1]s.conf -o ControlMaster=auto -o ControlPersist=60s" ANSIBLE_SSH_CONTROL_PATH='%%(directory)s/%[2]d-%%%%n' `+
+		c := sh.run("-c", settings[way]+fmt.Sprintf(`ANSIBLE_SSH_ARGS="-F $PWD/%[1]s.conf -o ControlMaster=auto -o ControlPersist=60s" ANSIBLE_SSH_CONTROL_PATH='%%(directory)s/%[2]d-%%%%n' `+
 			`ansible-playbook -e base=$PWD/run%[2]d %s`, way, i, playbook)).exits(0)
 		took[way] += c.took
 		t.Logf("%d machines, %s: %s", machines, way, c.took.Round(time.Millisecond))
@@ -161,5 +179,5 @@ func comparePlaybook(t *testing.T, machines int, ways ...string) (plain, tunnel 
 	for _, machine := range []string{"m01", fmt.Sprintf("m%02d", machines)} {
 		s.root.run("audit", "list", "--machine", machine, "--method", "tunnel.connect").exits(0).prints("operator/alice")
 	}
-	return took["plain"], took["tunnel"]
+	return took
 }

@@ -142,10 +142,13 @@ func TestBenchKeystroke(t *testing.T) {
 // The sequence of the runs cancels a drift of the machine's speed. There is no goal: most of the time is ssh's.
 func TestScalePlaybook(t *testing.T) {
 	machines := budget.Size(20, 1)
-	ways := budget.Size([]string{"tunnel", "plain", "plain", "tunnel"}, []string{"tunnel", "plain"})
-	plain, tunnel := comparePlaybook(t, machines, ways...)
+	ways := []string{"mitogen", "tunnel", "plain", "plain", "tunnel", "mitogen"}
+	ways = budget.Size(ways, ways[:3])
+	took := comparePlaybook(t, machines, ways...)
 
-	runs := time.Duration(len(ways) / 2)
+	runs := time.Duration(len(ways) / 3)
 	work := fmt.Sprintf("Ansible by `ssh-config`, 30 tasks on %d machines (mean)", machines)
-	budget.Peers.Compare(t, work, tunnel/runs, "by `ssh`", plain/runs, budget.NoGoal)
+	budget.Peers.Compare(t, work, took["tunnel"]/runs, "by `ssh`", took["plain"]/runs, budget.NoGoal)
+	budget.Peers.Compare(t, "the same with Mitogen (mean)", took["mitogen"]/runs, "by `ssh`, without it",
+		took["plain"]/runs, budget.NoGoal)
 }
