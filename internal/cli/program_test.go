@@ -22,7 +22,7 @@ func TestOrderBuildsNoOtherCommand(t *testing.T) {
 
 	for word, want := range map[string][]string{"run": {"run"}, "status": {"call", "run", "status"}} {
 		built = nil
-		a.rootFor(word)
+		a.rootFor([]string{word})
 		slices.Sort(built)
 		if !slices.Equal(built, want) {
 			t.Errorf("dominion %s builds %q; want %q", word, built, want)

@@ -123,7 +123,7 @@ addresses with "dominion node status" first.`,
 	})
 }
 
-func (a *app) nodeRemoveCmd() *cobra.Command {
+func (a *app) nodeRemoveCmd() (cmd *cobra.Command) {
 	return withForce(&cobra.Command{
 		Use: "remove TARGET", Short: "Remove nodes",
 		Long: `Remove deletes nodes with their settings, and ends their boots. A machine that boots
@@ -141,7 +141,11 @@ again becomes a new node. Its minion stays in the fleet; to remove both, run
 					return err
 				}
 			} else if resp.Msg.GetCount() > 0 {
-				if err := a.Text("%sd %s\n", name, resp.Msg.GetDeleted()); err != nil {
+				done := "removed"
+				if cmd.CalledAs() == "delete" { // Released scripts read this word.
+					done = "deleted"
+				}
+				if err := a.Text("%s %s\n", done, resp.Msg.GetDeleted()); err != nil {
 					return err
 				}
 			}
