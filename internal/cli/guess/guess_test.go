@@ -61,6 +61,7 @@ func TestSuggestionHasPlaceholdersIfAWordWouldBeLost(t *testing.T) {
 		"all -m reboot --check":            "call TARGET reboot.now",
 		"all -a reboot --limit web1":       run,
 		"all -a rm__-r__cache__chdir=/srv": run,
+		"all -a rm__/srv/*":                run,
 		"all:!db -a reboot":                run,
 		"-a -x db1 reboot":                 run,
 		"-a reboot -x db1":                 run,

@@ -74,7 +74,9 @@ func translateAnsible(words []string) string {
 		call = append(call, arguments)
 	}
 	hasSettings := strings.Contains(arguments, "=") // Ansible reads chdir= and creates= anywhere in a command.
-	if advice := translateMethod(call, !isUnderstood || hasSettings); advice != "" {
+	// Ansible's module command uses no shell.
+	differsInShell := strings.HasSuffix(module, "command") && strings.ContainsAny(arguments, ";|&<>$`*?[(#~")
+	if advice := translateMethod(call, !isUnderstood || hasSettings || differsInShell); advice != "" {
 		return advice
 	}
 	return "modules"
