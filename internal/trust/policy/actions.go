@@ -28,30 +28,30 @@ var (
 	CertReject = Action{"cert.reject", "", nil, "rejects a waiting machine, operator or overlord"}
 	CertRevoke = Action{
 		"cert.revoke", "", nil,
-		"locks anybody out, operators too, and withdraws their tokens, enrolments and waiting orders",
+		"locks out any machine or operator, and withdraws their tokens, enrolments and waiting orders",
 	}
 	TokenCreate         = Action{"token.create", "", nil, "admits machines; with `--replace` it revokes those that have the names"}
 	TokenCreateOverlord = Action{"token.create", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, or gives a standby host the keys"}
 	TokenCreateLabels   = Action{"token.create", "with `--label`", []string{"groups.set"}, "also labels the machines"}
 	TokenRevoke         = Action{"token.revoke", "", nil, "withdraws anybody's token"}
-	OperatorAdd         = Action{"operator.add", "", nil, "makes an operator of any name, and so gains the rights of any policy line"}
+	OperatorAdd         = Action{"operator.add", "", nil, "creates an operator of any name, so its holder can gain the rights of any policy line"}
 	MinionSet           = Action{"minion.set", "", nil, "makes the overlord dial any address; only the machine's own certificate opens a session there"}
 	GroupsSet           = Action{"groups.set", "", nil, "can widen any policy line that names a group, and redirect other operators' orders"}
-	LabelsSet           = Action{"groups.set", "for labels", nil, "the same, through the groups and orders that use labels"}
+	LabelsSet           = Action{"groups.set", "for labels", nil, "changes labels, and so the groups, rights and orders that depend on them"}
 	GroupsDelete        = Action{"groups.delete", "", nil, "disables each policy line that names the group"}
 	JobCancel           = Action{"job.cancel", "of another operator's job", nil, "cancels it, including running calls"}
-	JobPause            = Action{"job.pause", "of another operator's rollout", nil, "holds its next stage"}
+	JobPause            = Action{"job.pause", "of another operator's rollout", nil, "keeps its next stage from starting"}
 	JobResume           = Action{"job.resume", "of another operator's rollout", nil, "starts its next stage, if its operator still has the right"}
-	RulesSet            = Action{"rules.set", "", nil, "changes or silences the events of any group; rules run nothing"}
+	RulesSet            = Action{"rules.set", "", nil, "changes or silences the events of any group; a rule cannot run a command"}
 	AlertsSet           = Action{"overlord.alerts", "", nil, "redirects alerts; the overlord posts to any host"}
-	Maintenance         = Action{"overlord.maintenance", "on a machine", nil, "keeps changes and alerts from it, and drops its waiting orders"}
+	Maintenance         = Action{"overlord.maintenance", "on a machine", nil, "stops changes to it and alerts about it, and drops its waiting orders"}
 	CloseEvents         = Action{"overlord.events", "on a machine", nil, "closes its events of missing cleanup and repeated runs"}
-	Move                = Action{"overlord.move", "", nil, "makes logins and new machines try any address too"}
+	Move                = Action{"overlord.move", "", nil, "announces any further address, which logins and new machines then also try"}
 	Schedules           = Action{"overlord.schedules", "for another operator's schedule", nil, "stops or replaces it, and reads its arguments"}
 	ShowPolicy          = Action{"overlord.policy", "for other operators", nil, "shows and tries the whole policy"}
-	Readmit             = Action{"operator.add", "for single sign-on", nil, "lets a revoked name in again, or frees it"}
-	BeginRoster         = Action{"overlord.roster", "", nil, "proposes the first roster; later ones need keepers"}
-	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did and printed; its method, its digest and the removal stay on the log"}
+	Readmit             = Action{"operator.add", "for single sign-on", nil, "readmits a revoked name, or frees it for another account"}
+	BeginRoster         = Action{"overlord.roster", "", nil, "proposes the first roster; only the roster's keepers can sign later versions"}
+	AuditRedact         = Action{"audit.redact", "", nil, "hides an order's arguments and output; its method, its digest and the redaction stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
 	ClusterImport       = Action{"cluster.import", "", nil, "the same as `cluster.set`, for all data at once"}
@@ -67,7 +67,7 @@ var (
 	NodeSetGroup        = Action{"node.set", "with `group=`", []string{"groups.set"}, "changes the members of groups"}
 	NodeSetMAC          = Action{"node.set", "with `mac=`", []string{"node.replace", "token.create"}, "the same as `node.replace`"}
 	NodeSetBMC          = Action{"node.set", "with `bmc=` or its keys", []string{"node.power"}, "makes the overlord connect to any address"}
-	NodeImport          = Action{"node.import", "", []string{"node.add", "node.set", "node.replace", "token.create"}, "these, for many nodes"}
+	NodeImport          = Action{"node.import", "", []string{"node.add", "node.set", "node.replace", "token.create"}, "adds, changes and replaces many nodes"}
 	NodePower           = Action{"node.power", "", nil, "cuts the power of any node that has a BMC"}
 	NodeDelete          = Action{"node.delete", "", nil, "keeps a node from booting under its name"}
 )
