@@ -12,13 +12,15 @@ import (
 
 // Checks limits the Nagios plugins of a machine.
 type Checks struct {
-	// User that all plugins run as, also those of rules.
+	// User that all Nagios plugins run as, including the plugins of event rules.
 	// Default: the agent's user, usually root. Example: `nagios`.
 	User string `yaml:"user"`
-	// Plugins that orders may run with any arguments. With this key or `commands`, orders may run nothing else.
+	// Plugins that orders may run with any arguments. If this key or `commands` is set, orders may run only what the
+	// two keys list.
 	// Default: all. Example: `[check_load, check_users]`.
 	Plugins []string `yaml:"plugins" null:"empty"`
-	// Command lines that orders may run, word for word. Each is a text or a list of words.
+	// Plugins that orders may run only with exactly these arguments. Write each command line as one string, or as a
+	// list of words.
 	// Default: none. Example: `["check_disk -w 10% -c 5%"]`.
 	Commands []rules.Command `yaml:"commands" null:"empty"`
 }

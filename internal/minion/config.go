@@ -38,91 +38,99 @@ const DefaultConfig = "/etc/dominion/minion.yaml"
 // default: an overlord and a pin are enough. make generate copies the comments of the keys to
 // docs/reference/configuration.md.
 type Config struct {
-	// Name of this machine. One from `dominion machines rename` wins over it.
+	// Name of this machine. A name that was set with `dominion machines rename` takes precedence over this key.
 	// Default: the kernel's host name, which often lacks the domain. Example: `web1.example.org`.
 	Name string `yaml:"name"`
-	// Directory for key, certificates, journal and log. It gets mode 0700.
+	// State directory, with the machine's key, certificates, journal and log. The agent sets its mode to 0700.
 	// Default: `/var/lib/dominion/minion`. Example: `/srv/minion`.
 	State string `yaml:"state"`
-	// Addresses of overlords, with port 51235 unless given. The agent connects to each. Only an enrolled
-	// machine with `listen` may have none. `dominion move` replaces them, until you change them here.
+	// Addresses of overlords, with port 51235 unless given. The agent connects to each of them. The list may be empty
+	// only if the machine is already enrolled and `listen` is set. Addresses that the agent gets from `dominion move`
+	// take precedence over this list, until you change the list.
 	// Default: none. Example: `[dc1.example.org, dc2.example.org]`.
 	Overlords []string `yaml:"overlords"`
-	// Fingerprint of the fleet's root key, from `dominion pin`. Enrolment needs it. Afterwards it is optional,
-	// but must still match.
+	// Fingerprint of the fleet's root key, as `dominion pin` prints it. It is required for enrolment. Afterwards it is
+	// optional, but if it is set, it must match the root key.
 	// Default: none. Example: `sha256:…`.
 	Pin string `yaml:"pin"`
-	// Digest of the roster that this machine waits for, unless it has one. `dominion roster adopt` writes the key,
-	// so that no older agent starts. See docs/security/roster.md.
+	// Digest of a roster, the signed list of people that machines obey. A machine that has no roster yet waits for the
+	// one with this digest. `dominion roster adopt` writes this key so that an older agent, which does not know the key
+	// and would ignore the roster, refuses to start. See docs/security/roster.md.
 	// Default: none. Example: `sha256:…`.
 	Roster string `yaml:"roster"`
 
-	// File with a join token, read only while there is no valid certificate. Without a token the agent waits
-	// for `dominion cert sign`.
+	// File with an enrolment token. The agent reads it only while it has no valid certificate. Without a token, the
+	// agent waits until an operator admits it with `dominion cert sign`.
 	// Default: none. Example: `/etc/dominion/minion.token`.
 	TokenFile string `yaml:"token_file"`
-	// HTTP proxy for all connections to overlords, without a login. See docs/operate/networks.md.
-	// Default: none; `https_proxy` is tried after a direct connection. Example: `http://proxy.example.org:3128`.
+	// HTTP proxy for all connections to overlords. The URL must not contain a user name or password; put those into
+	// `proxy_login_file`. See docs/operate/networks.md.
+	// Default: none; the agent tries a direct connection first, and then the proxy in `https_proxy`. Example:
+	// `http://proxy.example.org:3128`.
 	Proxy string `yaml:"proxy"`
-	// File with `USER:PASSWORD` for that proxy. Others must not be able to read it.
+	// File with `USER:PASSWORD` for the proxy in `proxy`. Other users must not be able to read the file.
 	// Default: none. Example: `/etc/dominion/proxy.login`.
 	ProxyLoginFile string `yaml:"proxy_login_file"`
 	// Address on which overlords may connect to this machine.
 	// Default: none. Example: `":51234"`.
 	Listen string `yaml:"listen"`
-	// File that limits operators on this machine. No overlord can override it. A file named here must exist.
+	// Local access policy: the file that limits what operators may call on this machine. No overlord can override it.
+	// If you set this key, the file must exist.
 	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/minion-policy.yaml`.
 	Policy string `yaml:"policy"`
 	// Lowest level that is logged: debug, info, warn or error.
 	// Default: `info`. Example: `debug`.
 	LogLevel string `yaml:"log_level"`
-	// Format of the log: text (key=value) or json. New installations set text.
+	// Format of the log: text (key=value) or json. The configuration file of a new installation sets this key to text.
 	// Default: text on a terminal, else json. Example: `text`.
 	LogFormat config.LogFormat `yaml:"log_format"`
-	// Limit of calls that run at once, up to 10,000.
+	// Maximum number of calls that the agent runs at the same time, up to 10,000.
 	// Default: `64`. Example: `8`.
 	MaxRunning int `yaml:"max_running"`
-	// Limit of calls that wait, up to 100,000; further ones are refused as busy.
+	// Maximum number of calls that wait for their turn, up to 100,000. The agent refuses further calls as busy.
 	// Default: `1024`. Example: `100`.
 	MaxQueued int `yaml:"max_queued"`
-	// Limit of open terminals and tunnels, up to `max_running`. Each counts as a running call.
-	// The last eighth is for terminals.
+	// Maximum number of open terminals and tunnels, up to `max_running`. Each also counts as a running call. The last
+	// eighth of this number is reserved for terminals, so that tunnels cannot use it all up.
 	// Default: half of `max_running`. Example: `4`.
 	MaxStreams int `yaml:"max_streams"`
 	// Recordings of terminals. See docs/daily/shell.md.
 	Terminal Terminal `yaml:"terminal"`
 
-	// Absolute path of your own modules. Only root and the agent's user may have write access to it and its
-	// parents. See docs/daily/writing-modules.md.
+	// Absolute path of the directory with your own modules. Only root and the agent's user may have write access to
+	// this directory and those above it. See docs/daily/writing-modules.md.
 	// Default: `/etc/dominion/modules.d`. Example: `/opt/modules`.
 	ModulesDir string `yaml:"modules_dir"`
-	// Let orders install and remove these modules (`dominion module push`).
+	// Let orders install and remove modules in `modules_dir` (`dominion module push`).
 	// Default: `false`. Example: `true`.
 	ModulesPush bool `yaml:"modules_push"`
-	// Limit of private memory for each process of such a module.
+	// Maximum private memory for each process of one of your own modules.
 	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
-	// Absolute path of your own facts. Write access is limited as for `modules_dir`. See docs/daily/own-facts.md.
+	// Absolute path of the directory with your own facts. As with `modules_dir`, only root and the agent's user may
+	// have write access. See docs/daily/own-facts.md.
 	// Default: `/etc/dominion/facts.d`. Example: `/opt/facts`.
 	FactsDir string `yaml:"facts_dir"`
 	// Report packages, users and more to the overlord, with their changes. See docs/daily/inventory.md.
 	// Default: `on`. Example: `off`.
 	Inventory *bool `yaml:"inventory"`
-	// Sections of the inventory that are left out.
+	// Sections of the inventory that the agent does not report.
 	// Default: none. Example: `[ports, updates]`.
 	InventorySkip []string `yaml:"inventory_skip"`
-	// Absolute path of the Nagios plugins. Write access is limited as for `modules_dir`.
+	// Absolute path of the directory with the Nagios plugins. As with `modules_dir`, only root and the agent's user may
+	// have write access.
 	// Default: `/usr/lib/nagios/plugins`, else `/usr/lib64/nagios/plugins`. Example: `/opt/plugins`.
 	ChecksDir string `yaml:"checks_dir"`
-	// The user of these plugins, and what orders may run. See docs/operate/monitoring.md.
+	// The user that Nagios plugins run as, and which plugins orders may run. See docs/operate/monitoring.md.
 	Checks Checks `yaml:"checks"`
 
-	// Up to 64 rules that raise events. Each needs `check`, `outside`, or else `when` or `critical`. See
-	// docs/operate/monitoring.md.
+	// Up to 64 rules that raise events. Each rule is of one of three kinds: it runs a plugin (`check`), watches the
+	// inventory (`outside`), or evaluates conditions (`when`, `critical` or both). See docs/operate/monitoring.md.
 	// Default: none. Example: `[{name: busy, when: load.m5 > 8.0}]`.
 	Events []rules.Rule `yaml:"events"`
 
-	// The server for confd queries, while this machine is a candidate. See docs/migrate/ganeti-confd.md.
+	// The server that answers confd queries about cluster data. It runs only while this machine is a candidate, that
+	// is, one of the machines chosen to answer them. See docs/migrate/ganeti-confd.md.
 	Confd Confd `yaml:"confd"`
 	// The XML-RPC interface for programs written for Func. See docs/migrate/func.md.
 	Func Func `yaml:"func"`
@@ -157,7 +165,8 @@ type Config struct {
 
 // Confd configures the answering of confd queries.
 type Confd struct {
-	// UDP address. With off, the machine is never a candidate.
+	// UDP address on which the machine answers confd queries. With `off`, the machine never becomes a candidate (a
+	// machine that answers such queries).
 	// Default: `:1814`. Example: `192.0.2.1`.
 	Listen string `yaml:"listen"`
 }
@@ -165,11 +174,11 @@ type Confd struct {
 // Func configures the Func face: XML-RPC on the port of Listen, for the callers that access lists in
 // Func's format allow.
 type Func struct {
-	// Turn the interface on. It needs `acl_dir`, and uses the port of `listen`.
+	// Turn the interface on. It needs `acl_dir`, and uses the port of the top-level key `listen`.
 	// Default: `false`. Example: `true`.
 	Enabled bool `yaml:"enabled"`
-	// Absolute path of the access lists, `*.acl`. Only root and the agent's user may have write access. The
-	// agent rereads lists that change.
+	// Absolute path of the directory with Func's access lists, `*.acl`. Only root and the agent's user may have write
+	// access. The agent rereads lists that change.
 	// Default: none. Example: `/etc/dominion/acl.d`.
 	ACLDir string `yaml:"acl_dir"`
 	// Let this machine's overlords call everything, whatever the access lists say.

@@ -15,10 +15,11 @@ type Terminal struct {
 	// Which terminals are recorded: always, never, or choice (those opened with `--record`).
 	// Default: `choice`. Example: `always`.
 	Record string `yaml:"record"`
-	// Time that recordings stay in `STATE/recordings`; 0 keeps them for ever.
+	// How long recordings are kept in `STATE/recordings`; 0 keeps them for ever.
 	// Default: `90d`. Example: `365d`.
 	Keep *config.Duration `yaml:"keep"`
-	// Total size of the recordings. The oldest go first. A terminal ends when its recording has a quarter of it.
+	// Maximum total size of the recordings; the oldest are deleted first. The agent closes a terminal whose recording
+	// reaches a quarter of this size.
 	// Default: `1G`. Example: `10G`.
 	KeepSize config.Bytes `yaml:"keep_size"`
 }

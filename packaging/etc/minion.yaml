@@ -1,10 +1,11 @@
-# The minion, Dominion's agent. It needs overlords and pin; docs/reference/configuration.md lists all keys.
+# The minion, Dominion's agent. The keys overlords and pin are required.
+# docs/reference/configuration.md lists all keys.
 # After a change: dominion config check && systemctl restart dominion-minion
 
-# The overlord, with each of its hosts. The default port is 51235.
+# The address of the overlord. If it has standby hosts, list them too. The default port is 51235.
 #overlords: [dc1.example.org]
 
-# The fingerprint of the fleet's root. "dominion pin" prints it on the overlord.
+# The fingerprint of the fleet's root key. "dominion pin" prints it on the overlord.
 #pin: sha256:0000000000000000000000000000000000000000000000000000000000000000
 
 # The digest of the roster that this machine obeys. "dominion roster adopt" writes it.
@@ -13,24 +14,25 @@
 # The name of this machine. Default: the host name.
 #name: web1.example.org
 
-# A file with a join token. Without one the machine waits for "dominion cert sign".
+# A file with an enrolment token. Without one, the machine waits until an operator runs "dominion cert sign".
 #token_file: /etc/dominion/minion.token
 
-# An HTTP proxy on the way to the overlord, and a file of mode 0600 with USER:PASSWORD.
+# An HTTP proxy for connections to the overlord, and a file of mode 0600 with USER:PASSWORD for that proxy.
 #proxy: http://proxy.example.org:3128
 #proxy_login_file: /etc/dominion/proxy.login
 
-# Who may call what on this machine, whatever the overlord allows.
+# A local access policy: who may call which methods on this machine. The overlord cannot override it.
 #policy: /etc/dominion/minion-policy.yaml
 
-# The user of Nagios plugins, and those that orders may run. Without this, a check can become root.
+# The user that Nagios plugins run as, and the plugins that orders may run.
+# Without this key, an operator who may run checks can gain root on this machine.
 #checks: {user: nagios, plugins: [check_load, check_users]}
 
 # Whether orders may install your own modules.
 #modules_push: false
 
-# debug, info, warn or error.
+# The lowest level that is logged: debug, info, warn or error.
 #log_level: info
 
-# text (key=value) or json.
+# The format of the log: text (key=value) or json.
 log_format: text

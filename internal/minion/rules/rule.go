@@ -39,22 +39,24 @@ type Rule struct {
 	// Name of the event: letters, digits, dots, underscores and hyphens.
 	// Required. Example: `disk-full`.
 	Name config.Text `yaml:"name"`
-	// Condition in CEL over the metrics of `metric.read`.
+	// Condition that raises the event while it is true. It is written in CEL, and can use the metrics of `metric.read`.
 	// Default: none. Example: `disk["/"].percent > 90`.
 	When config.Text `yaml:"when"`
-	// Level of the event of `when` or `outside`: warning or critical.
+	// Level of the event that `when` or `outside` raises: warning or critical.
 	// Default: `warning`. Example: `critical`.
 	Level config.Text `yaml:"level"`
-	// Second condition. While it holds, the event is critical.
+	// A second condition, written like `when`. While it is true, the event has the level critical.
 	// Default: none. Example: `disk["/"].percent > 97`.
 	Critical config.Text `yaml:"critical"`
-	// Plugin in `checks_dir` and its arguments. Its exit status gives the level. No shell reads the words.
+	// Nagios plugin in `checks_dir`, and its arguments. The plugin's exit status sets the level of the event. The
+	// plugin runs without a shell.
 	// Default: none. Example: `[check_http, -H, localhost]`.
 	Check Command `yaml:"check"`
-	// Sections of the inventory. A change there that no order explains raises the event for an hour.
+	// Sections of the inventory to watch for drift. If one of them changes, and the change cannot be attributed to an
+	// order, the event is open for an hour.
 	// Default: none. Example: `[packages, users, keys]`.
 	Outside []string `yaml:"outside"`
-	// Time that a state must last before it raises an event, up to 24h.
+	// How long a new state must last before the rule raises an event, up to 24h.
 	// Default: `0`. Example: `10m`.
 	For config.Duration `yaml:"for"`
 	// Time between two checks, from 1s to 24h.

@@ -8,16 +8,16 @@ import (
 
 // BackupConfig is the key backup of overlord.yaml.
 type BackupConfig struct {
-	// Absolute path of their directory.
+	// Absolute path of the directory for the backup archives.
 	// Default: `/var/backups/dominion`. Example: `/mnt/backup/dominion`.
 	Dir string `yaml:"dir"`
-	// Number of archives that stay.
+	// Number of archives to keep.
 	// Default: `7`. Example: `30`.
 	Keep int `yaml:"keep"`
-	// Public keys of age or ssh, or files with such keys, for which the archives are encrypted.
+	// Encrypt the archives for these recipients: age or ssh public keys, or files with such keys.
 	// Default: none. Example: `[/etc/dominion/backup.pub]`.
 	ToKeys []string `yaml:"to_keys"`
-	// Include the capsules.
+	// Include the capsules (the images for network boot) in the archives.
 	// Default: `false`. Example: `true`.
 	Capsules bool `yaml:"capsules"`
 }

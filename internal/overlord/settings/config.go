@@ -36,120 +36,132 @@ const DefaultConfig = "/etc/dominion/overlord.yaml"
 // Config is overlord.yaml. Every key may be left out. make generate copies the comments of the keys to
 // docs/reference/configuration.md.
 type Config struct {
-	// Directory for keys, store and socket. It gets mode 0700.
+	// State directory, with the keys, the database and the local socket. The overlord sets its mode to 0700.
 	// Default: `/var/lib/dominion/overlord`. Example: `/srv/dominion`.
 	State string `yaml:"state"`
-	// DNS name in the overlord's certificate. The first start fixes it, and later starts refuse another.
+	// DNS name in the overlord's certificate. The name is set at the first start; afterwards the overlord refuses to
+	// start with a different one.
 	// Default: the host name. Example: `dc1.example.org`.
 	Name string `yaml:"name"`
 	// URL of a PostgreSQL database, without a password. See docs/operate/postgresql.md.
 	// Default: the SQLite file `STATE/store.db`. Example: `postgres://dominion@db1/dominion`.
 	Store string `yaml:"store"`
-	// Address for machines and operators. With port 0 the kernel chooses a port. `STATE/address` has the
-	// address in use.
+	// Address on which the overlord listens for machines and operators. With port 0 the kernel chooses a port. The
+	// overlord writes the address in use to the file `STATE/address`.
 	// Default: `:51235`. Example: `192.0.2.1:51235`.
 	Listen string `yaml:"listen"`
-	// Host, or host and port, that the install line gives to machines.
-	// Default: the first of `names`, the address in `listen`, or the main IP address. Example:
-	// `dc1.example.org`.
+	// Host, or host and port, at which machines reach the overlord. It appears in the install line, the command that
+	// adds a machine.
+	// Default: the first of `names`, the address in `listen`, or the main IP address. Example: `dc1.example.org`.
 	Address string `yaml:"address"`
-	// Balancers, as addresses or networks, whose connections begin with a PROXY header. See docs/operate/networks.md.
+	// Addresses or networks of load balancers that use the PROXY protocol. Connections from them begin with a PROXY
+	// header. See docs/operate/networks.md.
 	// Default: none. Example: `[192.0.2.10]`.
 	ProxyProtocolFrom []string `yaml:"proxy_protocol_from"`
 	// More DNS names and IP addresses for the overlord's certificate. A sub-overlord ignores them.
 	// Default: none. Example: `[dominion.example.org, 192.0.2.1]`.
 	Names []string `yaml:"names"`
-	// Rules that enrol machines without a token. See docs/security/access.md.
+	// Rules for enrolment without a token: the overlord signs the certificate of a machine that matches a rule. See
+	// docs/security/access.md.
 	// Default: none. Example: `[{names: "web*"}]`.
 	Autosign []AutosignRule `yaml:"autosign"`
-	// File that limits operators. A file named here must exist. See docs/security/access.md.
+	// Access policy (RBAC): the file that says which operators may call which methods on which machines. If you set
+	// this key, the file must exist. See docs/security/access.md.
 	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/policy.yaml`.
 	Policy string `yaml:"policy"`
 	// Single sign-on by OpenID Connect. See docs/security/sso.md.
 	SSO SSOConfig `yaml:"sso"`
-	// Loopback address that serves /metrics without a certificate.
+	// Loopback address on which the overlord serves /metrics for Prometheus. Clients need no certificate there.
 	// Default: none. Example: `127.0.0.1:9235`.
 	MetricsListen string `yaml:"metrics_listen"`
 	// Lowest level that is logged: debug, info, warn or error.
 	// Default: `info`. Example: `debug`.
 	LogLevel string `yaml:"log_level"`
-	// Format of the log: text (key=value) or json. New installations set text.
+	// Format of the log: text (key=value) or json. The configuration file of a new installation sets this key to text.
 	// Default: text on a terminal, else json. Example: `text`.
 	LogFormat config.LogFormat `yaml:"log_format"`
-	// Time that running calls get after SIGTERM. Open jobs resume at the next start.
+	// How long the overlord waits for running calls after it gets SIGTERM. Jobs that are still open resume at its next
+	// start.
 	// Default: `30s`. Example: `10s`.
 	Grace Duration `yaml:"grace"`
-	// Limit of open jobs; further orders are refused as busy. One operator, or the parent, may use half.
+	// Maximum number of open jobs; the overlord refuses further orders as busy. A single operator, or the parent
+	// overlord, may use at most half of this number.
 	// Default: `1000`. Example: `2000`.
 	MaxJobs int `yaml:"max_jobs"`
 
-	// An operator must confirm a change on more machines than this.
+	// If an order changes more than this number of machines, the operator must confirm it.
 	// Default: `100`. Example: `20`.
 	Guard int `yaml:"guard"`
-	// Send orders by the map, unless the command has `--delegate=false`. See docs/operate/sub-overlords.md.
+	// By default, also send orders to the machines below sub-overlords, by the routes in the map. A command can turn
+	// this off with `--delegate=false`. See docs/operate/sub-overlords.md.
 	// Default: `false`. Example: `true`.
 	Delegate bool `yaml:"delegate"`
-	// Let `minions`, `ping` and `status` show the whole tree, unless the command has `--delegate=false`.
+	// By default, include the machines below sub-overlords in `dominion machines`, `ping` and `status`. A command can
+	// turn this off with `--delegate=false`.
 	// Default: `false`. Example: `true`.
 	DelegateViews bool `yaml:"delegate_views"`
-	// Let the command line and the console refuse a change with a likely mistake, such as excluding a name that no
-	// machine has, unless it has `--force`. Otherwise they only warn. `dominion setup` turns this on for new fleets.
-	// See docs/daily/mistakes.md. Default: `false`. Example: `true`.
+	// If true, the command line and the console refuse a change that contains a likely mistake, such as excluding a
+	// name that no machine has. `--force` overrides the refusal. If false, they only warn. `dominion setup` turns this
+	// on for new fleets. See docs/daily/mistakes.md.
+	// Default: `false`. Example: `true`.
 	StrictOrders bool `yaml:"strict_orders"`
 
-	// Programs that list the members of groups named `@SOURCE/GROUP`. See docs/daily/targets.md.
+	// External groups: your own programs list the members of groups that are named `@SOURCE/GROUP`. See
+	// docs/daily/targets.md.
 	Groups GroupsConfig `yaml:"groups"`
-	// Programs that run for enrolments, revocations and events. See docs/operate/hooks.md.
+	// Hooks are your own programs, which the overlord runs for enrolments, revocations and events. Some of these keys
+	// also apply to alert destinations. See docs/operate/hooks.md.
 	Hooks HooksConfig `yaml:"hooks"`
-	// Machines that are away. See docs/operate/monitoring.md.
+	// When the overlord reports a machine as offline. See docs/operate/monitoring.md.
 	Presence PresenceConfig `yaml:"presence"`
 	// Limits of terminals and tunnels. See docs/daily/shell.md.
 	Streams StreamsConfig `yaml:"streams"`
 
-	// Address of the overlord above; separate several hosts by commas. It makes this a sub-overlord, and needs
-	// `pin` and a fresh state directory.
+	// Address of the parent overlord; if the parent has several hosts, separate them by commas. Setting this key makes
+	// this overlord a sub-overlord. It needs `pin` and a fresh state directory.
 	// Default: none. Example: `top.example.org`.
 	Parent string `yaml:"parent"`
-	// As `proxy` in minion.yaml, for the connections to `parent`.
+	// HTTP proxy for the connections to `parent`. It works like `proxy` in minion.yaml.
 	// Default: none. Example: `http://proxy.example.org:3128`.
 	ParentProxy string `yaml:"parent_proxy"`
-	// As `proxy_login_file` in minion.yaml.
+	// File with `USER:PASSWORD` for `parent_proxy`. It works like `proxy_login_file` in minion.yaml.
 	// Default: none. Example: `/etc/dominion/proxy.login`.
 	ParentProxyLoginFile string `yaml:"parent_proxy_login_file"`
-	// Address of another host of this overlord, for the first start. It needs `store`, `pin` and a token, and
-	// excludes `parent`. See docs/operate/standby.md.
+	// Makes this host a standby host, for failover: the address of an existing host of the same overlord, which this
+	// host joins at its first start. It needs `store`, `pin` and a token, and cannot be combined with `parent`. See
+	// docs/operate/standby.md.
 	// Default: none. Example: `dc1a.example.org`.
 	Join string `yaml:"join"`
-	// Fingerprint of the fleet's root key, from `dominion pin`. Only with `parent` or `join`.
+	// Fingerprint of the fleet's root key, as `dominion pin` prints it. Set it only together with `parent` or `join`.
 	// Default: none. Example: `sha256:…`.
 	Pin string `yaml:"pin"`
-	// File with a token of role overlord, read only while there is no certificate. Only with `parent` or
-	// `join`.
+	// File with an enrolment token of the role overlord. The overlord reads it only until it has a certificate. Set it
+	// only together with `parent` or `join`.
 	// Default: none. Example: `/etc/dominion/overlord.token`.
 	TokenFile string `yaml:"token_file"`
 
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: the confd server of its built-in agent. The keys work as in minion.yaml.
 	Confd minion.Confd `yaml:"confd"`
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: the terminal recordings of its built-in agent. The keys work as in minion.yaml.
 	Terminal minion.Terminal `yaml:"terminal"`
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: how its built-in agent runs Nagios plugins. The keys work as in minion.yaml.
 	Checks minion.Checks `yaml:"checks"`
-	// How long the store keeps jobs and audit records. See docs/operate/retention.md.
+	// How long the database keeps jobs and audit records. See docs/operate/retention.md.
 	Retention RetentionConfig `yaml:"retention"`
 	// The archives of `dominion backup --daily`. See docs/operate/backup.md.
 	Backup BackupConfig `yaml:"backup"`
 	// The cache of copied files in `STATE/blobs`. See docs/daily/files.md.
 	Blobs BlobConfig `yaml:"blobs"`
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: the directory of your own modules for its built-in agent, as in minion.yaml.
 	// Default: `/etc/dominion/modules.d`. Example: `/opt/modules`.
 	ModulesDir string `yaml:"modules_dir"`
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: let orders install and remove modules of its built-in agent, as in minion.yaml.
 	// Default: `false`. Example: `true`.
 	ModulesPush bool `yaml:"modules_push"`
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: the memory limit for your own modules in its built-in agent, as in minion.yaml.
 	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
-	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Only for a sub-overlord: whether its built-in agent reports an inventory, as in minion.yaml.
 	// Default: `on`. Example: `off`.
 	Inventory *bool `yaml:"inventory"`
 	// Network boot of bare machines. See docs/provision/provisioning.md.
@@ -178,7 +190,7 @@ type Config struct {
 
 // BlobConfig is the key blobs of overlord.yaml.
 type BlobConfig struct {
-	// Size limit. The least recently used files go first.
+	// Maximum size of the cache. When it is full, the least recently used files are deleted first.
 	// Default: `20G`. Example: `100G`.
 	Max Bytes `yaml:"max"`
 	// Disk space that the cache leaves free.
@@ -188,23 +200,23 @@ type BlobConfig struct {
 
 // AutosignRule signs the requests of minions whose name and address match.
 type AutosignRule struct {
-	// Globs and ranges, separated by commas.
+	// Machine names that the rule admits: globs and ranges, separated by commas.
 	// Required. Example: `"web*,db[1-4]"`.
 	Names string `yaml:"names"`
-	// Networks that the request must come from.
+	// Networks that the enrolment request must come from.
 	// Default: any. Example: `[10.0.0.0/8]`.
 	Networks []string `yaml:"networks"`
 }
 
 // GroupsConfig is the key groups of overlord.yaml.
 type GroupsConfig struct {
-	// Absolute path of their directory.
+	// Absolute path of the directory with the programs that list groups.
 	// Default: `/etc/dominion/groups.d`. Example: `/opt/groups`.
 	Dir string `yaml:"dir"`
-	// Time that an answer is cached, unless it gives its own.
+	// How long the overlord caches a program's answer, unless the answer specifies its own lifetime.
 	// Default: `1m`. Example: `10m`.
 	Life Duration `yaml:"life"`
-	// Time that a program may take.
+	// Timeout for one run of such a program.
 	// Default: `10s`. Example: `30s`.
 	Timeout Duration `yaml:"timeout"`
 }
@@ -426,7 +438,7 @@ func (c Config) JoinToken() (string, error) {
 
 // PresenceConfig is the key presence of overlord.yaml.
 type PresenceConfig struct {
-	// Time without a session before the event `away`.
+	// How long a machine must be offline before the overlord raises the event `away`.
 	// Default: `5m`. Example: `15m`.
 	After Duration `yaml:"after"`
 }

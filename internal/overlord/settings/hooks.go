@@ -12,16 +12,19 @@ import (
 
 // HooksConfig is the key hooks of overlord.yaml.
 type HooksConfig struct {
-	// Absolute path of their directory. If a directory named here is missing, every check fails.
+	// Absolute path of the directory with the hooks. If you set this key and the directory is missing, every check that
+	// hooks would make fails.
 	// Default: `/etc/dominion/hooks.d`, if it exists. Example: `/opt/hooks`.
 	Dir string `yaml:"dir"`
-	// Time that all programs of one hook point may take together, and that one attempt to send an alert may take.
+	// Timeout for all programs that run at one hook point, taken together. It is also the timeout for one attempt to
+	// send an alert.
 	// Default: `10s`, and `30s` for an alert. Example: `30s`.
 	Timeout Duration `yaml:"timeout"`
-	// Proxy for alerts that go by HTTP.
+	// Proxy for alerts that are sent by HTTP.
 	// Default: none. Example: `proxy.example.org:3128`.
 	Proxy string `yaml:"proxy"`
-	// Local networks open to stored hooks.
+	// Loopback and link-local networks to which alert destinations may connect. Without this key, only a destination
+	// that root added on the overlord's host may connect to such addresses.
 	// Default: none. Example: `[127.0.0.1/32]`.
 	AllowNetworks []string `yaml:"allow_networks"`
 }

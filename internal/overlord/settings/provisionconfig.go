@@ -30,50 +30,52 @@ type ProvisionConfig struct {
 	// Directory of node scripts, capsules and files. It must not be or contain the state directory.
 	// Default: `STATE/perceus`. Example: `/srv/provision`.
 	Statedir string `yaml:"statedir"`
-	// Rules that choose node scripts: documented or perceus-1.9.3.
+	// Set of rules by which the overlord selects a node's scripts: `documented` or `perceus-1.9.3`.
 	// Default: `documented`. Example: `perceus-1.9.3`.
 	Rules string `yaml:"rules"`
-	// What follows a failed node script: stop or ignore.
-	// Default: stop, but ignore with the rules perceus-1.9.3. Example: `ignore`.
+	// What happens when a node script fails: `stop`, or `ignore` the failure and continue.
+	// Default: `stop`; but `ignore` if `rules` is `perceus-1.9.3`. Example: `ignore`.
 	OnFailure string `yaml:"on_failure"`
 	// Absolute path of the shell for node scripts that begin with `#!/bin/sh`.
-	// Default: none, they run unchanged. Example: `/bin/bash`.
+	// Default: none, the scripts run unchanged. Example: `/bin/bash`.
 	Shell string `yaml:"shell"`
-	// States in which nodes may ask for scripts; init is required.
+	// Boot states for which nodes may request scripts. The list must contain `init`.
 	// Default: `[init, ready]`. Example: `[init, ready, burnin]`.
 	States []string `yaml:"states"`
-	// Tells node scripts how nodes get files.
+	// These keys tell node scripts how and from where nodes fetch their files.
 	VNFS VNFSConfig `yaml:"vnfs"`
-	// Address of /boot, in plain HTTP. `STATE/boot_address` has the address in use.
+	// Address on which the overlord serves /boot to booting nodes, in plain HTTP. The overlord writes the address in
+	// use to the file `STATE/boot_address`.
 	// Default: `:51237`. Example: `10.1.0.1:51237`.
 	Listen string `yaml:"listen"`
-	// More arguments for the kernels of nodes.
+	// Additional arguments for the kernel command line of nodes.
 	// Default: none. Example: `console=ttyS0`.
 	KernelArgs string `yaml:"kernel_args"`
 	// Address for Perceus's protocol, which has no authentication or encryption: see
-	// docs/security/security-features.md. `STATE/legacy_address` has the address in use.
+	// docs/security/security-features.md. The overlord writes the address in use to the file `STATE/legacy_address`.
 	// Default: none. Example: `10.1.0.1:987`.
 	LegacyListen string `yaml:"legacy_listen"`
-	// Rules that approve nodes at first contact, or the word all. A node must match every key of a rule.
+	// Rules that approve a new node automatically when it first contacts the overlord. A node is approved if it matches
+	// every key of one rule. The word `all` approves every node.
 	// Default: none. Example: `all`.
 	Approve ApproveRules `yaml:"approve"`
-	// Pattern for the names of new nodes. A run of `#` stands for a number.
+	// Pattern for the names of new nodes. The `#` characters stand for the digits of a number.
 	// Default: `n####`. Example: `"node##"`.
 	Names string `yaml:"names"`
-	// Lowest number in these names.
+	// Lowest number to use in the names of new nodes.
 	// Default: `0`. Example: `1`.
 	FirstNumber int `yaml:"first_number"`
 }
 
 // VNFSConfig is the key vnfs in provision.
 type VNFSConfig struct {
-	// Either http or nfs.
+	// Protocol by which nodes fetch files: http or nfs.
 	// Default: `http`. Example: `nfs`.
 	Method string `yaml:"method"`
 	// Address of the file server.
 	// Default: the overlord's address, as the node reached it. Example: `10.1.0.2`.
 	Master string `yaml:"master"`
-	// Prefix for the paths of files.
+	// Prefix for the paths of files on the file server.
 	// Default: none. Example: `/export`.
 	Prefix string `yaml:"prefix"`
 }
@@ -83,7 +85,7 @@ type ApproveRules []ApproveRule
 
 // ApproveRule covers the nodes whose MAC address and network both match.
 type ApproveRule struct {
-	// Glob of MAC addresses.
+	// Glob that the node's MAC address must match.
 	// Default: any. Example: `"52:54:00:*"`.
 	MAC string `yaml:"mac"`
 	// Network that the request must come from.

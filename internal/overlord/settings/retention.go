@@ -8,16 +8,17 @@ import (
 
 // RetentionConfig is the key retention of overlord.yaml. Data beyond an age or size limit are removed.
 type RetentionConfig struct {
-	// Time that closed jobs, their results and the changes of inventories stay; 0 keeps them for ever.
+	// How long closed jobs, their results and the history of inventory changes are kept; 0 keeps them for ever.
 	// Default: `365d`. Example: `90d`.
 	Results *Duration `yaml:"results"`
-	// Total size of all jobs' outputs.
+	// Maximum total size of the outputs of all jobs. Above it, the overlord deletes old outputs.
 	// Default: `2G`. Example: `20G`.
 	Outputs Bytes `yaml:"outputs"`
-	// Time that audit records keep their content; at least as long as `results`.
+	// How long the content of audit records is kept; afterwards only their hashes remain. It must be at least as long
+	// as `results`.
 	// Default: `0`, for ever. Example: `730d`.
 	Audit Duration `yaml:"audit"`
-	// Total size of the audit records that are older than `results`.
+	// Maximum total size of those audit records that are older than the period in `results`.
 	// Default: `0`, no limit. Example: `10G`.
 	AuditSize Bytes `yaml:"audit_size"`
 }

@@ -15,41 +15,43 @@ import (
 
 // SSOConfig is the key sso of overlord.yaml.
 type SSOConfig struct {
-	// URL of the provider at which people log in, exactly as in its tokens.
+	// URL of the identity provider at which people log in, exactly as it appears in the provider's tokens.
 	// Default: none. Example: `https://login.example.org/realms/staff`.
 	Issuer string `yaml:"issuer"`
-	// Name of Dominion at the provider. It is a public or desktop client.
+	// Client ID under which Dominion is registered at the provider. Register it as a public or desktop client.
 	// Default: none. Example: `dominion`.
 	ClientID string `yaml:"client_id"`
 	// Secret of a desktop client, if the provider demands one. Anybody who reaches the overlord's port can read it.
 	// Default: none. Example: `not-confidential`.
 	ClientSecret string `yaml:"client_secret"`
-	// Groups whose members are admitted. Each is the team of its name; write `TEAM=GROUP` for another name.
+	// Groups at the provider whose members may log in. The members of each group form a team of the same name in
+	// Dominion. Write `TEAM=GROUP` to give the team a different name.
 	// Default: none. Example: `[web, "db=/Database Admins"]`.
 	Groups []config.Phrase `yaml:"groups"`
 	// Claim that gives a person's name.
 	// Default: `preferred_username`. Example: `email`.
 	NameClaim string `yaml:"name_claim"`
-	// Claim that lists the groups. Dots lead into objects.
+	// Claim that lists a person's groups. Use dots to name a claim inside a nested object.
 	// Default: `groups`. Example: `realm_access.roles`.
 	GroupsClaim string `yaml:"groups_claim"`
 	// Ask the provider's UserInfo endpoint if the ID token lacks the name or the groups. The overlord then gets each
 	// person's access token.
 	// Default: `false`. Example: `true`.
 	UserInfo bool `yaml:"userinfo"`
-	// Ask UserInfo even if the ID token has no `at_hash`. The access token may then be that of another application.
+	// Query the UserInfo endpoint even if the ID token has no `at_hash`. Without that claim, the overlord cannot rule
+	// out that the access token was issued to another application.
 	// Default: `false`. Example: `true`.
 	UserInfoAnyClient bool `yaml:"userinfo_any_client"`
-	// Scopes to ask for beside `openid`.
+	// Scopes to request in addition to `openid`.
 	// Default: those of `profile`, `email` and `groups` that the provider lists. Example: `[profile, roles]`.
 	Scopes []string `yaml:"scopes"`
 	// Port of the redirect to `http://127.0.0.1/callback`, for a provider that wants a fixed one.
 	// Default: any. Example: `8250`.
 	RedirectPort int `yaml:"redirect_port"`
-	// File with more certificate authorities for all providers, in PEM.
+	// PEM file with additional certificate authorities to trust, for the identity provider and for CI platforms.
 	// Default: none. Example: `/etc/dominion/company-ca.pem`.
 	CAFile string `yaml:"ca_file"`
-	// CI jobs that log in with the token of their platform. The first entry that fits counts.
+	// Rules for CI jobs that log in with an ID token from their CI platform. The first rule that matches applies.
 	// Default: none. Example: `[{name: deploy, issuer: "https://git.example.org", audience: dc1, claims:
 	// [project_id=7]}]`.
 	Runners []Runner `yaml:"runners"`
@@ -57,19 +59,20 @@ type SSOConfig struct {
 
 // Runner admits the CI jobs whose tokens fit.
 type Runner struct {
-	// The jobs become the operator `sso.ci.NAME`.
+	// Name of the rule. CI jobs that match the rule log in as the operator `sso.ci.NAME`.
 	// Required. Example: `deploy`.
 	Name string `yaml:"name"`
-	// URL of the platform, exactly as in its tokens.
+	// URL of the CI platform, exactly as it appears in the platform's tokens.
 	// Required. Example: `https://token.actions.githubusercontent.com`.
 	Issuer string `yaml:"issuer"`
-	// Audience that the job must have asked for. Use it for nothing else.
+	// Audience that the CI job's token must have. Do not use the same audience for any other service.
 	// Required. Example: `dc1.example.org`.
 	Audience string `yaml:"audience"`
-	// Claims that must all have these values. A `*` at the end matches any rest.
+	// Claims that the token must have, each as `CLAIM=VALUE`; all must match. A `*` at the end of a value matches any
+	// remaining text.
 	// Required. Example: `[repository=example/site, ref=refs/tags/*]`.
 	Claims []config.Phrase `yaml:"claims"`
-	// Teams of the jobs.
+	// Teams to which these CI jobs belong.
 	// Default: `[ci]`. Example: `[web]`.
 	Teams []string `yaml:"teams"`
 }

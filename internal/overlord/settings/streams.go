@@ -9,14 +9,17 @@ import (
 
 // StreamsConfig is the key streams of overlord.yaml.
 type StreamsConfig struct {
-	// Limit of one operator's open terminals and tunnels. The last eighth is for terminals.
+	// Maximum number of terminals and tunnels that one operator may have open. The last eighth of this number is
+	// reserved for terminals, so that tunnels cannot use it all up.
 	// Default: `128`. Example: `20`.
 	PerOperator int `yaml:"per_operator"`
-	// Time without a byte in either direction, after which the overlord ends a stream.
+	// Idle timeout: the overlord closes a terminal or tunnel that has carried no data in either direction for this
+	// long.
 	// Default: `0`, no limit. Example: `30m`.
 	Idle Duration `yaml:"idle"`
-	// Limit of bytes in flight to and from a machine, for each stream: 32K to 8M.
-	// Default: `0`, it grows with the link. Example: `1M`.
+	// Flow-control window of each terminal or tunnel: the maximum number of bytes in flight to and from the machine,
+	// from 32K to 8M.
+	// Default: `0`, the window adapts to the network link. Example: `1M`.
 	Window Bytes `yaml:"window"`
 }
 
