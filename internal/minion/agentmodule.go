@@ -67,7 +67,7 @@ func (d *daemon) newAgentModule(a *agent.Agent) module.Module {
 	methods := []module.Method{
 		module.Func("version", "Shows the agent's version.", module.Read, m.version, module.MethodOptions{}),
 		module.Func("log", "Shows the machine's own signed log of what it ran.", module.Read, m.log, module.MethodOptions{}),
-		module.Func("adopt", "Takes its first roster; see dominion roster adopt.", module.Change,
+		module.Func("adopt", "Gives the machine its first roster; see dominion roster adopt.", module.Change,
 			d.adopt, module.MethodOptions{}),
 		declareExplain(),
 		steps.Declare(),
@@ -105,10 +105,10 @@ type logIn struct {
 // LogOut.Page and LogOut.SignedHead convert them for the checks of package audit.
 type LogOut struct {
 	From      int64    `json:"from" doc:"index of this page's first record; later than requested if older records are gone"`
-	Before    string   `json:"before" doc:"base64: the Merkle tree of the records before this page"`
-	Records   []string `json:"records" doc:"base64: encoded records, the leaves of the tree"`
+	Before    string   `json:"before" doc:"the Merkle tree of the records before this page, in base64"`
+	Records   []string `json:"records" doc:"the encoded records, which are the leaves of the Merkle tree, in base64"`
 	Head      string   `json:"head" doc:"log id, number of records and root, as text"`
-	Signature string   `json:"signature" doc:"base64: signature of the head by this machine's key"`
+	Signature string   `json:"signature" doc:"signature of head, made with this machine's key, in base64"`
 	First     int64    `json:"first" doc:"index of the oldest record that is kept"`
 }
 

@@ -31,7 +31,12 @@ const AboutName = orderModule + ".about"
 // Values are those of XML-RPC, in JSON: bytes are {"base64": "…"}, and a float has a decimal point. An
 // *Exception becomes a failure with the text "TYPE: MESSAGE", plus whatever a wrapping error adds.
 func Orders(modules []Module, table func() *module.Table, facts func() []Fact) (module.Module, error) {
-	out := module.Module{Name: orderModule, Doc: "The methods of Func, with their old names and results, for Func's command line. The arguments are one JSON list."}
+	out := module.Module{
+		Name: orderModule,
+		Doc: "The methods of Func, with their old names and results, for Func's command line. Each method takes its " +
+			"arguments as one JSON list. An argument that is marked ? is optional, and one that is marked … can be " +
+			"repeated.",
+	}
 	c, err := newCatalogue(modules, table, "")
 	if err != nil {
 		return out, err
@@ -50,8 +55,9 @@ func Orders(modules []Module, table func() *module.Table, facts func() []Fact) (
 		}
 	}
 	out.Methods = append(out.Methods, b.method("about", nil, &Method{
-		Name: "about", Doc: "Lets every module describe itself.", Effect: module.Read,
-		Args: []Arg{{Name: "module"}, {Name: "what", Options: commonNames}, {Name: "word", Optional: true}},
+		Name: "about", Doc: "Answers the calls with which a Func module describes itself, such as list_methods.",
+		Effect: module.Read,
+		Args:   []Arg{{Name: "module"}, {Name: "what", Options: commonNames}, {Name: "word", Optional: true}},
 		Run: func(ctx context.Context, env *Env, args []any) (any, error) {
 			mod := text(args[0])
 			if !c.has(mod) {

@@ -30,11 +30,12 @@ func testConfigMethods() []Method {
 	items := func(context.Context, *Env, []any) (any, error) { return o.items(), nil }
 	return []Method{
 		{Name: "configfoo", Doc: "Answers with the options of this module.", Effect: module.Read, Run: items},
-		{Name: "config_save", Doc: "Answers with the options; they are kept already.", Effect: module.Read, Run: items},
+		{Name: "config_save", Doc: "Answers with the options; they need no saving.", Effect: module.Read, Run: items},
 		{Name: "config_get", Doc: "Answers with one option.", Effect: module.Read, Args: []Arg{key}, Run: o.get},
 		{
-			Name: "config_set", Doc: "Sets an option until the agent ends, and answers with all.", Effect: module.Read,
-			Args: []Arg{key, {Name: "value"}}, Run: o.set,
+			Name: "config_set", Doc: "Sets an option until the agent stops, and answers with all options.",
+			Effect: module.Read,
+			Args:   []Arg{key, {Name: "value"}}, Run: o.set,
 		},
 		{
 			Name: "config_get_test", Doc: "Answers with a fixed text.", Effect: module.Read,

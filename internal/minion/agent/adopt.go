@@ -13,7 +13,7 @@ import (
 // AdoptOut is the output of agent.adopt.
 type AdoptOut struct {
 	Changed bool   `json:"changed" doc:"whether the machine had no roster before"`
-	Warning string `json:"warning,omitempty" doc:"why an older agent could still be started by hand"`
+	Warning string `json:"warning,omitempty" doc:"set if the machine is not protected against starting an older agent, which would ignore the roster; it gives the reason"`
 }
 
 // Adopt takes the first roster, which a running job brings. pin must keep older agents from starting.

@@ -208,9 +208,10 @@ func Part(s *Store) agent.Part {
 func listMethods(a *agent.Agent) []module.Method {
 	k := agent.Find[Keeper](a)
 	return []module.Method{
-		module.Func("rename", "Takes another name, with a new key; see dominion machines rename.", module.Change,
+		module.Func("rename", "Gives the machine a new name and a new key; see dominion machines rename.",
+			module.Change,
 			k.rename, module.MethodOptions{}),
-		module.Func("move", "Learns new addresses of an overlord; see dominion move.", module.Change,
+		module.Func("move", "Gives the agent new addresses for an overlord; see dominion move.", module.Change,
 			k.move, module.MethodOptions{Timeout: 5 * time.Minute}),
 	}
 }

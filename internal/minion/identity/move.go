@@ -112,16 +112,16 @@ func (s *Store) settleMove(overlord, address string) {
 
 type moveIn struct {
 	Overlord  string   `json:"overlord" doc:"the name of the overlord that moves" required:"true" max:"253"`
-	Addresses []string `json:"addresses" doc:"HOST:PORT of each of its hosts" required:"true" min:"1" max:"16"`
-	DryRun    bool     `json:"dry_run" doc:"only try the addresses"`
+	Addresses []string `json:"addresses" doc:"the new HOST:PORT of each host of that overlord" required:"true" min:"1" max:"16"`
+	DryRun    bool     `json:"dry_run" doc:"only test the addresses, and do not save them"`
 }
 
 // moveOut is the output of agent.move.
 type moveOut struct {
-	Changed  bool     `json:"changed" doc:"whether the addresses are new, or would be"`
-	Reached  bool     `json:"reached" doc:"whether the overlord answers at one of them now"`
-	Problem  string   `json:"problem,omitempty" doc:"why it does not answer at one"`
-	Fallback []string `json:"fallback,omitempty" doc:"addresses that stay until a new one has had a session"`
+	Changed  bool     `json:"changed" doc:"whether the agent's addresses were changed, or would be"`
+	Reached  bool     `json:"reached" doc:"whether the overlord answers at one of the new addresses now"`
+	Problem  string   `json:"problem,omitempty" doc:"why the overlord does not answer at one of the new addresses"`
+	Fallback []string `json:"fallback,omitempty" doc:"old addresses that the agent keeps as a fallback until it has connected to a new one"`
 }
 
 func (k *Keeper) move(ctx context.Context, env *module.Env, in moveIn) (out moveOut, err error) {

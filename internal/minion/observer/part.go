@@ -88,7 +88,8 @@ func listMethods(a *agent.Agent) []module.Method {
 	look := func(ctx context.Context, env *module.Env, _ struct{}) (inventoryOut, error) {
 		return lookNow(ctx, a, env)
 	}
-	return []module.Method{module.Func("inventory", "Takes the inventory now, and reports it to the overlord.",
+	return []module.Method{module.Func("inventory",
+		"Scans the machine's inventory now, and reports it to the overlord.",
 		module.Read, look, module.MethodOptions{Timeout: 10 * time.Minute})}
 }
 

@@ -67,7 +67,9 @@ func (o Options) open(a *agent.Agent) (agent.Hooks, error) {
 func (u *upgrader) methods() []module.Method {
 	return []module.Method{
 		module.Func("program", "Describes the agent's program, and its last upgrade.", module.Read, u.program, module.MethodOptions{}),
-		module.Func("upgrade", "Tries a new program, and installs it if it connects; dominion upgrade makes the arguments.", module.Change, u.upgrade,
+		module.Func("upgrade",
+			"Tests a new agent program, and installs it if it connects; dominion upgrade makes the arguments.",
+			module.Change, u.upgrade,
 			module.MethodOptions{Timeout: 30 * time.Minute, Resume: u.resume}),
 	}
 }

@@ -29,8 +29,8 @@ type Answer struct {
 	Exit     int          `json:"exit" doc:"the exit status; 128 plus the signal's number if the plugin was killed"`
 	Signal   string       `json:"signal,omitempty" doc:"the signal that killed it"`
 	State    string       `json:"state" doc:"meaning of the status: ok, warning, critical, or unknown (3 and above)"`
-	Text     string       `json:"text" doc:"the first line without performance data; from standard error if there is no output"`
-	Perfdata []Figure     `json:"perfdata,omitempty" doc:"the performance data after the bar; at most 200"`
+	Text     string       `json:"text" doc:"the first line of the output, without its performance data; taken from standard error if standard output is empty"`
+	Perfdata []Figure     `json:"perfdata,omitempty" doc:"the performance data, which follows the | in the output; at most 200 entries"`
 	Stdout   module.Bytes `json:"stdout" doc:"standard output, the first 64 KiB"`
 	Stderr   module.Bytes `json:"stderr,omitempty" doc:"standard error, the first 64 KiB"`
 }

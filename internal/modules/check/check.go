@@ -68,11 +68,15 @@ func (p Plugins) located() Plugins {
 func (p Plugins) Module() module.Module {
 	return module.Module{
 		Name: "check", Missing: p.lacks,
-		Doc: "Runs plugins for Nagios, Icinga and similar systems. checks_dir in minion.yaml names their directory. " +
-			"Its key checks names their user, and limits what orders may run.",
+		Doc: "Runs plugins for Nagios, Icinga and similar systems. In minion.yaml, the key checks_dir names the " +
+			"directory of the plugins. The key checks sets the user that they run as, and limits which plugins orders " +
+			"may run.",
 		Methods: []module.Method{
 			// A plugin may write files that its arguments name.
-			module.Func("run", "Runs a plugin without a shell, by default as the agent's user. The call succeeds whatever the plugin finds.", module.Change, p.run, module.MethodOptions{}),
+			module.Func("run",
+				"Runs a plugin without a shell, by default as the agent's user. The call succeeds even if the "+
+					"plugin reports a problem.",
+				module.Change, p.run, module.MethodOptions{}),
 			module.Func("list", "Lists the plugins.", module.Read, p.list, module.MethodOptions{}),
 		},
 	}

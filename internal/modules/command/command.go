@@ -27,9 +27,11 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "command",
-	Doc: "Runs programs. When a call ends early, the program and its children get SIGTERM. SIGKILL follows 5 s after the timeout, or 1.5 s after a cancellation. " +
-		"Each call has its own cgroup, if the agent may create one (Linux 5.7, cgroup v2), so this includes processes that left the process group. " +
-		"If a program ends by itself, its background processes keep running, and their later output is discarded. Under systemd they also survive a restart or upgrade of the agent.",
+	Doc: "Runs programs. When a call times out or is cancelled, the program and its children get SIGTERM. SIGKILL " +
+		"follows 5 s after a timeout, or 1.5 s after a cancellation. The agent gives each call its own cgroup if " +
+		"it can (this needs Linux 5.7 and cgroup v2), and the signals then also reach processes that have left " +
+		"the process group. If a program exits by itself, its background processes keep running, and their later " +
+		"output is discarded. Under systemd they also survive a restart or upgrade of the agent.",
 	Methods: []module.Method{
 		module.Func("run", "Runs a program with arguments, without a shell.", module.Change, runProgram, module.MethodOptions{}),
 		module.Func("shell", "Runs a script with a shell.", module.Change, runScript, module.MethodOptions{}),
@@ -57,16 +59,16 @@ type Result struct {
 	Exit         int     `json:"exit" doc:"the exit status; 128 plus the signal's number if the program was killed"`
 	Signal       string  `json:"signal,omitempty" doc:"the signal that killed it, such as SIGKILL"`
 	Stdout       *string `json:"stdout,omitempty" doc:"its standard output"`
-	StdoutBase64 *string `json:"stdout_base64,omitempty" doc:"its standard output when that is not UTF-8"`
-	StdoutCut    uint64  `json:"stdout_cut,omitempty" doc:"bytes of standard output that follow those in stdout"`
+	StdoutBase64 *string `json:"stdout_base64,omitempty" doc:"its standard output in base64, if the output is not valid UTF-8"`
+	StdoutCut    uint64  `json:"stdout_cut,omitempty" doc:"if stdout was truncated: the number of bytes of standard output that it leaves out"`
 	Stderr       *string `json:"stderr,omitempty" doc:"its standard error"`
-	StderrBase64 *string `json:"stderr_base64,omitempty" doc:"its standard error when that is not UTF-8"`
-	StderrCut    uint64  `json:"stderr_cut,omitempty" doc:"bytes of standard error that follow those in stderr"`
+	StderrBase64 *string `json:"stderr_base64,omitempty" doc:"its standard error in base64, if the output is not valid UTF-8"`
+	StderrCut    uint64  `json:"stderr_cut,omitempty" doc:"if stderr was truncated: the number of bytes of standard error that it leaves out"`
 
-	StdoutTail       string `json:"stdout_tail,omitempty" doc:"the last 32 KiB of the bytes that stdout_cut counts"`
-	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"the same when they are not UTF-8"`
-	StderrTail       string `json:"stderr_tail,omitempty" doc:"the last 16 KiB of the bytes that stderr_cut counts"`
-	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"the same when they are not UTF-8"`
+	StdoutTail       string `json:"stdout_tail,omitempty" doc:"if stdout was truncated: the last 32 KiB of the part that it leaves out"`
+	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"the content of the previous field in base64, if it is not valid UTF-8"`
+	StderrTail       string `json:"stderr_tail,omitempty" doc:"if stderr was truncated: the last 16 KiB of the part that it leaves out"`
+	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"the content of the previous field in base64, if it is not valid UTF-8"`
 }
 
 func runProgram(ctx context.Context, env *module.Env, in RunIn) (Result, error) {

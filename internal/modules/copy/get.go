@@ -25,12 +25,12 @@ import (
 // GetIn is the input of get.
 type GetIn struct {
 	Path    string            `json:"path" doc:"the file, or the directory" required:"true" pattern:"/.*" max:"4095"`
-	Resume  map[string]string `json:"resume,omitempty" doc:"where each machine resumes, by its name: OFFSET SIZE MTIME PATH of a partly fetched file; earlier files are skipped. The key have/NAME has sums of the files that need not be sent" max:"10000"`
-	Escaped bool              `json:"escaped,omitempty" doc:"path is not UTF-8: %XX stands for each invalid byte and each percent sign"`
+	Resume  map[string]string `json:"resume,omitempty" doc:"resumes an interrupted transfer. Each key is a machine name, and its value is OFFSET SIZE MTIME PATH of the partly fetched file; the machine skips the files before that one. A key have/NAME has checksums of the files that the receiver already has from machine NAME, which need not be sent" max:"10000"`
+	Escaped bool              `json:"escaped,omitempty" doc:"set this for a path that is not valid UTF-8, and write each invalid byte and each percent sign in path as %XX"`
 
 	// Releases up to 0.3.0 refuse the following fields, and so send nothing.
 
-	Match   string   `json:"match,omitempty" doc:"send only the paths below the directory that match these wildcards, such as *.log; a file with exactly this name comes first" max:"4095"`
+	Match   string   `json:"match,omitempty" doc:"send only the paths below the directory that match these wildcards, such as *.log. If a file has literally this name, that file is sent instead" max:"4095"`
 	Exclude []string `json:"exclude,omitempty" doc:"patterns of paths to leave out, as for rsync --exclude" max:"1000"`
 }
 
@@ -38,8 +38,8 @@ type GetIn struct {
 type GetOut struct {
 	Files   int      `json:"files" doc:"number of files that were sent or are unchanged"`
 	Bytes   int64    `json:"bytes" doc:"their bytes"`
-	LeftOut []string `json:"left_out,omitempty" doc:"the first links, devices and other special files, which are not sent"`
-	More    int      `json:"more_left_out,omitempty" doc:"how many others were left out"`
+	LeftOut []string `json:"left_out,omitempty" doc:"links, devices and other special files, which are not sent; only the first ones are listed"`
+	More    int      `json:"more_left_out,omitempty" doc:"how many more special files were skipped than left_out lists"`
 	Failed  []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 
 	Unchanged int `json:"unchanged,omitempty" doc:"how many of the files the receiver had already"`

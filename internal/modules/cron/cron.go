@@ -23,9 +23,11 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "cron",
-	Doc: "Lists cron jobs. For systemd timers, use service.list with pattern=*.timer. " +
-		"A table, line or script that cron skips is listed as a problem, not as a job. Debian and its derivatives follow the rules of Debian's cron, where one bad line disables its whole table; " +
-		"other machines follow those of cronie. The daemon's options, SELinux labels and PAM rules other than an account's expiry are not considered.",
+	Doc: "Lists cron jobs. For systemd timers, use service.list with pattern=*.timer. A crontab, line or script " +
+		"that cron would ignore is listed as a problem, not as a job. On Debian and its derivatives, the module " +
+		"applies the rules of Debian's cron, where one invalid line disables its whole crontab. On other machines " +
+		"it applies the rules of cronie. It does not consider the options of the cron daemon, SELinux labels, or " +
+		"PAM rules other than the expiry of an account.",
 	Methods: []module.Method{
 		module.Func("list", "Lists the jobs of cron, by file.", module.Read, here.list, module.MethodOptions{}),
 	},
@@ -48,14 +50,14 @@ type ListIn struct {
 type Jobs struct {
 	Jobs        []Job    `json:"jobs" doc:"the jobs, by file and line; at most 2000"`
 	Cut         int      `json:"cut,omitempty" doc:"number of jobs left out"`
-	Problems    []string `json:"problems,omitempty" doc:"each table, line or script that cron leaves out or that could not be read, with the reason; at most 50"`
+	Problems    []string `json:"problems,omitempty" doc:"each crontab, line or script that cron ignores or that could not be read, with the reason; at most 50"`
 	ProblemsCut int      `json:"problems_cut,omitempty" doc:"number of problems left out"`
 }
 
 // Job is a command or script that cron runs.
 type Job struct {
-	File     string `json:"file" doc:"the table, or the script"`
-	Line     int    `json:"line,omitempty" doc:"line in the table"`
+	File     string `json:"file" doc:"the crontab, or the script"`
+	Line     int    `json:"line,omitempty" doc:"line number in the crontab"`
 	User     string `json:"user" doc:"the user that it runs as"`
 	Schedule string `json:"schedule" doc:"minute, hour, day, month and weekday, or a word such as @daily; hourly, daily, weekly or monthly for a script in a directory of that name"`
 	Command  string `json:"command" doc:"the first 200 bytes of the command"`

@@ -39,7 +39,7 @@ type Device struct {
 	Serial     string   `json:"serial,omitempty" doc:"its serial number, where the kernel knows it"`
 	Label      string   `json:"label,omitempty" doc:"the name of a mapped device below /dev/mapper"`
 	Holders    []string `json:"holders,omitempty" doc:"devices that are built on it"`
-	Mounts     []string `json:"mounts,omitempty" doc:"where it is mounted, or [SWAP]; every disk of a btrfs has its mounts; at most 20"`
+	Mounts     []string `json:"mounts,omitempty" doc:"where it is mounted, or [SWAP]; at most 20. The mounts of a btrfs file system are listed for each of its disks"`
 }
 
 func devices(ctx context.Context, _ *module.Env, in devicesIn) (Devices, error) {

@@ -48,7 +48,7 @@ type usageIn struct {
 
 // Usage is the answer of usage.
 type Usage struct {
-	Filesystems []Filesystem `json:"filesystems" doc:"one mount of each file system, by mount point; at most 1000, and what fits into an answer"`
+	Filesystems []Filesystem `json:"filesystems" doc:"the file systems, sorted by mount point; one that is mounted several times appears once. At most 1000, or fewer if the answer would be too large"`
 	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not answer within 2 s, or returned an error"`
 }
 

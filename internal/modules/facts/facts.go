@@ -44,7 +44,7 @@ type Facts struct {
 	MemoryBytes    uint64      `json:"memory_bytes" doc:"memory that the kernel manages"`
 	MemoryGB       uint64      `json:"memory_gb" doc:"memory in units of 10^9 bytes, rounded down"`
 	SwapBytes      uint64      `json:"swap_bytes" doc:"swap space"`
-	Disks          []Disk      `json:"disks,omitempty" doc:"mounted local file systems, one mount of each, by mount point"`
+	Disks          []Disk      `json:"disks,omitempty" doc:"the mounted local file systems, sorted by mount point; one that is mounted several times appears once"`
 	Addresses      []string    `json:"addresses,omitempty" doc:"addresses at which others can reach the machine, sorted"`
 	Interfaces     []Interface `json:"interfaces,omitempty" doc:"interfaces that have such addresses, by name"`
 	Virtualisation string      `json:"virtualisation" doc:"the hypervisor or container, such as kvm or docker; none for hardware"`

@@ -12,7 +12,7 @@ import (
 
 type blockIn struct {
 	Path       string `json:"path" doc:"absolute path of the file; it is created if it does not exist" required:"true" max:"4095"`
-	Content    string `json:"content" doc:"lines of the block; they get the file's line ends" max:"524288" secret:"true"`
+	Content    string `json:"content" doc:"lines of the block; they get the file's line endings (LF or CRLF)" max:"524288" secret:"true"`
 	Name       string `json:"name" doc:"the block's name in the markers; a file may have several blocks" default:"dominion" min:"1" max:"128"`
 	Comment    string `json:"comment" doc:"the text that begins a comment in the file" default:"#" min:"1" max:"16"`
 	CommentEnd string `json:"comment_end" doc:"the text that ends a comment in the file" max:"16"`

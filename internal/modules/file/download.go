@@ -20,12 +20,12 @@ import (
 )
 
 type downloadIn struct {
-	URL  string `json:"url" doc:"https or http URL; everybody who sees the order sees a password in it" required:"true" pattern:"https?://.*" max:"4095"`
+	URL  string `json:"url" doc:"https or http URL. If it contains a password, everybody who can see the order can read that password" required:"true" pattern:"https?://.*" max:"4095"`
 	Path string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Access
-	SHA256 string `json:"sha256" doc:"the required digest, in hexadecimal; nothing is fetched if the file already has it" pattern:"([0-9a-f]{64})?"`
+	SHA256 string `json:"sha256" doc:"the digest that the download must have, in hexadecimal. If the existing file already has this digest, nothing is downloaded" pattern:"([0-9a-f]{64})?"`
 	Limit  int64  `json:"limit" doc:"maximum size in bytes" default:"1073741824" min:"1" unit:"bytes"`
-	DryRun bool   `json:"dry_run" doc:"fetch it, and only show what would change"`
+	DryRun bool   `json:"dry_run" doc:"download the file, but only show what would change"`
 }
 
 // Downloaded is the answer of download.

@@ -136,7 +136,7 @@ type writeIn struct {
 	Content module.Bytes `json:"content" doc:"the new content" required:"true" secret:"true"`
 	Access
 	New    bool   `json:"new" doc:"only write a file that does not exist yet"`
-	SHA256 string `json:"sha256" doc:"only replace a file with this digest, in hexadecimal" pattern:"([0-9a-f]{64})?"`
+	SHA256 string `json:"sha256" doc:"replace the file only if its current content has this digest, in hexadecimal" pattern:"([0-9a-f]{64})?"`
 	Show
 }
 
@@ -194,8 +194,8 @@ func (e *edit) digest(ctx context.Context) (string, error) {
 type appendIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Content module.Bytes `json:"content" doc:"the content to append" required:"true" secret:"true"`
-	Once    bool         `json:"once" doc:"append whole lines with the file's line ends, unless the file already has them in this order"`
-	InPlace bool         `json:"in_place" doc:"write to the file itself, which a program may hold open, instead of replacing it; readers, or a power cut, may see a partial write"`
+	Once    bool         `json:"once" doc:"makes the call idempotent: append content as complete lines, unless the file already has these lines in this order. The lines get the file's line endings (LF or CRLF)"`
+	InPlace bool         `json:"in_place" doc:"write into the existing file instead of replacing it, for a file that a program holds open. This is not atomic: readers may see a partial write, and a power cut may leave one"`
 	Show
 }
 

@@ -31,8 +31,11 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "file",
-	Doc: "Manages files and directories. A symbolic link is followed only if it and all directories above it belong to root or the agent's user, and nobody else can write to them. " +
-		"Devices, FIFOs and sockets are never opened. A file is replaced atomically. It keeps its owner, group, mode without setuid and setgid, and extended attributes if the file system allows it.",
+	Doc: "Manages files and directories. A symbolic link is followed only if the link and all directories above it " +
+		"belong to root or the agent's user, and nobody else can write to them. Devices, FIFOs and sockets are " +
+		"never opened. A file is replaced atomically. The new file keeps the owner, group and mode of the old " +
+		"one, except for the setuid and setgid bits. It also keeps the extended attributes, if the file system " +
+		"allows that.",
 	Methods: []module.Method{
 		module.Func("stat", "Shows the metadata of a file, directory or link.", module.Read, stat, module.MethodOptions{}),
 		module.Func("list", "Lists a directory.", module.Read, list, module.MethodOptions{}),

@@ -49,7 +49,7 @@ func describe(info fs.FileInfo) Info {
 
 type statIn struct {
 	Path   string `json:"path" doc:"its absolute path" required:"true" max:"4095"`
-	Follow bool   `json:"follow" doc:"show the target of a symbolic link, if the link may be followed"`
+	Follow bool   `json:"follow" doc:"if path is a symbolic link that may be followed, show the metadata of its target"`
 }
 
 // Stat is the answer of stat.
@@ -97,7 +97,7 @@ func text(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError
 type listIn struct {
 	Path  string `json:"path" doc:"absolute path of the directory" required:"true" max:"4095"`
 	Match string `json:"match" doc:"only names that match this glob, with *, ? and [a-z]" max:"255"`
-	After string `json:"after" doc:"only names after this one, for the next page" max:"255"`
+	After string `json:"after" doc:"for paging: list only names that sort after this one" max:"255"`
 	Limit int    `json:"limit" doc:"maximum number of entries" default:"500" min:"1" max:"2000"`
 }
 

@@ -18,7 +18,7 @@ type linkIn struct {
 	Path    string `json:"path" doc:"absolute path of the new link" required:"true" max:"4095"`
 	Target  string `json:"target" doc:"the link's target: any text for a symbolic link, or the absolute path of a regular file for a hard link" required:"true" min:"1" max:"4095"`
 	Hard    bool   `json:"hard" doc:"create a hard link"`
-	Replace bool   `json:"replace" doc:"replace another link or a regular file"`
+	Replace bool   `json:"replace" doc:"if another link or a regular file exists at path, replace it"`
 	Plan
 }
 

@@ -63,7 +63,7 @@ type Content struct {
 	Content module.Bytes `json:"content" doc:"the bytes read"`
 	Offset  int64        `json:"offset" doc:"offset of the content"`
 	Next    int64        `json:"next" doc:"offset for the next read"`
-	Size    int64        `json:"size" doc:"size of the file; below /proc and /sys, it is right only at the end or with a negative offset"`
+	Size    int64        `json:"size" doc:"size of the file. For files in /proc and /sys, it is correct only if the read reached the end of the file, or offset was negative"`
 	End     bool         `json:"end" doc:"the end of the file was reached"`
 }
 

@@ -38,7 +38,7 @@ var here machine
 // ListIn is the input of list.
 type ListIn struct {
 	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
-	GID     int64  `json:"gid" doc:"only groups with this gid; -1: any" default:"-1" min:"-1" max:"4294967294"`
+	GID     int64  `json:"gid" doc:"only groups with this gid; -1 means any" default:"-1" min:"-1" max:"4294967294"`
 }
 
 // Groups is the answer of list.
@@ -89,7 +89,7 @@ func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Groups, erro
 // AddIn is the input of add.
 type AddIn struct {
 	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
-	GID    int64  `json:"gid" doc:"its gid; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
+	GID    int64  `json:"gid" doc:"its gid; -1 means the next free one" default:"-1" min:"-1" max:"4294967294"`
 	Shared bool   `json:"shared" doc:"with gid: allow a gid that another group has"`
 	System bool   `json:"system" doc:"take a gid from the system range"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
@@ -165,7 +165,7 @@ func (m machine) number(gid int64, shared bool) ([]string, error) {
 type ModifyIn struct {
 	Name    string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	NewName string `json:"new_name" doc:"its new name" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
-	GID     int64  `json:"gid" doc:"its new gid; -1: unchanged. Files keep the old one" default:"-1" min:"-1" max:"4294967294"`
+	GID     int64  `json:"gid" doc:"its new gid; -1 leaves it unchanged. Existing files keep the old gid" default:"-1" min:"-1" max:"4294967294"`
 	Shared  bool   `json:"shared" doc:"with gid: allow a gid that another group has"`
 	DryRun  bool   `json:"dry_run" doc:"only show what would change"`
 }

@@ -53,8 +53,8 @@ type System struct {
 	Vendor       string `json:"vendor,omitempty" doc:"vendor of the machine"`
 	Model        string `json:"model,omitempty" doc:"its model"`
 	Version      string `json:"version,omitempty" doc:"its version"`
-	Serial       string `json:"serial,omitempty" doc:"its serial number; only for root"`
-	UUID         string `json:"uuid,omitempty" doc:"its unique id; only for root"`
+	Serial       string `json:"serial,omitempty" doc:"its serial number; only if the agent runs as root"`
+	UUID         string `json:"uuid,omitempty" doc:"its unique id; only if the agent runs as root"`
 	Form         string `json:"form,omitempty" doc:"its form factor, such as rack, blade or laptop"`
 	BoardVendor  string `json:"board_vendor,omitempty" doc:"vendor of the board"`
 	BoardModel   string `json:"board_model,omitempty" doc:"model of the board"`

@@ -11,7 +11,9 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "log",
-	Doc:  "Shows the machine's logs. With follow and --live, lines are shown as they come, and not again at the end. The job and JSON output have the first 512 KiB of them.",
+	Doc: "Shows the machine's logs. With the argument follow and the flag --live, lines are shown as they arrive, " +
+		"and are not repeated when the call finishes. The stored job and the JSON output contain only the first " +
+		"512 KiB of the lines.",
 	Methods: []module.Method{
 		module.Func("journal", "Shows the end of the systemd journal.", module.Read, here.journal, endless),
 		module.Func("tail", "Shows the end of a file.", module.Read, tail, endless),
@@ -32,8 +34,8 @@ type JournalIn struct {
 	Unit       string        `json:"unit" doc:"only entries of this unit; a glob is allowed" max:"255" pattern:"[A-Za-z0-9:_.\\\\@*?-]*"`
 	Identifier string        `json:"identifier" doc:"only entries with this identifier, such as sshd or sudo" max:"255" pattern:"[^\\n]*"`
 	Priority   string        `json:"priority" doc:"only entries of at least this priority" default:"debug" enum:"emerg,alert,crit,err,warning,notice,info,debug"`
-	Since      time.Duration `json:"since" doc:"only entries newer than this; 0s: all" default:"0s" min:"0s" max:"87600h"`
-	Grep       string        `json:"grep" doc:"only messages that match this Perl regular expression; without unit or identifier, logged searches are left out" max:"1024"`
+	Since      time.Duration `json:"since" doc:"only entries that are at most this old; 0s means all" default:"0s" min:"0s" max:"87600h"`
+	Grep       string        `json:"grep" doc:"only messages that match this Perl regular expression. Unless unit or identifier is given, messages that merely log a search, such as this order, are left out, because they contain the pattern" max:"1024"`
 	Boot       bool          `json:"boot" doc:"only entries since boot"`
 	Lines      int           `json:"lines" doc:"number of newest entries; they are shown in order of time" default:"100" min:"0" max:"100000"`
 	Follow     time.Duration `json:"follow" doc:"keep showing new lines for this long" default:"0s" min:"0s" max:"24h"`
@@ -43,7 +45,7 @@ type JournalIn struct {
 type TailIn struct {
 	Path   string        `json:"path" doc:"the file" required:"true" max:"4095" pattern:"/.*"`
 	Lines  int           `json:"lines" doc:"number of lines from the end; at most 4 MiB are searched" default:"100" min:"0" max:"100000"`
-	Follow time.Duration `json:"follow" doc:"keep showing new lines for this long; a rotated file is followed by its name" default:"0s" min:"0s" max:"24h"`
+	Follow time.Duration `json:"follow" doc:"keep showing new lines for this long; after a log rotation, continue with the new file of the same name" default:"0s" min:"0s" max:"24h"`
 }
 
 // Text is the answer of journal and tail.

@@ -19,7 +19,9 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "metric",
-	Doc:  "Shows the machine's load and usage. The metrics are cpu, load, memory, swap, disk, network, processes and uptime. disk:/srv is one file system, by its mount point, and network:eth0 one interface.",
+	Doc: "Shows the machine's load and usage. The metrics are cpu, load, memory, swap, disk, network, processes " +
+		"and uptime. To select one file system, add its mount point, as in disk:/srv. To select one interface, " +
+		"add its name, as in network:eth0.",
 	Methods: []module.Method{
 		module.Func("read", "Shows the current metrics.", module.Read, readNow, module.MethodOptions{Timeout: 90 * time.Second}),
 		module.Func("watch", "Streams the metrics as live output. Each sample is one line of JSON, in the format of metric.read.", module.Read, watch, module.MethodOptions{Timeout: -1}),

@@ -27,7 +27,7 @@ const maxFstab = 1 << 20
 // Entry is one line of fstab(5).
 type Entry struct {
 	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
-	Path    string `json:"path" doc:"mount point; none for swap space" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"mount point; the word none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas" secret:"true" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
@@ -37,13 +37,13 @@ type Entry struct {
 // Fstab is the answer of fstab.
 type Fstab struct {
 	Entries []Listed `json:"entries" doc:"the entries, in their order"`
-	More    bool     `json:"more,omitempty" doc:"there are more than fit into an answer"`
+	More    bool     `json:"more,omitempty" doc:"true if the list is incomplete, because the answer would have been too large"`
 }
 
 // Listed is an entry of fstab.
 type Listed struct {
 	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
-	Path    string `json:"path" doc:"mount point; none for swap space" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"mount point; the word none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
@@ -193,7 +193,7 @@ func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, erro
 }
 
 type removeIn struct {
-	Path   string `json:"path" doc:"the directory of the entry; none for swap space, with its source" required:"true" min:"1" max:"4095"`
+	Path   string `json:"path" doc:"the mount point of the entry; for swap space, give the word none here, and also give source" required:"true" min:"1" max:"4095"`
 	Source string `json:"source" doc:"the entry's source; needed only for swap space" max:"4095"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }

@@ -36,10 +36,15 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "mount",
-	Doc: "Manages mounts and the entries of /etc/fstab. The program mount handles types with a helper (nfs, cifs), sources such as UUID=…, image files, and options such as rshared or X-mount.mkdir. The kernel mounts all others directly. " +
-		"Under systemd, a change of fstab is followed by a daemon-reload. A swap entry is identified by its source. " +
-		"All spellings of a directory mean the same entry: /srv, /srv/, //srv/. and root's symbolic links to it. " +
-		"Options are secret, as they can hold a password. The program mount gets password= of cifs in its environment, and all other options as arguments, which local users can see: for other secrets name a file, as with secretfile= of ceph.",
+	Doc: "Manages mounts and the entries of /etc/fstab. The agent runs the program mount for types that need a " +
+		"helper (nfs, cifs), for sources such as UUID=…, for image files, and for options such as rshared or " +
+		"X-mount.mkdir. It mounts everything else directly, by a system call. Under systemd, the agent runs " +
+		"daemon-reload after it has changed fstab. An entry of fstab is identified by its mount point, or for " +
+		"swap space by its source. Different spellings of a mount point mean the same entry: /srv, /srv/ and " +
+		"//srv/. are equal, and so is a symbolic link to /srv that belongs to root. Mount options are treated as " +
+		"secret, because they can contain a password. The agent passes the option password= of cifs to the " +
+		"program mount in the environment. It passes all other options as arguments, which local users can see. " +
+		"So put any other secret into a file, as with the option secretfile= of ceph.",
 	Methods: []module.Method{
 		module.Func("list", "Lists the mounts.", module.Read, list, module.MethodOptions{}),
 		module.Func("mount", "Mounts a file system.", module.Change, system.mount, module.MethodOptions{}),
@@ -65,8 +70,8 @@ type listIn struct {
 
 // List is the answer of list.
 type List struct {
-	Mounts []Mount `json:"mounts" doc:"the mounts, in the order of mounting; of two on one directory, the later one is visible"`
-	More   bool    `json:"more,omitempty" doc:"there are more than fit into an answer"`
+	Mounts []Mount `json:"mounts" doc:"the mounts, in the order in which they were mounted; if two share a mount point, the later one hides the earlier one"`
+	More   bool    `json:"more,omitempty" doc:"true if the list is incomplete, because the answer would have been too large"`
 }
 
 // Mount is one mount.
@@ -120,7 +125,7 @@ type mountIn struct {
 // Changed is the answer of mount and umount.
 type Changed struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
-	How     string `json:"how,omitempty" doc:"kernel, or the program that mounts it"`
+	How     string `json:"how,omitempty" doc:"kernel if the agent uses the system call directly, or else the program that it runs"`
 }
 
 func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Changed, error) {

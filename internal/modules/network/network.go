@@ -66,7 +66,7 @@ type Routes struct {
 
 // Route is an entry of a routing table.
 type Route struct {
-	To        string `json:"to" doc:"the network; 0.0.0.0/0 and ::/0 are the default"`
+	To        string `json:"to" doc:"the destination network; 0.0.0.0/0 and ::/0 are default routes"`
 	Via       string `json:"via,omitempty" doc:"the gateway, which may be an IPv6 address for an IPv4 route; missing for a direct route or with nexthop_id"`
 	NexthopID uint32 `json:"nexthop_id,omitempty" doc:"the route's next hop object, as ip nexthop lists it"`
 	Interface string `json:"interface,omitempty" doc:"the interface"`
@@ -80,7 +80,7 @@ type Route struct {
 // PortsIn is the input of ports.
 type PortsIn struct {
 	Protocol string `json:"protocol" doc:"only ports of this protocol" default:"all" enum:"all,tcp,udp"`
-	Port     int    `json:"port" doc:"only this port; 0: all" default:"0" min:"0" max:"65535"`
+	Port     int    `json:"port" doc:"only this port; 0 means all" default:"0" min:"0" max:"65535"`
 }
 
 // Ports is the answer of ports.
@@ -92,10 +92,10 @@ type Ports struct {
 // Port is a listening TCP port or a bound UDP port.
 type Port struct {
 	Protocol string `json:"protocol" doc:"tcp or udp"`
-	Address  string `json:"address" doc:"the address; 0.0.0.0 and :: are all"`
+	Address  string `json:"address" doc:"the local address; 0.0.0.0 and :: mean all addresses"`
 	Port     int    `json:"port" doc:"the port number"`
 	UID      uint32 `json:"uid" doc:"uid of its owner"`
-	PID      int    `json:"pid,omitempty" doc:"a process that holds it; missing when the agent may not see it, or the kernel holds it"`
+	PID      int    `json:"pid,omitempty" doc:"a process that has the port open; missing if the agent may not see that process, or if the kernel itself uses the port"`
 	Program  string `json:"program,omitempty" doc:"name of that process"`
 }
 

@@ -82,7 +82,7 @@ func (s Stamp) Equal(other Stamp) bool {
 
 // Notice is a part of the answers of methods that write files.
 type Notice struct {
-	Warning string `json:"warning,omitempty" doc:"why the agent could not start with its own files after this change"`
+	Warning string `json:"warning,omitempty" doc:"set if this change affects the agent's own files, such as minion.yaml, so that the agent would fail at its next start; it gives the reason"`
 }
 
 // HasWarning reports whether a method's answer has the warning of a Notice.

@@ -16,20 +16,26 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "package", Missing: here.missing,
-	Doc: "Manages packages with apt, dnf 4, dnf5 or zypper. With rpm alone, only list, installed and verify work. " +
-		"Changed configuration files are kept, and nothing is asked; zypper accepts licences. " +
-		"A method that changes something waits while another program holds the packages' lock. " +
-		"A timeout or a cancellation stops a call while it waits or downloads. Once dpkg or rpm has started, it runs to its end, even if the agent is killed; a shutdown waits up to 10 minutes for it. " +
-		"The call then fails and lists the changes as running, and package.list shows busy until they are done. " +
-		"A package counts as installed only when dpkg has fully configured it; after a crash, the next install or upgrade finishes the others. " +
-		"A repository that cannot be reached is an error when its list is fetched: with refresh=true, and when dnf or zypper finds it expired in package.pending or package.upgrade. " +
-		"A package that apt holds stays as it is: a call that names it changes the other packages, and then fails. " +
-		"A name may have an architecture: libc6:amd64, or glibc.i686 with dnf and zypper. " +
-		"A name that an installed package only provides, such as vim for vim-enhanced, means that package. " +
-		"But package.remove refuses such a name, and package.install prefers a package that really has it. " +
-		"With apt, a package in the lists always keeps its own name.",
+	Doc: "Manages packages with apt, dnf 4, dnf5 or zypper. On a machine that has only rpm, only the methods list, " +
+		"installed and verify work. The package manager asks no questions: it keeps configuration files that you " +
+		"have changed, and zypper accepts licences. If another program holds the package manager's lock, a method " +
+		"that changes something waits for it. A timeout or a cancellation stops a call only while it waits or " +
+		"downloads. Once dpkg or rpm has started, it runs to completion, even if the agent is killed; a shutdown " +
+		"waits up to 10 minutes for it. A call that times out or is cancelled at that point fails, and lists the " +
+		"unfinished changes in the field running. Until they are done, package.list shows the field busy. A " +
+		"package counts as installed only when dpkg has fully configured it. If a crash has left packages partly " +
+		"installed, the next install or upgrade completes them. An unreachable repository causes an error only " +
+		"when its package list is fetched. That happens with refresh=true, and in package.pending and " +
+		"package.upgrade when dnf or zypper finds that the list has expired. A package that is on hold in apt is " +
+		"never changed: a call that names it changes the other packages, and then fails. A package name may " +
+		"include an architecture: libc6:amd64 with apt, or glibc.i686 with dnf and zypper. You may also give a " +
+		"name that an installed package merely provides: vim then means vim-enhanced, for example. There are " +
+		"three exceptions. package.remove refuses such a name. package.install prefers a package that really has " +
+		"the name. And with apt, a name that belongs to a real package in the package lists always means that " +
+		"package.",
 	Methods: []module.Method{
-		module.Func("list", "Lists installed and unfinished packages, by name.", module.Read, here.list, module.MethodOptions{}),
+		module.Func("list", "Lists installed and partly installed packages, by name.",
+			module.Read, here.list, module.MethodOptions{}),
 		module.Func("installed", "Checks whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
 		module.Func("pending", "Lists installed packages that have a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
 		module.Func("verify", "Finds files that differ from their installed packages. It reads every file.", module.Read, here.verify, long),
@@ -66,7 +72,7 @@ type Package struct {
 	Name    string `json:"name" doc:"its name"`
 	Version string `json:"version" doc:"its version, with epoch and release"`
 	Arch    string `json:"arch" doc:"its architecture"`
-	State   string `json:"state,omitempty" doc:"only if it is unfinished: half-installed, reinst-required, unpacked, half-configured, triggers-awaited or triggers-pending"`
+	State   string `json:"state,omitempty" doc:"only if it is partly installed: half-installed, reinst-required, unpacked, half-configured, triggers-awaited or triggers-pending"`
 	Held    bool   `json:"held,omitempty" doc:"whether apt holds it at this version"`
 }
 
@@ -77,7 +83,7 @@ type NamesIn struct {
 
 // Installed is the answer of installed.
 type Installed struct {
-	Packages []State `json:"packages" doc:"one for each name, as asked"`
+	Packages []State `json:"packages" doc:"one entry for each requested name"`
 	All      bool    `json:"all" doc:"whether all are installed"`
 	Busy     string  `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 }
@@ -86,18 +92,18 @@ type Installed struct {
 type State struct {
 	Name       string `json:"name" doc:"the package"`
 	Installed  bool   `json:"installed" doc:"whether it is installed and fully configured"`
-	Version    string `json:"version,omitempty" doc:"its version; the last one if there are several"`
-	State      string `json:"state,omitempty" doc:"the state of an unfinished package, as in package.list; config-files: only its configuration is left"`
+	Version    string `json:"version,omitempty" doc:"its version; the last one if several versions are installed"`
+	State      string `json:"state,omitempty" doc:"the state of a partly installed package, as in package.list; or config-files if only its configuration files are left"`
 	Held       bool   `json:"held,omitempty" doc:"whether apt holds it at this version"`
-	ProvidedBy string `json:"provided_by,omitempty" doc:"the installed package that the name stands for, if that has another name"`
+	ProvidedBy string `json:"provided_by,omitempty" doc:"if the requested name is provided by an installed package with a different name: that package"`
 }
 
 // PendingIn is the input of pending.
 type PendingIn struct {
 	Refresh         bool   `json:"refresh" doc:"fetch the package lists first"`
 	Security        bool   `json:"security" doc:"only packages that lack a security fix: a version from a suite such as bookworm-security, or one that an advisory of dnf or a security patch of zypper names"`
-	SkipUnavailable bool   `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
-	Releasever      string `json:"releasever" doc:"on Amazon Linux: use the repositories of this release, latest or such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
+	SkipUnavailable bool   `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
+	Releasever      string `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
 }
 
 // Pending is the answer of pending.
@@ -107,8 +113,8 @@ type Pending struct {
 	Held      []Update `json:"held,omitempty" doc:"updates that an upgrade leaves out, each with its reason; at most 500"`
 	Cut       int      `json:"cut,omitempty" doc:"number of packages left out"`
 	Busy      string   `json:"busy,omitempty" doc:"the program that is changing packages right now"`
-	ListsDate string   `json:"lists_date,omitempty" doc:"only if there are no updates: the day of the package lists, in UTC; that of the oldest repository, or with apt of the newest security list"`
-	Warning   string   `json:"warning,omitempty" doc:"why updates may be missing: old lists, a skipped or frozen repository, or no source of security fixes"`
+	ListsDate string   `json:"lists_date,omitempty" doc:"only if there are no updates: the date of the package lists, in UTC. It is the date of the oldest repository's list or, with apt, of the newest security list"`
+	Warning   string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or no repository provides security fixes"`
 }
 
 // Update is an installed package for which there is a newer version.
@@ -118,8 +124,8 @@ type Update struct {
 	From       string `json:"from" doc:"the version that is installed"`
 	To         string `json:"to" doc:"the newest version"`
 	Origin     string `json:"origin,omitempty" doc:"the source of the new version, as the manager names it"`
-	Reason     string `json:"reason,omitempty" doc:"only under held: hold (apt-mark hold, or zypper addlock), phased (not yet this machine's turn), dependencies (they cannot be met; with zypper also another vendor or a lower priority), or excluded (by dnf's configuration, or a version lock of dnf 4)"`
-	ReplacedBy string `json:"replaced_by,omitempty" doc:"the package that makes this one obsolete; to is its version"`
+	Reason     string `json:"reason,omitempty" doc:"only in the list held: why an upgrade skips this update. It is hold (apt-mark hold, or zypper addlock); phased (a phased update that has not reached this machine yet); dependencies (they cannot be met or, with zypper, the update has another vendor or a lower priority); or excluded (by dnf's configuration, or a version lock of dnf 4)"`
+	ReplacedBy string `json:"replaced_by,omitempty" doc:"the package that replaces (obsoletes) this one; the field to then has the version of that package"`
 }
 
 // InstallIn is the input of install.
@@ -129,8 +135,8 @@ type InstallIn struct {
 	Downgrade       bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
-	SkipUnavailable bool          `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
-	Releasever      string        `json:"releasever" doc:"on Amazon Linux: use the repositories of this release, latest or such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
+	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
+	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
 }
 
 // UpgradeIn is the input of upgrade.
@@ -140,8 +146,8 @@ type UpgradeIn struct {
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	Security        bool          `json:"security" doc:"only the packages that package.pending security=true lists; they get their newest version"`
-	SkipUnavailable bool          `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
-	Releasever      string        `json:"releasever" doc:"on Amazon Linux: use the repositories of this release, latest or such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
+	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
+	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
 }
 
 // RemoveIn is the input of remove.
@@ -157,21 +163,21 @@ type Changed struct {
 	Manager  string   `json:"manager" doc:"apt, dnf or zypper"`
 	Changed  bool     `json:"changed" doc:"whether anything was done, or would be"`
 	Changes  []Change `json:"changes,omitempty" doc:"the changes, by name; at most 6000"`
-	Held     []string `json:"held,omitempty" doc:"packages that stay as they are because of a hold, which apt-mark unhold lifts; at most 500"`
-	KeptBack []string `json:"kept_back,omitempty" doc:"other packages whose newer version an upgrade leaves out: phased, excluded, or with dependencies that need a removal or cannot be met; at most 500"`
-	Running  []Change `json:"running,omitempty" doc:"the changes of a transaction that goes on after the call has ended; at most 6000"`
-	Note     string   `json:"note,omitempty" doc:"what is still running after the call has ended"`
-	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: old lists, a skipped or frozen repository, or no source of security fixes"`
+	Held     []string `json:"held,omitempty" doc:"packages that were not changed because they are on hold (release them with apt-mark unhold); at most 500"`
+	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
+	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
+	Note     string   `json:"note,omitempty" doc:"what is still running after the call has timed out or was cancelled"`
+	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or no repository provides security fixes"`
 }
 
 // Change is one package that changed.
 type Change struct {
 	Name  string `json:"name" doc:"the package"`
-	Arch  string `json:"arch,omitempty" doc:"its architecture, if known in a dry run"`
-	From  string `json:"from,omitempty" doc:"version before; missing: it was not installed"`
-	To    string `json:"to,omitempty" doc:"version afterwards; missing: it is not installed any more"`
-	Was   string `json:"was,omitempty" doc:"its state before, if it was unfinished or only its configuration was left"`
-	State string `json:"state,omitempty" doc:"its state afterwards, if it is unfinished"`
+	Arch  string `json:"arch,omitempty" doc:"its architecture; in a dry run it may be unknown"`
+	From  string `json:"from,omitempty" doc:"the version before the change; missing if the package was not installed"`
+	To    string `json:"to,omitempty" doc:"the version after the change; missing if the package was removed"`
+	Was   string `json:"was,omitempty" doc:"its state before the change, if it was only partly installed, or only its configuration files were left"`
+	State string `json:"state,omitempty" doc:"its state after the change, if it is only partly installed"`
 }
 
 // A database knows the installed packages. It is a manager, or rpm alone.

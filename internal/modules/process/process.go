@@ -24,9 +24,9 @@ var Module = module.Module{
 // Process describes one process.
 type Process struct {
 	PID         int       `json:"pid" doc:"its pid"`
-	Parent      int       `json:"parent" doc:"pid of its parent; 0: none"`
+	Parent      int       `json:"parent" doc:"pid of its parent; 0 if it has none"`
 	User        string    `json:"user" doc:"the user that it runs as; the uid if there is no name"`
-	State       string    `json:"state" doc:"one letter, as in proc_pid_stat(5): R runs, S sleeps, D waits for a device, Z has ended, T is stopped, I is an idle thread of the kernel"`
+	State       string    `json:"state" doc:"one letter, as in proc_pid_stat(5): R running, S sleeping, D waiting for a device, Z zombie, T stopped, I idle kernel thread"`
 	Name        string    `json:"name" doc:"its name, at most 15 bytes"`
 	Command     string    `json:"command,omitempty" doc:"its arguments, separated by spaces, at most 1024 bytes; empty for kernel threads"`
 	Started     time.Time `json:"started" doc:"its start time, to about a second"`
@@ -34,15 +34,15 @@ type Process struct {
 	CPUSeconds  float64   `json:"cpu_seconds" doc:"processor time that it has used"`
 	MemoryBytes uint64    `json:"memory_bytes" doc:"resident memory"`
 	Threads     int       `json:"threads" doc:"number of threads"`
-	Depth       int       `json:"depth,omitempty" doc:"in a tree: its depth below the root"`
+	Depth       int       `json:"depth,omitempty" doc:"only in process.tree: its depth below the root process"`
 }
 
 // Filter is the input of methods that select processes. A process must match every field that is set.
 type Filter struct {
-	Name    string `json:"name" doc:"a glob for its name, with *, ? and [a-z]" max:"64"`
-	Program string `json:"program" doc:"a regular expression (RE2) to find in its name, as in pkill(1)" max:"512"`
-	Command string `json:"command" doc:"a regular expression (RE2) to find in its arguments" max:"512"`
-	User    string `json:"user" doc:"the user that it runs as, by name or uid" max:"256"`
+	Name    string `json:"name" doc:"only processes whose name matches this glob, with *, ? and [a-z]" max:"64"`
+	Program string `json:"program" doc:"only processes whose name contains a match of this regular expression (RE2), as in pkill(1)" max:"512"`
+	Command string `json:"command" doc:"only processes whose arguments contain a match of this regular expression (RE2)" max:"512"`
+	User    string `json:"user" doc:"only processes that run as this user, given by name or uid" max:"256"`
 }
 
 type listIn struct {
@@ -64,16 +64,16 @@ type treeIn struct {
 
 type killIn struct {
 	PID    int           `json:"pid" doc:"pid of the process" required:"true" min:"1" max:"4194304"`
-	Start  uint64        `json:"start" doc:"its start, from process.list; the call is refused if the pid was reused; 0: no check"`
+	Start  uint64        `json:"start" doc:"the value of start that process.list shows for the process. The call is then refused if the pid now belongs to another process; 0 skips this check"`
 	Signal string        `json:"signal" doc:"the signal" default:"TERM" enum:"TERM,KILL,INT,HUP,QUIT,USR1,USR2,STOP,CONT,ABRT,WINCH"`
-	Wait   time.Duration `json:"wait" doc:"how long to wait for its end" default:"0s" min:"0s" max:"10m"`
+	Wait   time.Duration `json:"wait" doc:"how long to wait for the process to exit" default:"0s" min:"0s" max:"10m"`
 	DryRun bool          `json:"dry_run" doc:"only show what would change"`
 }
 
 // Killed is the answer of kill.
 type Killed struct {
 	Changed bool    `json:"changed" doc:"whether the signal was sent, or would be"`
-	Ended   bool    `json:"ended,omitempty" doc:"it ended while the call waited"`
+	Ended   bool    `json:"ended,omitempty" doc:"whether the process exited while the call waited"`
 	Process Process `json:"process" doc:"the process before the signal"`
 }
 

@@ -20,11 +20,11 @@ import (
 
 // Report is a part of the answer of a copy. Its paths are relative to Pruned.
 type Report struct {
-	Pruned       string   `json:"pruned,omitempty" doc:"the directory in which delete works, with links resolved"`
+	Pruned       string   `json:"pruned,omitempty" doc:"with delete: the directory in which files are deleted, with symbolic links resolved"`
 	Deleted      int      `json:"deleted,omitempty" doc:"number of files, directories and links that were deleted, or would be"`
-	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"their first paths below that directory; one with a final slash stands for a directory and all in it"`
-	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"how many other paths that list would have"`
-	Spared       []string `json:"spared,omitempty" doc:"the first 20 mounts and files of Dominion that were not deleted, with the reasons"`
+	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"the first of the deleted paths, relative to the directory in pruned. A path that ends in a slash stands for a directory and everything in it"`
+	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"how many more paths were deleted than deleted_paths lists"`
+	Spared       []string `json:"spared,omitempty" doc:"mount points and Dominion's own files that delete left alone, with the reasons; at most 20"`
 }
 
 // Tree is the destination of one copy.

@@ -31,14 +31,17 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "reboot",
-	Doc: "Restarts the machine through systemd-logind. " +
-		"reboot.now wait=true ends when the machine and its agent are back. It fails if the machine has not restarted 25 minutes after the planned time, and runs into its timeout if the restart is cancelled. " +
-		"Since systemd 257, a program can block a restart (systemd-inhibit); the error names it, and force=true restarts anyway. " +
-		"A restart is wanted if /run/reboot-required (Debian, Ubuntu) or /run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. " +
-		"A kernel that a node has unpacked with its image does not count. " +
-		"With rpm, the other packages of dnf needs-restarting -r count too, such as glibc and systemd, even without that plugin. " +
-		"So does each package that provides one of them, such as kernel6.12 on Amazon Linux. " +
-		"For patch day, call package.upgrade security=true refresh=true, and then reboot.now if_wanted=true wait=true.",
+	Doc: "Restarts the machine through systemd-logind. With wait=true, reboot.now finishes when the machine and " +
+		"its agent are back online. The call fails if the machine has not restarted 25 minutes after the planned " +
+		"time. If somebody cancels the restart, the call waits until its timeout. Since systemd 257, a program " +
+		"can block a restart with systemd-inhibit; the error then names that program, and force=true restarts " +
+		"anyway. reboot.status reports that a restart is wanted if /run/reboot-required (Debian, Ubuntu) or " +
+		"/run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. On a network-booted node, " +
+		"a kernel that came with the node's image does not count. On machines with rpm, a restart is also wanted " +
+		"after an update of the other packages that dnf needs-restarting -r checks, such as glibc and systemd; " +
+		"that plugin need not be installed. The same applies to a package that provides one of those, such as " +
+		"kernel6.12 on Amazon Linux. For patch day, call package.upgrade security=true refresh=true, and then " +
+		"reboot.now if_wanted=true wait=true.",
 	Methods: []module.Method{
 		module.Func("now", "Restarts the machine, at once or after a delay.", module.Destroy, here.now, module.MethodOptions{Timeout: 30 * time.Minute, Resume: here.resume}),
 		module.Func("cancel", "Cancels a planned restart or halt.", module.Change, here.cancel, module.MethodOptions{}),
@@ -67,9 +70,9 @@ var here = machine{bus: bus.Socket, bootID: "/proc/sys/kernel/random/boot_id", r
 
 // NowIn is the input of now.
 type NowIn struct {
-	Delay    time.Duration `json:"delay" doc:"time until the restart; at least 2s, so that the answer can be sent" default:"0s" min:"0s" max:"168h"`
+	Delay    time.Duration `json:"delay" doc:"time until the restart; a delay below 2s is raised to 2s, so that the agent can still send its answer" default:"0s" min:"0s" max:"168h"`
 	Message  string        `json:"message" doc:"message for logged-in users" max:"512"`
-	Wait     bool          `json:"wait" doc:"end the call when the machine is back; the call's timeout (default 30m) includes the delay"`
+	Wait     bool          `json:"wait" doc:"do not answer until the machine is back online; the delay counts towards the call's timeout (default 30m)"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
 	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted"`
 	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor"`
@@ -77,14 +80,14 @@ type NowIn struct {
 
 // Planned is the answer of now, and of a call that waited.
 type Planned struct {
-	Changed   bool       `json:"changed" doc:"whether the machine restarts, would, or did"`
+	Changed   bool       `json:"changed" doc:"whether the machine will restart or has restarted; in a dry run, whether it would"`
 	At        *time.Time `json:"at,omitempty" doc:"when it restarts"`
 	Back      bool       `json:"back,omitempty" doc:"whether it has restarted and is back"`
 	BootID    string     `json:"boot_id,omitempty" doc:"the boot id after the restart"`
 	BootedAt  *time.Time `json:"booted_at,omitempty" doc:"the boot time after the restart"`
 	Seconds   float64    `json:"seconds,omitempty" doc:"time from the call until the agent had started again"`
-	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that want the restart"`
-	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores: with force, or before systemd 257"`
+	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that need the restart"`
+	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores, because force is set or systemd is older than version 257"`
 }
 
 // bootNote is the note that a waiting call saves.

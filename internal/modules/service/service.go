@@ -12,11 +12,13 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
-	Doc: "Manages systemd units. A name without a suffix means a service: sshd is sshd.service. A method waits until systemd has finished. If the call times out first, systemd continues. " +
-		"If unit files, drop-ins or fstab have changed, start, restart, reload and enable run daemon-reload first. " +
-		"The new agent answers a restart of the agent's own unit. A stop of that unit is answered when systemd has begun it. " +
-		"That restart is refused, also in a dry run, if the agent could not start with its files. " +
-		"A machine without systemd returns an error.",
+	Doc: "Manages systemd units. A name without a suffix means a service: sshd is sshd.service. Each method waits " +
+		"until systemd has finished the operation. If the call times out first, systemd still continues the " +
+		"operation. If unit files, drop-ins or fstab have changed, the methods start, restart, reload and enable " +
+		"run daemon-reload first. You can also restart or stop the agent's own unit. After a restart, the new " +
+		"agent process sends the answer. For a stop, the agent answers as soon as systemd has begun to stop it. " +
+		"The agent refuses to restart itself, even in a dry run, if it could not start again with its current " +
+		"configuration and other files. On a machine without systemd, every method returns an error.",
 	Methods: []module.Method{
 		module.Func("status", "Shows the state of one unit.", module.Read, here.status, module.MethodOptions{}),
 		module.Func("list", "Lists units, by name.", module.Read, here.list, module.MethodOptions{}),
@@ -35,13 +37,13 @@ var actTime = module.MethodOptions{Timeout: 3*time.Minute + 10*time.Second}
 
 // Which is the input of methods about one unit.
 type Which struct {
-	Name string `json:"name" doc:"the unit; without a suffix, a service" required:"true" min:"1" max:"255" pattern:"[A-Za-z0-9:_.\\\\@-]+"`
+	Name string `json:"name" doc:"the unit; a name without a suffix means NAME.service" required:"true" min:"1" max:"255" pattern:"[A-Za-z0-9:_.\\\\@-]+"`
 }
 
 // Status is the state of one unit (org.freedesktop.systemd1(5)).
 type Status struct {
 	Name        string     `json:"name" doc:"the unit, with its suffix"`
-	Description string     `json:"description" doc:"its metadata"`
+	Description string     `json:"description" doc:"the unit's description"`
 	Running     bool       `json:"running" doc:"whether it is active or reloading"`
 	Active      string     `json:"active" doc:"active, reloading, inactive, failed, activating, deactivating or maintenance"`
 	Sub         string     `json:"sub" doc:"the detailed state, such as running or exited"`
@@ -60,7 +62,7 @@ type Status struct {
 
 // ListIn is the input of list.
 type ListIn struct {
-	Pattern string `json:"pattern" doc:"only names that match this glob; without a suffix, services" default:"*.service" max:"255"`
+	Pattern string `json:"pattern" doc:"only units whose names match this glob; a glob without a suffix matches services" default:"*.service" max:"255"`
 	State   string `json:"state" doc:"only units in this state, such as active, failed, running, enabled or disabled" max:"64"`
 	Files   bool   `json:"files" doc:"include installed units that are not loaded"`
 }
@@ -74,7 +76,7 @@ type Units struct {
 // Unit is an entry of Units.
 type Unit struct {
 	Name        string `json:"name" doc:"the unit, with its suffix"`
-	Description string `json:"description,omitempty" doc:"its metadata"`
+	Description string `json:"description,omitempty" doc:"the unit's description"`
 	Load        string `json:"load,omitempty" doc:"whether its file could be read; empty when it is not loaded"`
 	Active      string `json:"active,omitempty" doc:"active, inactive, failed …; empty when it is not loaded"`
 	Sub         string `json:"sub,omitempty" doc:"the detailed state"`
@@ -95,7 +97,7 @@ type Acted struct {
 	Sub     string `json:"sub" doc:"the detailed state"`
 	Result  string `json:"result,omitempty" doc:"why a service failed"`
 
-	DaemonReload bool `json:"daemon_reload,omitempty" doc:"unit files had changed, so systemd read them again first, or would"`
+	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }
 
 // DaemonReloadIn is the input of daemon_reload.
@@ -111,7 +113,7 @@ type Reloaded struct {
 // EnableIn is the input of enable and disable.
 type EnableIn struct {
 	Which
-	Now    bool `json:"now" doc:"also start or stop it"`
+	Now    bool `json:"now" doc:"also start the unit now (service.enable), or stop it now (service.disable)"`
 	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
@@ -119,11 +121,11 @@ type EnableIn struct {
 type Enabled struct {
 	Name    string   `json:"name" doc:"the unit, with its suffix"`
 	Changed bool     `json:"changed" doc:"whether anything was done, or would be"`
-	Enabled string   `json:"enabled" doc:"its state at boot, afterwards"`
+	Enabled string   `json:"enabled" doc:"whether the unit is enabled at boot after the call, such as enabled or disabled"`
 	Links   []string `json:"links,omitempty" doc:"links that were created or removed; unknown in a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
 
-	DaemonReload bool `json:"daemon_reload,omitempty" doc:"unit files had changed, so systemd read them again first, or would"`
+	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }
 
 func (m machine) status(ctx context.Context, _ *module.Env, in Which) (Status, error) {

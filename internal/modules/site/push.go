@@ -41,9 +41,9 @@ type ListIn struct{}
 
 // ListOut is the output of module.list.
 type ListOut struct {
-	Dir     string   `json:"dir" doc:"the directory of the plugins"`
+	Dir     string   `json:"dir" doc:"the directory of the custom modules"`
 	Push    bool     `json:"push" doc:"whether module.install and module.remove are allowed"`
-	Problem string   `json:"problem,omitempty" doc:"why none of them can be used"`
+	Problem string   `json:"problem,omitempty" doc:"set if no custom module can be used; it gives the reason"`
 	Modules []Listed `json:"modules" doc:"one for each file, sorted by name"`
 }
 
@@ -54,7 +54,7 @@ type Listed struct {
 	Reason  string   `json:"reason,omitempty" doc:"why it is disabled"`
 	Warning string   `json:"warning,omitempty" doc:"a likely mistake in a module that was written for Func"`
 	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
-	Digest  string   `json:"digest,omitempty" doc:"of the file, sha256:…"`
+	Digest  string   `json:"digest,omitempty" doc:"digest of the file, sha256:…"`
 	Methods []string `json:"methods,omitempty" doc:"its methods, without the module's name"`
 }
 
@@ -96,7 +96,7 @@ type InstallIn struct {
 	Name    string       `json:"name" doc:"name of the module" required:"true" pattern:"[a-z][a-z0-9_]{0,62}"`
 	Content module.Bytes `json:"content" doc:"the program" required:"true" min:"1" max:"491520"`
 	Digest  string       `json:"digest" doc:"digest of the content, which is verified" required:"true" pattern:"sha256:[0-9a-f]{64}"`
-	DryRun  bool         `json:"dry_run" doc:"only show what would change; the program still runs to describe itself"`
+	DryRun  bool         `json:"dry_run" doc:"only show what would change; the module's program is still run, to get its description"`
 }
 
 // InstallOut is the output of module.install.
@@ -280,7 +280,7 @@ func (s *Set) tidy() {
 
 // RemoveIn is the input of module.remove.
 type RemoveIn struct {
-	Name   string `json:"name" doc:"name of the file in the directory of modules, even if it is disabled" required:"true" min:"1" max:"255" pattern:"[^/.][^/]*"`
+	Name   string `json:"name" doc:"name of the module's file in the directory of modules; a disabled module can be removed too" required:"true" min:"1" max:"255" pattern:"[^/.][^/]*"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 

@@ -63,7 +63,7 @@ type Parameter struct {
 // Values is the answer of get and list.
 type Values struct {
 	Parameters []Parameter `json:"parameters" doc:"the parameters"`
-	More       bool        `json:"more,omitempty" doc:"there are more than fit into an answer"`
+	More       bool        `json:"more,omitempty" doc:"true if the list is incomplete, because the answer would have been too large"`
 }
 
 type getIn struct {
@@ -154,7 +154,7 @@ func read(root *os.Root, file string) (string, error) {
 }
 
 type listIn struct {
-	Match string `json:"match" doc:"only names that match this glob, with * and ?; a name without * may also be a directory" max:"255"`
+	Match string `json:"match" doc:"only names that match this glob, with * and ?. A name without wildcards, such as net.ipv4, also matches all parameters below it" max:"255"`
 }
 
 func (k kernel) list(ctx context.Context, _ *module.Env, in listIn) (Values, error) {

@@ -13,7 +13,7 @@ import (
 
 // ReplayIn is the input of replay.
 type ReplayIn struct {
-	Job string `json:"job" doc:"the whole id of the job that was recorded" required:"true" max:"64"`
+	Job string `json:"job" doc:"the complete id of the job that was recorded" required:"true" max:"64"`
 }
 
 // ReplayOut is the output of replay.

@@ -18,7 +18,7 @@ import (
 type OpenIn struct {
 	Argv   []string          `json:"argv" doc:"the program and its arguments; the user's login shell when left out" max:"8192"`
 	User   string            `json:"user" doc:"user to run as, by name or number; the agent's when left out" max:"256"`
-	Dir    string            `json:"dir" doc:"working directory; when left out, the home for a login shell, else /" pattern:"/.*" max:"4095"`
+	Dir    string            `json:"dir" doc:"working directory; the default is the user's home directory for a login shell, and / for other programs" pattern:"/.*" max:"4095"`
 	Env    map[string]string `json:"env" doc:"environment variables, as for command.run" max:"1024" secret:"true"`
 	Term   string            `json:"term" doc:"the value of TERM" default:"dumb" pattern:"[A-Za-z0-9._+-]+" max:"128"`
 	Record bool              `json:"record" doc:"record the output, unless the machine forbids it"`
@@ -26,7 +26,7 @@ type OpenIn struct {
 
 // OpenOut is the output of open.
 type OpenOut struct {
-	Exit      int               `json:"exit" doc:"the exit status; 128 and the signal's number for a program that was killed"`
+	Exit      int               `json:"exit" doc:"the exit status; 128 plus the signal's number if the program was killed"`
 	Signal    string            `json:"signal,omitempty" doc:"the signal that killed it, such as SIGHUP"`
 	Recording *stream.Recording `json:"recording,omitempty" doc:"the recording, which stays on the machine"`
 }
@@ -41,8 +41,10 @@ func Module(serve stream.Server, recordings *Recordings) module.Module {
 	m := terminals{serve, cmp.Or(recordings, &Recordings{settings: Settings{Policy: Never}})}
 	endless := module.MethodOptions{Timeout: -1}
 	return module.Module{Name: "terminal", Doc: "Interactive terminals, and their recordings.", Methods: []module.Method{
-		module.Func("open", "Joins a stream to a program on a terminal; dominion shell and dominion run -t call it.", module.Change, m.open, endless),
-		module.Func("replay", "Sends a recording through a stream; dominion job replay calls it.", module.Read, m.replay, endless),
+		module.Func("open", "Runs a program in an interactive terminal; dominion shell and dominion run -t call it.",
+			module.Change, m.open, endless),
+		module.Func("replay", "Sends the recording of a terminal to the caller; dominion job replay calls it.",
+			module.Read, m.replay, endless),
 	}}
 }
 

@@ -56,8 +56,9 @@ func (t *Tracker) Module() module.Module {
 	long := module.MethodOptions{Timeout: 10 * time.Minute}
 	return module.Module{
 		Name: "track",
-		Doc: "Watches files, and reports changes since their state was last accepted. It watches at most 10000 files, and the content of those up to 1 GiB. " +
-			"Symbolic links are not followed; they are watched themselves.",
+		Doc: "Watches files, and reports changes (drift) since their state was last accepted. It watches at most 10000 " +
+			"files, and compares the content only of files up to 1 GiB. It does not follow a symbolic link, but " +
+			"watches the link itself.",
 		Methods: []module.Method{
 			module.Func("add", "Starts watching files, and accepts their current state.", module.Change, t.add, long),
 			module.Func("remove", "Stops watching files.", module.Change, t.remove, module.MethodOptions{}),
@@ -73,14 +74,14 @@ type AddIn struct {
 	Paths     []string `json:"paths" doc:"absolute paths of files and directories; a path that does not exist counts as missing until it appears" required:"true" min:"1" max:"500" pattern:"/.*"`
 	Recursive bool     `json:"recursive" doc:"include everything below a directory; otherwise only its own mode and owner are watched"`
 	FilesOnly bool     `json:"files_only" doc:"regular files only"`
-	Keep      bool     `json:"keep" doc:"keep contents of up to 64 KiB, so that check can show the lines that changed"`
+	Keep      bool     `json:"keep" doc:"keep a copy of each file of up to 64 KiB, so that track.check can show the lines that changed"`
 	DryRun    bool     `json:"dry_run" doc:"only show what would change"`
 }
 
 // Changed is the answer of add, remove and accept.
 type Changed struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
-	Files   int    `json:"files" doc:"number of watched files afterwards that existed at their last check"`
+	Files   int    `json:"files" doc:"number of files that are watched after this call, counting only those that existed when they were last checked"`
 	Warning string `json:"warning,omitempty" doc:"directories whose content is not watched, or paths that matched nothing"`
 }
 
@@ -221,8 +222,8 @@ type none struct{}
 
 // Checked is the answer of check.
 type Checked struct {
-	Clean    bool       `json:"clean" doc:"whether nothing changed; false also with a warning"`
-	Warning  string     `json:"warning,omitempty" doc:"that nothing is watched, or only a directory without its files"`
+	Clean    bool       `json:"clean" doc:"true if nothing has changed and there is no warning"`
+	Warning  string     `json:"warning,omitempty" doc:"set if nothing is watched, or if only a directory is watched and not the files in it"`
 	Files    int        `json:"files" doc:"number of watched files that exist"`
 	Accepted *time.Time `json:"accepted,omitempty" doc:"when anything was last accepted"`
 	Changes  []Change   `json:"changes" doc:"the changes, by path"`
@@ -236,7 +237,7 @@ type Change struct {
 	What   []string `json:"what,omitempty" doc:"what changed: kind, mode, owner, group, size, content, time, target"`
 	Was    *File    `json:"was,omitempty" doc:"the accepted state"`
 	Now    *File    `json:"now,omitempty" doc:"the current state"`
-	Diff   string   `json:"diff,omitempty" doc:"lines that changed, where contents are kept"`
+	Diff   string   `json:"diff,omitempty" doc:"the lines that changed, if the file was added with keep"`
 }
 
 func (t *Tracker) check(ctx context.Context, _ *module.Env, _ none) (Checked, error) {

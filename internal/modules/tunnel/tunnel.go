@@ -29,7 +29,7 @@ const (
 // In is the input of connect.
 type In struct {
 	Port    int    `json:"port" doc:"the TCP port" required:"true" min:"1" max:"65535"`
-	Address string `json:"address" doc:"the machine's IP address; default: loopback, or the port's only one" max:"45"`
+	Address string `json:"address" doc:"which of the machine's own IP addresses to connect to. The default is loopback or, if the port is not open there, the only address on which the port listens" max:"45"`
 }
 
 // Out is the output of connect.
@@ -47,7 +47,9 @@ func Module(serve stream.Server) module.Module {
 		return c.counts, err
 	}
 	return module.Module{Name: "tunnel", Doc: "Tunnels to the TCP ports of a machine.", Methods: []module.Method{
-		module.Func("connect", "Joins a stream to a port; dominion connect and dominion forward call it.", module.Change, connect, module.MethodOptions{Timeout: -1}),
+		module.Func("connect",
+			"Opens a tunnel to a TCP port of the machine; dominion connect and dominion forward call it.",
+			module.Change, connect, module.MethodOptions{Timeout: -1}),
 	}}
 }
 

@@ -15,7 +15,7 @@ import (
 // AddIn is the input of add.
 type AddIn struct {
 	Which
-	UID     int64    `json:"uid" doc:"its uid; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
+	UID     int64    `json:"uid" doc:"its uid; -1 means the next free one" default:"-1" min:"-1" max:"4294967294"`
 	Group   string   `json:"group" doc:"its primary group; default: its own group, or the machine's default" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	Groups  []string `json:"groups" doc:"supplementary groups" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*" unit:"names"`
 	Comment string   `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`

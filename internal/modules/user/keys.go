@@ -71,8 +71,8 @@ type KeyChanged struct {
 	Changed     bool     `json:"changed" doc:"whether anything was done, or would be"`
 	Fingerprint string   `json:"fingerprint" doc:"fingerprint of the key"`
 	Keys        int      `json:"keys" doc:"number of keys that the account has afterwards"`
-	Kept        []string `json:"kept,omitempty" doc:"key_add: other options that the key has, and keeps"`
-	Replaced    []string `json:"replaced,omitempty" doc:"key_add: options that the given ones replace"`
+	Kept        []string `json:"kept,omitempty" doc:"only from key_add: other options that the key already had in the file, and that were kept"`
+	Replaced    []string `json:"replaced,omitempty" doc:"only from key_add: the key's old options, which the given options replaced"`
 	Diff        string   `json:"diff,omitempty" doc:"with dry_run: what would change in the file"`
 }
 

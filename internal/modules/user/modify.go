@@ -19,7 +19,7 @@ const never = "never"
 type ModifyIn struct {
 	Which
 	NewName   string `json:"new_name" doc:"its new name; its home and its own group keep their names" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
-	UID       int64  `json:"uid" doc:"its new uid; -1: unchanged. The files in its home get the new uid" default:"-1" min:"-1" max:"4294967294"`
+	UID       int64  `json:"uid" doc:"its new uid; -1 leaves it unchanged. The files in its home directory get the new uid" default:"-1" min:"-1" max:"4294967294"`
 	Shared    bool   `json:"shared" doc:"with uid: allow a uid that another account has"`
 	Group     string `json:"group" doc:"its new primary group" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	Comment   string `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
@@ -27,8 +27,8 @@ type ModifyIn struct {
 	Home      string `json:"home" doc:"its new home directory" max:"1024" pattern:"/[^:\\n]*"`
 	MoveHome  bool   `json:"move_home" doc:"with home: move the content of the old home"`
 	Shell     string `json:"shell" doc:"its new login shell" max:"1024" pattern:"/[^:\\n]*"`
-	Expires   string `json:"expires" doc:"the day on which the account expires, 2027-12-31, or never" pattern:"(never|[0-9]{4}-[0-9]{2}-[0-9]{2})?"`
-	Inactive  string `json:"inactive" doc:"days after the password's own expiry until the account is locked, or never" pattern:"(never|[0-9]{1,5})?"`
+	Expires   string `json:"expires" doc:"the day on which the account expires, such as 2027-12-31, or never" pattern:"(never|[0-9]{4}-[0-9]{2}-[0-9]{2})?"`
+	Inactive  string `json:"inactive" doc:"number of days after the password expires until the account is locked, or never" pattern:"(never|[0-9]{1,5})?"`
 	DryRun    bool   `json:"dry_run" doc:"only show what would change"`
 }
 

@@ -16,9 +16,11 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "user",
-	Doc: "Manages the local accounts in /etc/passwd with the programs of the shadow suite. Accounts of a directory service are not shown. " +
-		"Passwords are given as hashes, such as `openssl passwd -6` prints, and are never among the arguments of a program. " +
-		"An existing account may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
+	Doc: "Manages the local accounts in /etc/passwd with the programs of the shadow suite. Accounts of a directory " +
+		"service are not shown. You give a password as a hash, such as `openssl passwd -6` prints. The agent " +
+		"never puts the hash on the command line of a program. An existing account may have any name. A new name " +
+		"has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an " +
+		"underscore.",
 	Methods: []module.Method{
 		module.Func("list", "Lists accounts, by uid.", module.Read, here.list, module.MethodOptions{}),
 		module.Func("add", "Creates an account if it does not exist.", module.Change, here.add, module.MethodOptions{}),
@@ -29,7 +31,11 @@ var Module = module.Module{
 		module.Func("unlock", "Unlocks the password of an account.", module.Change, here.unlock, module.MethodOptions{}),
 		module.Func("password", "Sets the password of an account by its hash.", module.Change, here.password, module.MethodOptions{}),
 		module.Func("keys", "Lists the ssh keys in an account's ~/.ssh/authorized_keys.", module.Read, here.keys, module.MethodOptions{}),
-		module.Func("key_add", "Adds an ssh key to an account. An existing key keeps its lines, unless you give other options. To drop all its options, remove the key first.", module.Change, here.keyAdd, module.MethodOptions{}),
+		module.Func("key_add",
+			"Adds an ssh key to an account. If the account already has the key, nothing changes unless you "+
+				"give different options, which replace the old ones. To drop all options of a key, remove the "+
+				"key first.",
+			module.Change, here.keyAdd, module.MethodOptions{}),
 		module.Func("key_remove", "Removes an ssh key from an account.", module.Change, here.keyRemove, module.MethodOptions{}),
 	},
 }
@@ -46,7 +52,7 @@ var here machine
 // ListIn is the input of list.
 type ListIn struct {
 	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
-	UID     int64  `json:"uid" doc:"only accounts with this uid; -1: any" default:"-1" min:"-1" max:"4294967294"`
+	UID     int64  `json:"uid" doc:"only accounts with this uid; -1 means any" default:"-1" min:"-1" max:"4294967294"`
 	People  bool   `json:"people" doc:"only accounts with a uid from 1000 to 60000"`
 }
 
@@ -132,7 +138,7 @@ type Changed struct {
 type RemoveIn struct {
 	Which
 	Home   bool `json:"home" doc:"remove its home directory and mail too"`
-	Force  bool `json:"force" doc:"even if the user is logged in, or does not own the home"`
+	Force  bool `json:"force" doc:"remove the account even if the user is logged in, and the home directory even if the user does not own it"`
 	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
@@ -168,7 +174,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 // LockIn is the input of lock and unlock.
 type LockIn struct {
 	Which
-	Account bool `json:"account" doc:"the whole account, by its expiry date; a locked password does not block ssh keys"`
+	Account bool `json:"account" doc:"lock or unlock the whole account, by changing its expiry date. Locking only the password does not block logins with ssh keys"`
 	DryRun  bool `json:"dry_run" doc:"only show what would change"`
 }
 

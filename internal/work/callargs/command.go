@@ -33,7 +33,7 @@ type ScriptIn struct {
 	Args        []string     `json:"args" doc:"its arguments" max:"8192"`
 	Interpreter []string     `json:"interpreter" doc:"the interpreter, looked up in PATH, and its options" required:"true" min:"1" max:"64"`
 	Digest      string       `json:"digest" doc:"digest of the script" required:"true" pattern:"sha256:[0-9a-f]{64}"`
-	Size        int64        `json:"size" doc:"bytes of the script" required:"true" min:"1" max:"16777216"`
+	Size        int64        `json:"size" doc:"size of the script in bytes" required:"true" min:"1" max:"16777216"`
 	Content     module.Bytes `json:"content" doc:"the script; if omitted, the machine fetches it from the overlord" secret:"true"`
 	Options
 }

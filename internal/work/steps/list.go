@@ -128,9 +128,9 @@ func membersOf(object []byte) map[string]json.RawMessage {
 type declaredIn struct {
 	Steps     json.RawMessage `json:"steps" doc:"the list of steps" required:"true" secret:"true"`
 	DryRun    bool            `json:"dry_run" doc:"only show what would change"`
-	Files     json.RawMessage `json:"files" doc:"small files of copies, by digest" secret:"true"`
-	Starts    json.RawMessage `json:"starts" doc:"where machines go on with an earlier job" secret:"true"`
-	Continues string          `json:"continues" doc:"that job"`
+	Files     json.RawMessage `json:"files" doc:"the content of small files that copy steps need, by digest" secret:"true"`
+	Starts    json.RawMessage `json:"starts" doc:"when an earlier job is continued: the step at which each machine resumes" secret:"true"`
+	Continues string          `json:"continues" doc:"the id of the earlier job that this one continues"`
 }
 
 // Declare returns the entry for the table of methods. The agent itself runs the steps of an order, so the entry
@@ -139,6 +139,7 @@ func Declare() module.Method {
 	refuse := func(context.Context, *module.Env, declaredIn) (Result, error) {
 		return Result{}, call.Errorf(call.Denied, "steps need a signed order")
 	}
-	const doc = "Runs several calls in turn, with their rights and their gravest effect; see dominion steps."
+	const doc = "Runs several calls in turn; see dominion steps. It needs the rights of all the calls, and has " +
+		"the effect of the most dangerous one."
 	return module.Func("steps", doc, module.Change, refuse, module.MethodOptions{Timeout: -1})
 }

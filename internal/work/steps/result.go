@@ -26,7 +26,7 @@ type Result struct {
 	Changed bool      `json:"changed" doc:"whether a step says that it has changed something, or would"`
 	DryRun  bool      `json:"dry_run,omitempty" doc:"whether this was a dry run"`
 	Steps   []Outcome `json:"steps,omitempty" doc:"one entry for each step"`
-	Same    bool      `json:"same,omitempty" doc:"a scheduled run has left out steps, which are as in the run before"`
+	Same    bool      `json:"same,omitempty" doc:"true if a scheduled run omits the field steps, because it is the same as in the previous run"`
 }
 
 // Outcome is what became of one step.
@@ -34,14 +34,14 @@ type Outcome struct {
 	ID      string          `json:"id,omitempty" doc:"the step's id"`
 	Method  string          `json:"method,omitempty" doc:"its method"`
 	Line    string          `json:"line,omitempty" doc:"method and arguments as text, with secrets masked"`
-	Sum     string          `json:"sum,omitempty" doc:"a digest of the whole line, by which a rerun knows the step"`
-	Status  Status          `json:"status" doc:"ok, failed, unknown, skipped, not run, or no dry run"`
+	Sum     string          `json:"sum,omitempty" doc:"a digest of the step's complete method and arguments, by which a rerun recognises the step"`
+	Status  Status          `json:"status" doc:"ok, failed, unknown, skipped, not run, or no dry run (the method does not support dry runs)"`
 	Reason  string          `json:"reason,omitempty" doc:"why it did not succeed"`
 	Result  json.RawMessage `json:"result,omitempty" doc:"the method's output"`
-	Cut     []string        `json:"cut,omitempty" doc:"fields of result that were too long; a text keeps its end"`
-	Earlier bool            `json:"earlier,omitempty" doc:"whether it was done by the job that this one repeats"`
+	Cut     []string        `json:"cut,omitempty" doc:"fields of result that were too long and were truncated; of a text, the end is kept"`
+	Earlier bool            `json:"earlier,omitempty" doc:"whether the step was already done by the earlier job that this one continues"`
 
-	CleanupMissing bool `json:"cleanup_missing,omitempty" doc:"it has always, and did not succeed after a step had run"`
+	CleanupMissing bool `json:"cleanup_missing,omitempty" doc:"true for a cleanup step (one marked always) that did not succeed, although an earlier step had run"`
 }
 
 // ParseResult reads a machine's output. What is no Result has no steps.

@@ -104,7 +104,8 @@ func delegationModule() funcd.Module {
 // signpost returns a method that only names its replacement.
 func signpost(name, what string, args []funcd.Arg) funcd.Method {
 	return funcd.Method{
-		Name: name, Doc: "Does nothing, and names the replacement.", Effect: module.Read, Args: args,
+		Name: name, Doc: "Does nothing, and fails with a message that says what to use in Dominion instead.",
+		Effect: module.Read, Args: args,
 		Run: func(context.Context, *funcd.Env, []any) (any, error) { return nil, funcd.Raise("%s", what) },
 	}
 }

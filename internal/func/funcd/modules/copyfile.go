@@ -19,7 +19,7 @@ func copyfile() funcd.Module {
 	data := funcd.Arg{Name: "data", Type: "string", Doc: "the content, as Binary"}
 	dress := func(mode, id any) []funcd.Arg {
 		return []funcd.Arg{
-			{Name: "mode", Type: "int", Optional: true, Default: mode, Doc: "a text is octal: 0644"},
+			{Name: "mode", Type: "int", Optional: true, Default: mode, Doc: "a string such as 0644 is read as octal"},
 			{Name: "uid", Type: "int", Optional: true, Default: id},
 			{Name: "gid", Type: "int", Optional: true, Default: id},
 		}
@@ -32,15 +32,21 @@ func copyfile() funcd.Module {
 				Args: []funcd.Arg{{Name: "thing", Type: "string"}}, Run: checksum,
 			},
 			{
-				Name: "open", Doc: "Creates an empty file and its parent directories; returns its path, or -1.", Effect: module.Change,
-				Args: append([]funcd.Arg{file}, dress(nil, -1)...), Run: openFile,
+				Name:   "open",
+				Doc:    "Creates an empty file and its parent directories; returns its path, or -1 on failure.",
+				Effect: module.Change,
+				Args:   append([]funcd.Arg{file}, dress(nil, -1)...), Run: openFile,
 			},
 			{
-				Name: "append", Doc: "Appends to a file; returns 1, or -1.", Effect: module.Change, Secret: true,
+				Name: "append", Doc: "Appends to a file; returns 1, or -1 on failure.",
+				Effect: module.Change, Secret: true,
 				Args: []funcd.Arg{file, data}, Run: appendFile,
 			},
 			{
-				Name: "copyfile", Doc: "Writes a file, and keeps the old one as PATH.DATE@TIME~; returns 1, 0 when it has that content already, or -1.", Effect: module.Change, Secret: true,
+				Name: "copyfile",
+				Doc: "Writes a file, and keeps the old one as PATH.DATE@TIME~. Returns 1 if it wrote the file, 0 if " +
+					"the file already had that content, or -1 on failure.",
+				Effect: module.Change, Secret: true,
 				Args: append(append([]funcd.Arg{file, data}, dress(0o644, 0)...), funcd.Arg{Name: "force", Type: "boolean", Optional: true, Doc: "write it even if the content is the same"}),
 				Run:  writeFile,
 			},

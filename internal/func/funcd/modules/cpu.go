@@ -33,8 +33,10 @@ func cpu() funcd.Module {
 				},
 			},
 			{
-				Name: "usage", Doc: "Returns the CPU usage in percent of the sample time, without the total.", Effect: module.Read,
-				Args: []funcd.Arg{{Name: "sampletime", Type: "float", Optional: true, Default: 5, Min: 0, Max: 18, Doc: "seconds"}}, Run: load,
+				Name:   "usage",
+				Doc:    "Returns the CPU usage in percent of the sample time, without the entry total.",
+				Effect: module.Read,
+				Args:   []funcd.Arg{{Name: "sampletime", Type: "float", Optional: true, Default: 5, Min: 0, Max: 18, Doc: "seconds"}}, Run: load,
 			},
 		},
 	}

@@ -17,7 +17,8 @@ func getfile() funcd.Module {
 		Name: "getfile", Version: "0.0.0", APIVersion: "0.0.0", Doc: "Reads files, piece by piece.",
 		Methods: []funcd.Method{
 			{
-				Name: "chunkslen", Doc: "Returns the number of pieces of 60000 bytes, or -1.", Effect: module.Read, Args: []funcd.Arg{file},
+				Name: "chunkslen", Doc: "Returns the number of 60000-byte chunks in a file, or -1 on failure.",
+				Effect: module.Read, Args: []funcd.Arg{file},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					p, err := piece(ctx, env, funcd.Args(args).Text(0, ""), -1, 1) // reading from the end measures files in /proc, too
 					if err != nil {
@@ -27,8 +28,10 @@ func getfile() funcd.Module {
 				},
 			},
 			{
-				Name: "getchunk", Doc: "Returns a piece in base64, after the SHA-1 of that text, or [-1, \"\"].", Effect: module.Read,
-				Args: []funcd.Arg{{Name: "n", Type: "int", Min: 0, Doc: "from 0 on"}, file},
+				Name:   "getchunk",
+				Doc:    "Returns chunk n of a file as [SHA-1 of the base64 text, base64 text], or [-1, \"\"] on failure.",
+				Effect: module.Read,
+				Args:   []funcd.Arg{{Name: "n", Type: "int", Min: 0, Doc: "from 0 on"}, file},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					a := funcd.Args(args)
 					n, err := a.Int(0, 0)

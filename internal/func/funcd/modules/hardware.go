@@ -33,7 +33,10 @@ func hardware() funcd.Module {
 				},
 			},
 			{Name: "hal_info", Doc: "Describes each device in one line, by its place below /sys.", Effect: module.Read, Run: halInfo},
-			{Name: "inventory", Doc: "Shows the details that do not change.", Effect: module.Read, Run: inventory},
+			{
+				Name: "inventory", Doc: "Shows the hardware details that do not change over time.",
+				Effect: module.Read, Run: inventory,
+			},
 			{Name: "grep", Doc: "Returns the entries that contain a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepHardware},
 		},
 	}

@@ -39,10 +39,13 @@ func mount() funcd.Module {
 				Run:  unmount,
 			},
 			{
-				Name: "inventory", Doc: "Lists the mounts.", Effect: module.Read, Args: []funcd.Arg{{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "changes nothing"}},
+				Name: "inventory", Doc: "Lists the mounts.", Effect: module.Read, Args: []funcd.Arg{{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "ignored"}},
 				Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) { return mounts(ctx, env) },
 			},
-			{Name: "grep", Doc: "Searches the list for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepMounts},
+			{
+				Name: "grep", Doc: "Searches the list of mounts for a word.",
+				Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepMounts,
+			},
 		},
 	}
 }

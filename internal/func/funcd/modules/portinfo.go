@@ -17,7 +17,9 @@ func portinfo() funcd.Module {
 		Name: "portinfo", Version: "0.0.2", APIVersion: "0.0.1", Doc: "Shows which programs listen on which ports.",
 		Methods: []funcd.Method{
 			{
-				Name: "listenports", Doc: "Lists [address:port, protocol, command], after a headline.", Effect: module.Read,
+				Name:   "listenports",
+				Doc:    "Lists the listening ports as [address:port, protocol, command], after a header row.",
+				Effect: module.Read,
 				Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 					rows, err := listeners(ctx, env)
 					out := []any{}
@@ -28,7 +30,8 @@ func portinfo() funcd.Module {
 				},
 			},
 			{
-				Name: "inventory", Doc: "Returns the same as a text, with tabs.", Effect: module.Read,
+				Name: "inventory", Doc: "Returns the listening ports as one text, with tabs between the columns.",
+				Effect: module.Read,
 				Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 					rows, err := listeners(ctx, env)
 					all := make([]string, len(rows))

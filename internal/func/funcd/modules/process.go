@@ -25,20 +25,25 @@ func processModule() funcd.Module {
 		Name: "process", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows and ends processes.",
 		Methods: []funcd.Method{
 			{
-				Name: "info", Doc: "Returns the words of each line of ps, which runs as the user nobody, and an empty list.", Effect: module.Read,
-				Args: []funcd.Arg{{Name: "flags", Type: "string", Optional: true, Default: "-auxh"}},
+				Name:   "info",
+				Doc:    "Runs ps as the user nobody. Returns the words of each line, and then an empty list.",
+				Effect: module.Read,
+				Args:   []funcd.Arg{{Name: "flags", Type: "string", Optional: true, Default: "-auxh"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					return processes(ctx, env, funcd.Args(args).Text(0, "-auxh"))
 				},
 			},
 			memory("mem"), memory("memory"),
 			{
-				Name: "kill", Doc: "Sends a signal to a process; returns 0, or 1.", Effect: module.Destroy,
+				Name: "kill", Doc: "Sends a signal to a process; returns 0, or 1 on failure.", Effect: module.Destroy,
 				Args: []funcd.Arg{{Name: "pid", Type: "string"}, {Name: "signal", Type: "string", Optional: true, Default: "TERM"}}, Run: kill,
 			},
 			{
-				Name: "pkill", Doc: "Signals the processes whose names match a regular expression; returns 0, 1 if none match, or 2.", Effect: module.Destroy,
-				Args: []funcd.Arg{{Name: "name", Type: "string"}, {Name: "level", Type: "string", Optional: true, Default: "", Doc: "the signal: -9, -HUP"}}, Run: killByName,
+				Name: "pkill",
+				Doc: "Signals the processes whose names match a regular expression; returns 0, 1 if none match, or 2 " +
+					"after an error.",
+				Effect: module.Destroy,
+				Args:   []funcd.Arg{{Name: "name", Type: "string"}, {Name: "level", Type: "string", Optional: true, Default: "", Doc: "the signal: -9, -HUP"}}, Run: killByName,
 			},
 			{
 				Name: "loadavg", Doc: "Returns the words of /proc/loadavg.", Effect: module.Read,
@@ -47,7 +52,10 @@ func processModule() funcd.Module {
 					return wordsOf(string(b)), err
 				},
 			},
-			{Name: "grep", Doc: "Searches info and mem for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepProcesses},
+			{
+				Name: "grep", Doc: "Searches the results of process.info and process.mem for a word.",
+				Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepProcesses,
+			},
 		},
 	}
 }

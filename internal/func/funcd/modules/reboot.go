@@ -23,7 +23,7 @@ func reboot() funcd.Module {
 			return ""
 		},
 		Methods: []funcd.Method{{
-			Name: "reboot", Doc: "Restarts the machine; returns 0, or 1.", Effect: module.Destroy,
+			Name: "reboot", Doc: "Restarts the machine; returns 0, or 1 on failure.", Effect: module.Destroy,
 			Args: []funcd.Arg{
 				{Name: "when", Type: "string", Optional: true, Default: "now", Doc: "now, minutes from now (+5), or the time (23:15)"},
 				{Name: "message", Type: "string", Optional: true, Default: "", Doc: "message for logged-in users"},

@@ -59,15 +59,20 @@ func (m machine) module() funcd.Module {
 		Name: "get_enabled", Effect: module.Read, Run: list(m.enabled),
 		Doc: "Lists [name, [\"0:off\", …, \"6:off\"]]. Levels 2 to 5 are on for a unit of systemd that is enabled; one that can be neither enabled nor disabled is left out.",
 	}, funcd.Method{
-		Name: "get_running", Doc: "Lists [name, running or dead or stopped, the system's own word]. A failed service is dead.", Effect: module.Read, Run: list(m.running),
+		Name: "get_running",
+		Doc: "Lists each service as [name, state, the state as the system names it]. The state is running, " +
+			"stopped, or dead for a failed service.",
+		Effect: module.Read, Run: list(m.running),
 	}, funcd.Method{
-		Name: "inventory", Doc: "Returns both lists: {running, enabled}.", Effect: module.Read,
+		Name: "inventory", Doc: "Returns the results of get_running and get_enabled as {running, enabled}.",
+		Effect: module.Read,
 		Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 			running, enabled, err := m.both(ctx, env)
 			return map[string]any{"running": running, "enabled": enabled}, err
 		},
 	}, funcd.Method{
-		Name: "grep", Doc: "Searches the names in both lists for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+		Name: "grep", Doc: "Searches the service names of get_running and get_enabled for a word.",
+		Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 		Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 			running, enabled, err := m.both(ctx, env)
 			word := strings.ToLower(strings.TrimSpace(funcd.Args(args).Text(0, "")))

@@ -36,10 +36,14 @@ func sysctl() funcd.Module {
 					return []any{xmlrpc.Text(now.Name + " = " + now.Value)}, nil
 				},
 			},
-			{Name: "grep", Doc: "Searches the list for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
-				list, err := parameters(ctx, env, "sysctl.list", nil, true)
-				return grepped(funcd.Args(args).Text(0, ""), "sysctl", map[string][]any{"list": list}), err
-			}},
+			{
+				Name: "grep", Doc: "Searches the list of kernel parameters for a word.",
+				Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+					list, err := parameters(ctx, env, "sysctl.list", nil, true)
+					return grepped(funcd.Args(args).Text(0, ""), "sysctl", map[string][]any{"list": list}), err
+				},
+			},
 		},
 	}
 }

@@ -143,7 +143,11 @@ func changes() []change {
 		{"user_set_expiredate", "users_set_expiredate", "Sets the day on which a user expires", module.Change, "user.modify", false, text("date"), days("expires")},
 		{"user_set_uid", "", "Sets the uid of a user", module.Change, "user.modify", false, number("uid"), numbers("uid")},
 		{"user_set_uid_non_unique", "", "Sets the uid of a user, which need not be unique", module.Change, "user.modify", false, number("uid"), numbers("uid", "shared")},
-		{"user_set_inactive", "users_set_inactive", "Sets the days from a password's expiry to the lock of a user", module.Change, "user.modify", false, number("days"), days("inactive")},
+		{
+			"user_set_inactive", "users_set_inactive",
+			"Sets how many days after a password's expiry the account is locked",
+			module.Change, "user.modify", false, number("days"), days("inactive"),
+		},
 		{"user_set_gid", "users_set_gid", "Sets the primary group of a user by gid", module.Change, "user.modify", false, number("gid"), primary},
 		{"user_set_group", "users_set_group", "Sets the primary group of a user by name", module.Change, "user.modify", false, text("group"), sets("group")},
 		{"user_add_to_group", "users_add_to_group", "Adds a user to a group", module.Change, "group.join", false, text("group"), member},
@@ -169,7 +173,7 @@ func (c change) plural() funcd.Method {
 	if c.value != nil && !c.value.Optional && c.value.Type != "list*" {
 		args, lead = slices.Insert(args, 0, *c.value), 1
 	}
-	return funcd.Method{Name: c.many, Doc: c.doc + ", for many.", Effect: c.effect, Timeout: 10 * time.Minute, Args: args, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	return funcd.Method{Name: c.many, Doc: c.doc + ". It does so for each of the given " + what + ".", Effect: c.effect, Timeout: 10 * time.Minute, Args: args, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 		out := []any{}
 		for _, name := range funcd.Args(args).Rest(lead) {
 			ok, err := c.do(ctx, env, name, args[:lead])

@@ -104,18 +104,23 @@ func withQueries(m funcd.Module) funcd.Module {
 		info := orFalse(func(e entry) any { return e.row })
 		m.Methods = append(
 			m.Methods,
-			k.single(k.one+"_exists", "Checks whether one exists.", exist),
-			k.plural(k.many+"_exist", "Checks whether each exists.", exist),
-			k.single(k.one+"_info", "Returns one entry as in its file, or false.", info),
-			k.plural(k.many+"_info", "Returns each entry as in its file, or false.", info),
-			k.single(k.one+"_to_"+other.one, "Converts between name and id, or returns false.", orFalse(other.key)),
-			k.plural(k.many+"_to_"+other.many, "Converts each between name and id, or returns false.", orFalse(other.key)),
-			k.all(k.one+"_list", "Lists all.", k.key),
-			k.all(k.many+"_list", "Lists all.", k.key),
+			k.single(k.one+"_exists", "Checks whether the given user or group exists.", exist),
+			k.plural(k.many+"_exist", "Checks whether each of the given users or groups exists.", exist),
+			k.single(k.one+"_info", "Returns the entry in /etc/passwd or /etc/group, or false if there is none.", info),
+			k.plural(k.many+"_info", "Returns each entry in /etc/passwd or /etc/group, with false for a missing one.",
+				info),
+			k.single(k.one+"_to_"+other.one, "Converts between name and id; returns false if it is unknown.",
+				orFalse(other.key)),
+			k.plural(k.many+"_to_"+other.many,
+				"Converts each argument between name and id, with false for an unknown one.",
+				orFalse(other.key)),
+			k.all(k.one+"_list", "Lists all "+k.many+".", k.key),
+			k.all(k.many+"_list", "Lists all "+k.many+".", k.key),
 		)
 		if k.number == "" {
 			row := func(e entry) any { return e.row }
-			m.Methods = append(m.Methods, k.all(k.one+"_inventory", "Lists all entries as in their file.", row), k.all(k.many+"_inventory", "Lists all entries as in their file.", row))
+			doc := "Lists all " + k.many + ", each with the fields of its entry."
+			m.Methods = append(m.Methods, k.all(k.one+"_inventory", doc, row), k.all(k.many+"_inventory", doc, row))
 		}
 	}
 	m.Methods = append(m.Methods, funcd.Method{

@@ -15,12 +15,12 @@ import (
 // yumcmd changes packages on any machine, and answers in the format that programs written for yum parse.
 func yumcmd() funcd.Module {
 	m := funcd.Module{Name: "yumcmd", Version: "0.0.1", APIVersion: "0.1.0", Doc: "Installs, updates and removes packages."}
-	config := funcd.Arg{Name: "config_dict", Type: "hash", Optional: true, Doc: "nothing comes of it"}
+	config := funcd.Arg{Name: "config_dict", Type: "hash", Optional: true, Doc: "ignored"}
 	for _, x := range []struct {
 		name, doc string
 		effect    module.Effect
 	}{
-		{"update", "Updates packages, or all.", module.Change},
+		{"update", "Updates the given packages, or all packages if none is given.", module.Change},
 		{"install", "Installs packages.", module.Change},
 		{"remove", "Removes packages.", module.Destroy},
 	} {
