@@ -66,9 +66,9 @@ type Result struct {
 	StderrCut    uint64  `json:"stderr_cut,omitempty" doc:"if stderr was truncated: the number of bytes of standard error that it leaves out"`
 
 	StdoutTail       string `json:"stdout_tail,omitempty" doc:"if stdout was truncated: the last 32 KiB of the part that it leaves out"`
-	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"the content of the previous field in base64, if it is not valid UTF-8"`
+	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"stdout_tail in base64, if it is not valid UTF-8"`
 	StderrTail       string `json:"stderr_tail,omitempty" doc:"if stderr was truncated: the last 16 KiB of the part that it leaves out"`
-	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"the content of the previous field in base64, if it is not valid UTF-8"`
+	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"stderr_tail in base64, if it is not valid UTF-8"`
 }
 
 func runProgram(ctx context.Context, env *module.Env, in RunIn) (Result, error) {
