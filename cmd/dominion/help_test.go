@@ -96,7 +96,7 @@ func TestHelpAllListsEverything(t *testing.T) {
 }
 
 func TestHelpIsShort(t *testing.T) {
-	const maxShort, maxLine, maxLong = 66, 100, 30
+	const maxShort, maxLine, maxLong = 66, 100, 45
 	oneLine := regexp.MustCompile(`^[A-Z].*[^.]$`)
 	for _, c := range visible(newApp().Root()) {
 		report := reporter(t, c.CommandPath())

@@ -27,9 +27,9 @@ func (a *App) completionCmd() *cobra.Command {
 		}
 	}
 	return ParentCommand("completion", "Set up completion for a shell",
-		`Completion prints a script for your shell. It completes commands, flags,
-machines, groups, methods and their arguments. For names and methods it asks the
-overlord, and waits at most 2 s.`,
+		`Completion prints a script for your shell. The script completes commands, flags,
+machines, groups, methods and their arguments. It asks the overlord for the
+names of machines, groups and methods, and waits at most 2 s for the answer.`,
 		`  # Install it for bash
   dominion completion bash >/etc/bash_completion.d/dominion
   # Load it into this zsh

@@ -116,7 +116,8 @@ func InterruptedOr(ctx context.Context, err error) error {
 		return err
 	}
 	if e, ok := errors.AsType[*client.JobError](err); ok && e.What == client.Ordering {
-		return ExitWith(ExitInterrupted, fmt.Sprintf("interrupted while job %s was being ordered; if the overlord has it, it goes on there: dominion job watch %s", e.ID, e.ID))
+		return ExitWith(ExitInterrupted, fmt.Sprintf("interrupted while job %s was being ordered; if the overlord "+
+			"has received the order, the job runs; check with: dominion job watch %s", e.ID, e.ID))
 	}
 	return ErrInterrupted
 }

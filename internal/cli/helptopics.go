@@ -11,34 +11,41 @@ var helpTopics = []struct{ name, short, text string }{
 const targetsTopic = `A TARGET names machines. Quote it, because the shell also uses * [ ! & and ;.
 
   web1            the machine of that name; case does not matter
-  web*  web?      a glob over the whole name
+  web*  web?      a glob, which must match the whole name
   web[12]         a class of characters: web1 and web2
-  web[01-20,30]   a range of numbers, padded as written
+  web[01-20,30]   a range of numbers; leading zeros are kept
   @web            the members of a group (dominion group)
-  @web:web1*      the members that match the glob
-  @batch/idle     a group from a program (dominion group list --sources)
+  @web:web1*      the members of that group that match the glob
+  @batch/idle     a group from an external program (group list --sources)
   a,b             the machines of a and of b
   a&b             the machines that are in both
   a!b             the machines of a that are not in b
 
-Operators apply from left to right. A name that belongs to no machine is
-reported as unreachable. An unknown group is an error.
+The signs , & and ! are applied from left to right. If no machine has a name
+that you give, that name is reported as unreachable. An unknown group is an
+error.
 
 Filters remove machines from the target, and you can combine them:
 
   -x TARGET          leaves out the machines of a second target
-  --where CONDITION  keeps the machines that meet a condition in CEL over
-                     facts, labels, groups and name. For the facts, see:
+  --where CONDITION  keeps the machines that meet a condition. Write it in CEL
+                     (Common Expression Language), with the variables facts,
+                     labels, groups and name. To list the facts, run:
                      dominion modules facts.all
-                     Packages count too: pkg("libssl3") < version("3.0.15-1")
-  --as-of TIME       takes the packages of that time, such as monday
+                     A condition can also test installed packages:
+                     pkg("libssl3") < version("3.0.15-1")
+  --as-of TIME       makes --where test the packages that were installed at
+                     that time, such as monday
   --hosts-from FILE  keeps the machines that a file lists
-  --rerun JOB        keeps the machines where a closed job failed or did not run
-  --sample 10%       keeps a random part; the same --seed draws it again
+  --rerun JOB        keeps the machines where a finished job failed or did
+                     not run
+  --sample 10%       keeps a random share of the machines; the same --seed
+                     picks the same machines again
   --max-machines N   fails and sends nothing if more than N machines remain
 
-With --delegate, the target names machines of the map (dominion map), also
-those below sub-overlords. It can then use the groups of all these overlords.
+With --delegate, the target is matched against the map, which also lists the
+machines below sub-overlords (see "dominion map"). The target can then use the
+groups of those sub-overlords too.
 
 Examples:
   # Check the databases, except one
@@ -51,65 +58,71 @@ Examples:
 
 const rolloutsTopic = `A rollout runs an order in stages, and stops when too many machines fail.
 
-  --canary 1,10%,100%  sets where the stages end. With 40 machines, they have
-                       1, 3 and 36
-  --batch 5            sets the size of each stage, after those of --canary
-  --order-by KEY       takes one group of machines at a time. KEY is group,
-                       a glob such as group=rack*, a label such as labels.rack,
-                       or a fact such as facts.os
+  --canary 1,10%,100%  sets how many machines are done, in total, after each
+                       stage. With 40 machines, these stages have 1, 3 and 36
+  --batch 5            sets the size of each stage. With --canary, it applies
+                       to the stages that follow the canary stages
+  --order-by KEY       takes one group of machines at a time. KEY is the word
+                       group, a glob of groups such as group=rack*, a label
+                       such as labels.rack, or a fact such as facts.os
   --pause 30s          waits between stages
-  --confirm            asks before each further stage. Without a terminal,
-                       the job waits for dominion job resume
+  --confirm            asks before each stage after the first. Without a
+                       terminal, the job waits for "dominion job resume"
 
-Machines come in the order of their names. A stage begins when every machine
-of the previous one has a result. With --order-by, a stage never mixes two
-groups; without --batch and --canary, each group is one stage.
+Machines are assigned to stages in the order of their names. A stage begins when
+every machine of the previous stage has a result. With --order-by, a stage never
+mixes two groups. If you give --order-by without --batch and --canary, each
+group is one stage.
 
---max-failures N tolerates N failures in all stages together; the default is 0.
-A percentage refers to all machines and is rounded down. An unreachable machine
-counts as a failure, unless you give --ignore-unreachable.
+--max-failures N tolerates N failed machines, counted over all stages; the
+default is 0. A percentage refers to all machines and is rounded down. An
+unreachable machine counts as a failure, unless you give --ignore-unreachable.
 
-One more failure stops the rollout. Calls that have started run to their end,
-and all other machines are skipped.
+When more machines fail than --max-failures allows, the rollout stops. Calls
+that have already started finish, and all remaining machines are skipped.
 
-A rollout continues when you leave, and expires after 24 hours. You cannot
-combine it with --wait-for.
+The overlord runs the rollout, so it continues after your command has exited. A
+rollout expires after 24 hours. You cannot combine it with --wait-for.
 
 Examples:
-  # Restart on one machine, then up to a tenth, then on all
+  # Restart nginx on one machine, then on up to 10%, then on the rest
   dominion run '@web' --canary 1,10%,100% -- systemctl restart nginx
   # Upgrade a tenth at a time, and tolerate a few failures
   dominion call '*' package.upgrade --batch 10% --pause 5m --max-failures 2%
   # Show the stages of a rollout
   dominion job show 0c52a1
-  # Hold its next stage
+  # Pause the rollout before its next stage
   dominion job pause 0c52a1
 `
 
-const statusesTopic = `Each machine of a job ends with one of four statuses:
+const statusesTopic = `When a job has finished, each of its machines has one of four statuses:
 
   STATUS       MEANING                                         DID IT RUN?
   answered     the method succeeded                            yes
   failed       the method failed, timed out or was cancelled   see the reason
                while it ran, or the machine refused it
-  unreachable  the machine is away, unknown, busy or cloned    no
-               the reason is "no answer" or "session lost"     perhaps
+  unreachable  the machine is offline, unknown or busy, or     no
+               cloned (two machines use one certificate)
+  unreachable  with the reason "no answer" or "session lost"   perhaps
   skipped      the order was cancelled, expired or stopped     no
                before the machine's turn
 
-While a job is open, machines without a result are "awaited".
+While a job is still running, machines that have no result yet are shown as
+"awaited".
 
-Commands end with one of these exit statuses:
+The dominion command itself exits with one of these statuses:
 
   0    done; every machine answered
   1    the command itself failed, or the overlord refused the order
   2    wrong usage
   3    some or all machines failed, were unreachable or were skipped
-  4    the target names no machine
+  4    the target matches no machine
   130  interrupted
 
-A missing --yes-count gives 2, and a declined confirmation 1.
-A command that differs, such as check or map diff, explains that in its help.
+If an order needs confirmation, there is no terminal and you gave no
+--yes-count, the exit status is 2. If you decline the confirmation, it is 1. A
+few commands, such as check and map diff, have other exit statuses, which their
+help explains.
 
 Examples:
   # Show the status and the reason of each machine
@@ -118,21 +131,25 @@ Examples:
   dominion job rerun 0c52a1 -- systemctl restart nginx
 `
 
-const backupsTopic = `A backup is one archive with the overlord's keys, store, configuration, policy
-and hooks. It has the root key, so protect it like the overlord's host, and
-keep a copy on another host. Machines need no backup for Dominion.
+const backupsTopic = `A backup is one archive with the overlord's keys, store (database),
+configuration, policy and hooks. It contains the root key, so protect it as well
+as you protect the overlord's host. Keep a copy on another host. You need not
+back up Dominion's files on the managed machines.
 
-A new installation writes one to /var/backups/dominion each night, and keeps
-seven. The key "backup" in overlord.yaml changes the place and the number, and
-encrypts them. "dominion status" shows the age of the last one.
+A new installation writes a backup to /var/backups/dominion each night, and
+keeps seven. With the key "backup" in overlord.yaml you can change the directory
+and the number of backups, and have them encrypted. "dominion status" shows the
+age of the last backup.
 
 To restore, as root:
 
   1. Install Dominion on a host with the overlord's address or DNS name.
-  2. Run "dominion restore FILE". Add --replace if the host has an overlord.
-  3. Run "dominion recover". The overlord is on hold, because the backup lacks
-     later revocations and cancellations. The command shows what to check.
-  4. Run "dominion recover --confirm" to end the hold.
+  2. Run "dominion restore FILE". Add --replace if an overlord already exists
+     on that host.
+  3. Run "dominion recover", which shows what to check. The restored overlord
+     is on hold, because it does not know which certificates were revoked and
+     which jobs were cancelled after the backup.
+  4. Run "dominion recover --confirm" to release the hold.
 
 Sub-overlords and standby hosts make their own backups.
 

@@ -32,12 +32,14 @@ const (
 func (a *App) linksCmd() *cobra.Command {
 	var dry bool
 	cmd := &cobra.Command{
-		Use: "links DIR", Short: "Link the names of Func and Perceus to this program",
-		Long: `Links creates symbolic links in DIR for the programs of Func, certmaster and
-Perceus. Called by such a name, dominion has that program's options and output.
+		Use: "links DIR", Short: "Create links with the command names of Func and Perceus",
+		Long: `Links creates symbolic links to dominion in DIR, named after the programs of
+Func, certmaster and Perceus. When you call dominion through such a link, it has
+the options and the output of that program.
 
-An existing file is left alone, and the exit status is then 1. A link is
-relative if it is in the same top-level directory as the program.`,
+If another file already has one of the names, it is left alone, and the exit
+status is 1. The links are relative if DIR and the dominion program are under
+the same top-level directory, such as /usr.`,
 		Example: `  # Create the links
   dominion links /usr/local/sbin
   # See what would be created

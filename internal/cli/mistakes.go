@@ -11,7 +11,8 @@ import (
 	"dominion/internal/work/mistake"
 )
 
-const forceUsage = "go ahead despite a likely mistake, which strict_orders would refuse"
+const forceUsage = "go ahead despite a warning of a likely mistake, even if the overlord's setting strict_orders " +
+	"would refuse the command"
 
 // ForceFlag gives --force to a command whose change strict_orders can refuse.
 func ForceFlag(cmd *cobra.Command) {

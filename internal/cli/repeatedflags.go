@@ -42,7 +42,7 @@ func (u *targetUnion) Set(value string) error {
 	case *u == "" || value == "":
 		*u += targetUnion(value)
 	case strings.ContainsAny(value, "!&"): // they would apply to the earlier values too
-		return errors.New("with ! or & give one target, such as 'web*,db*!db1'")
+		return errors.New("a repeated flag cannot contain ! or &; give one target instead, such as 'web*,db*!db1'")
 	default:
 		*u += "," + targetUnion(value)
 	}

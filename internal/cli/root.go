@@ -40,9 +40,9 @@ func (a *App) rootFor(words []string) *cobra.Command {
 		Use:   "dominion",
 		Short: "Run a fleet of Linux machines",
 		Long: `Dominion runs a fleet of Linux machines. The server is called the overlord, and
-the agent on each machine a minion. Every order is signed and recorded.
+the agent on each machine is a minion. Every order is signed and recorded.
 
-The programs of Func and Perceus run as commands too: dominion func --help`,
+The programs of Func and Perceus are subcommands too; see: dominion func --help`,
 		Example: `  # Run a command on the group web
   dominion run '@web' -- uname -r
   # Restart a service on twenty machines, five at a time
@@ -104,8 +104,10 @@ The programs of Func and Perceus run as commands too: dominion func --help`,
 func (a *App) EndpointFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	f.StringVar(&a.State, "state", "", "state `DIR` of the overlord on this host (or DOMINION_STATE; default /var/lib/dominion/overlord)")
-	f.StringVar(&a.Overlord, "overlord", "", "`ADDR` of a remote overlord, after dominion login")
-	f.StringVar(&a.Context, "context", "", "`NAME` of the login to use (or DOMINION_CONTEXT; default: the current one)")
+	f.StringVar(&a.Overlord, "overlord", "",
+		"address `ADDR` of a remote overlord; you must have logged in to it (dominion login)")
+	f.StringVar(&a.Context, "context", "",
+		"`NAME` of the saved login to use (or DOMINION_CONTEXT; default: the current one)")
 }
 
 // ParentCommand returns a command that only holds subcommands. Running it alone is a usage error.

@@ -23,7 +23,8 @@ func (f *SearchFlags) Register(a *App, cmd *cobra.Command) {
 	fl.StringArrayVar(&f.Machines, "machine", nil, "only entries about machines of `TARGET`, such as web7 or 'web*'; may be repeated")
 	fl.StringVar(&f.method, "method", "", "only this `METHOD` or module, or a glob such as 'service.re*'")
 	fl.StringVar(&f.Since, "since", "", "only entries since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: any time)")
-	fl.StringVar(&f.Until, "until", "", "only entries before `TIME`; a time of day is today's, or follows --since")
+	fl.StringVar(&f.Until, "until", "",
+		"only entries before `TIME`; a time without a date means today, or the first such time after --since")
 	fl.StringVar(&f.grep, "grep", "", "only entries whose command or comment matches `REGEXP`, ignoring case")
 	RefuseRepeats(fl, "method", "grep")
 	if err := cmd.RegisterFlagCompletionFunc("machine", a.CompleteTarget); err != nil {

@@ -45,11 +45,13 @@ func (f *TargetFlags) Register(cmd *cobra.Command) {
 	}
 	fl.StringVar(&f.where, "where", "", "only machines that meet `CONDITION`, such as 'facts.memory_gb >= 64'")
 	fl.StringVar(&f.asOf, "as-of", "",
-		"use the inventory of `TIME`, as for pkg() in --where: monday, 7d, 2027-01-05 (default: now)")
+		"use the inventory as it was at `TIME`, such as monday, 7d or 2027-01-05; this affects pkg() in --where "+
+			"(default: now)")
 	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines listed in `FILE`; - is standard input")
 	fl.StringVar(&f.rerun, "rerun", "", "only machines that failed, were unreachable or were skipped in `JOB`")
 	fl.StringVar(&f.sample, "sample", "", "only `N` random machines, or a share such as 10%")
-	fl.Uint64Var(&f.seed, "seed", 0, "draw the sample with seed `N` (default: random, and printed)")
+	fl.Uint64Var(&f.seed, "seed", 0,
+		"random seed `N` for --sample, to pick the same machines again (default: a new seed, which is printed)")
 	RefuseRepeats(fl, "where", "hosts-from", "rerun", "sample")
 }
 

@@ -25,8 +25,10 @@ import (
 func (a *app) auditCmd() *cobra.Command {
 	return cli.ParentCommand("audit", "Read and verify the audit log",
 		`The audit log records every order, result, denial, enrolment and revocation. It
-is a Merkle tree, so any change shows. The overlord, every minion and everyone
-who runs audit verify keep its signed checkpoints.`,
+is a Merkle tree, so a changed or removed record can be detected. The overlord
+signs checkpoints, each with the size and hash of the log at one moment. The
+overlord, every agent and everyone who runs "dominion audit verify" keep
+checkpoints, and compare the log with them later.`,
 		`  # Show the newest records
   dominion audit list --limit 20
   # Show one record
@@ -43,14 +45,17 @@ func (a *app) auditListCmd() *cobra.Command {
 	var cursor string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the records",
-		Long: `List shows the newest records, or those from an index on with --from. Records
-whose content has been removed are summed up in one line.
+		Long: `List shows the newest records. With --from INDEX it starts at that record
+instead. Consecutive records whose content has been removed are shown as one
+line.
 
--o json and -o jsonl are a complete export. The key "leaf" holds the hashed
-bytes, in base64.
+-o json and -o jsonl print every field, so they are suitable for an export, for
+example to a SIEM. The key "leaf" has the bytes that were hashed, in base64.
 
---follow prints new records, and reconnects if the overlord restarts. With
---cursor it starts after the last record that it printed, or at the first one.`,
+--follow prints new records as they are written, and reconnects if the overlord
+restarts. With --cursor FILE, the command saves its position in FILE, and
+continues from there the next time. If FILE is new, it starts at the first
+record of the log.`,
 		Example: `  # Show the newest records
   dominion audit list --limit 20
   # Find out who restarted web7
@@ -98,7 +103,7 @@ bytes, in base64.
 	f.StringVar(&req.Subject, "subject", "", "only records about this `SUBJECT`: a job, a machine or a token")
 	f.StringVar(&search.Operator, "operator", "", "only records of the operator `NAME`")
 	f.BoolVarP(&req.Follow, "follow", "f", false, "print new records as they come, until Ctrl-C")
-	f.StringVar(&cursor, "cursor", "", "with --follow: keep the index of the next record in `FILE`")
+	f.StringVar(&cursor, "cursor", "", "with --follow: save the position in `FILE`, and continue from there")
 	cli.RefuseRepeats(f, "action", "actor", "subject", "operator")
 	a.CompleteFlag(cmd, "operator", cli.OperatorNames)
 	search.Register(a.App, cmd)
@@ -140,7 +145,7 @@ func (a *app) auditShowCmd() *cobra.Command {
 	var proof bool
 	cmd := &cobra.Command{
 		Use: "show INDEX | JOB", Short: "Show one record, or all records of a job",
-		Long: "Show prints records in full. For a pruned record, it shows when and why the\ncontent was removed.",
+		Long: "Show prints records in full. If the content of a record has been removed, it\nshows when and why.",
 		Example: `  # Show record 17
   dominion audit show 17
   # Check that a signed checkpoint covers it
@@ -161,7 +166,8 @@ func (a *app) auditShowCmd() *cobra.Command {
 			return a.auditShow(ctx, conn, &apipb.AuditListRequest{Subject: id}, words[0], proof)
 		}),
 	}
-	cmd.Flags().BoolVar(&proof, "proof", false, "check and show the hashes that lead to the newest signed checkpoint")
+	cmd.Flags().BoolVar(&proof, "proof", false,
+		"check and show the Merkle proof that the newest signed checkpoint includes the record")
 	return cmd
 }
 
@@ -245,16 +251,21 @@ func (a *app) auditRecoverCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "recover", Short: "Accept a log that was restored from a backup",
-		Long: `Run recover after you have restored the overlord's store from a backup. Minions
-have seen a longer log, and refuse the overlord's orders until then. It also
-ends the hold after a restore, and cancels the held jobs and tokens. Use
-dominion recover to see them first, or to keep some.
+		Long: `Run recover after you have restored the overlord's store from a backup. The
+restored audit log is shorter than the log that the agents have seen, so they
+refuse the overlord's orders until you run this command.
 
-It adds a permanent statement, signed by the root key, that names the abandoned
-checkpoint and starts a new epoch. Only root on the overlord's host may run it.
+The command also releases the hold that a restored overlord is on, and cancels
+the jobs and tokens that were held. To see those first, or to keep some of them,
+use "dominion recover" instead.
+
+The command adds a permanent statement to the log, signed by the root key. The
+statement names the checkpoint of the lost, longer log as abandoned, and starts
+a new epoch of the log. Only root on the overlord's host may run the command.
 Without --confirm it only shows what would be abandoned.
 
-A sub-overlord also needs a token from the overlord that holds the root key:
+On a sub-overlord you also need a token. Create it on the overlord that has the
+root key:
   dominion token create --role overlord --name NAME`,
 		Example: `  # Show what would be abandoned
   dominion audit recover
@@ -295,7 +306,7 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 		}
 		return a.Text("would be recovered: %s\nto do it: dominion audit recover --confirm\n", what)
 	})
-	cmd.Flags().BoolVar(&confirm, "confirm", false, "write the statement")
+	cmd.Flags().BoolVar(&confirm, "confirm", false, "accept the restored log; without this flag, nothing is changed")
 	cmd.Flags().StringVar(&file, "token-file", "", "on a sub-overlord: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	return cmd
 }

@@ -41,7 +41,7 @@ func (a *app) auditFollow(ctx context.Context, req *apipb.AuditListRequest, curs
 			req.From, err = strconv.ParseUint(text, 10, 63)
 		}
 		if err != nil {
-			return cli.Usagef("--cursor %s does not hold a record's index; name a new file", cursor)
+			return cli.Usagef("--cursor %s does not contain a record's index; name a new file", cursor)
 		}
 		req.Newest = false
 	}
@@ -71,7 +71,7 @@ func (f *auditFollower) read(ctx context.Context) error {
 	}
 	f.Listed, f.req.Follow, f.req.Newest, f.req.Limit = true, true, false, 0
 	f.TellBack()
-	return cmp.Or[error](f.stream(ctx, conn, f.print), call.Errorf(call.Unavailable, "the overlord ended the answer"))
+	return cmp.Or[error](f.stream(ctx, conn, f.print), call.Errorf(call.Unavailable, "the overlord closed the stream"))
 }
 
 func (f *auditFollower) stream(ctx context.Context, conn *client.Conn, take func(document.Record) error) error {

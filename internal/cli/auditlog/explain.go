@@ -33,14 +33,19 @@ func (a *app) auditExplainCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain MACHINE",
 		Short: "Accept that a machine was reverted to a snapshot",
-		Long: `Explain lists the answers that the overlord has recorded and the machine's own log
-lacks, and asks you whether a revert explains them. Check that all are from the
-time between the snapshot and the revert: a forged answer looks the same.
+		Long: `A machine that was reverted to a snapshot has lost the newest part of its own
+log, so "dominion audit verify --fleet" reports differences. Explain lists the
+answers that the overlord has recorded but the machine's log lacks, and asks you
+whether the revert explains them. Check that all of them are from the time
+between the snapshot and the revert, because a forged answer would look the
+same.
 
-It then gives the order agent.explain, which goes on both logs. From then on,
-audit verify --fleet shows these answers as explained, with your name. That
-covers no other machine, no later record, and no job that lacks its order.`,
-		Example: `  # Explain what web1 has forgotten
+If you agree, the command sends the order agent.explain, which is recorded in
+the overlord's log and in the machine's. From then on,
+"dominion audit verify --fleet" shows these answers as explained, with your
+name. The explanation does not cover other machines, later records, or a job
+whose order is missing from the overlord's log.`,
+		Example: `  # Accept that the log of web1 lacks some answers
   dominion audit explain web1 --comment 'reverted after the failed update'
   # Cover only the time since the snapshot
   dominion audit explain web1 --since '2027-01-05 02:00'`,
@@ -74,7 +79,7 @@ covers no other machine, no later record, and no job that lacks its order.`,
 	fl := cmd.Flags()
 	fl.StringVar(&f.since, "since", "", "only answers since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: any time)")
 	fl.StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
-	fl.IntVar(&f.answers, "answers", 0, "do not ask if the machine lacks exactly `N` answers")
+	fl.IntVar(&f.answers, "answers", 0, "do not ask for confirmation if the machine's log lacks exactly `N` answers")
 	return cmd
 }
 
@@ -108,7 +113,8 @@ func (a *app) prepareExplanation(ctx context.Context, o *jobview.Ordering, since
 	if more := gap.Count - len(gap.Lines); more > 0 {
 		a.Note("and %d later ones", more)
 	}
-	question := fmt.Sprintf("Has %s lost %s by a revert?", machine, phrase.Plural(gap.Count, "answer"))
+	question := fmt.Sprintf("Has %s lost %s because it was reverted to a snapshot?",
+		machine, phrase.Plural(gap.Count, "answer"))
 	return a.AskYes(ctx, question, fmt.Sprintf("if a revert explains them all, give --answers %d", gap.Count))
 }
 

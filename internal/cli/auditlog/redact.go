@@ -22,18 +22,26 @@ func (a *app) auditRedactCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "redact INDEX | JOB | schedule/NAME",
 		Short: "Remove a leaked secret from an order's record",
-		Long: `Redact removes from this overlord the line and the comment of an order, the errors
-and outputs of its results, its stored arguments and files, and the stored
-outputs of agent.log that mention it. It records that, and the log still verifies.
-An open job goes on, but a restart of the overlord cancels it.
+		Long: `Redact removes a secret that was recorded with an order. On this overlord it
+removes:
 
-With schedule/NAME it does so for all runs of all versions of a schedule, and
-hides its arguments. Coming runs keep no output until it gets other steps.
+  - the order's recorded command line, and its comment
+  - the errors and outputs of its results
+  - its stored arguments and files
+  - stored outputs of the method agent.log that mention the order
+
+The redaction is itself recorded, and the audit log still passes verification.
+If the job is still running, it continues, but a restart of the overlord then
+cancels it.
+
+With schedule/NAME, the command redacts all runs of all versions of that
+schedule, and hides the schedule's arguments. Future runs keep no output until
+you set the schedule again with different steps.
 
 Machines, sub-overlords and backups keep their copies, so change the secret too.`,
 		Example: `  # Remove a secret from the order in record 17, and from its results
   dominion audit redact 17
-  # Remove one from a schedule and all its runs
+  # Remove a secret from a schedule and all its runs
   dominion audit redact schedule/dump`,
 		Args: cli.Args(1, 1, "a record's index, a job's id or schedule/NAME"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {

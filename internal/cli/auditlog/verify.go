@@ -18,16 +18,24 @@ func (a *app) auditVerifyCmd() *cobra.Command {
 	var fleet bool
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Check that nothing was changed or removed",
-		Long: `Verify has the overlord check every record, stored result and checkpoint, and
-names the first bad record. It then checks locally that the newest checkpoint is
-signed by a certified key, and continues the one that it saw last time.
+		Long: `Verify asks the overlord to check every record, stored result and checkpoint,
+and names the first bad record. The command then makes two checks on your own
+computer: that the newest checkpoint (the signed size and hash of the log) is
+signed by a key that the fleet has certified, and that the log still contains
+everything that it had at your last verification.
 
---fleet also reads the whole log, computes its root, and compares it with each
-minion's own signed log. Run that on an operator's machine, not on the
-overlord's host. Calls that a restore has lost are listed as explained, once the
-restore is confirmed. Answers of a machine that was replaced are only counted.
-For a machine that was reverted to a snapshot, see dominion audit explain.
-Machines below a sub-overlord are compared when you ask that sub-overlord.`,
+With --fleet, the command also reads the whole log, computes its root hash, and
+compares the log with the signed log that each machine keeps itself. Run this on
+an operator's computer, so that you need not trust the overlord's host.
+
+Some differences are expected. Calls that were lost when the overlord was
+restored from a backup are listed as explained, once the restore is confirmed.
+Answers from a machine that has since been replaced are counted, but not
+compared. For a machine that was reverted to a snapshot, see
+"dominion audit explain".
+
+To compare the machines below a sub-overlord, run the command against that
+sub-overlord.`,
 		Example: `  # Check the overlord's log
   dominion audit verify
   # Compare it with the machines' logs

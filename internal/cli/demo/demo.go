@@ -34,18 +34,20 @@ func (a *app) demoCmd() *cobra.Command {
 		Use:   "demo",
 		Short: "Try a whole fleet on this machine",
 		Long: `Demo starts an overlord, three sub-overlords and their minions in a temporary
-directory, on free loopback ports. It needs no root. Its tour shows four parts:
+directory, on free loopback ports. You need not be root. It then runs a tour of
+the four parts of Dominion:
 
-  Func        sign a waiting machine, and call it
-  delegation  build the map, and call through two sub-overlords
-  confd       ask three candidates for a quorum while one is down
-  Perceus     run a node script through provisiond
+  Func        sign the certificate of a new machine, and call the machine
+  delegation  build the map, and call a machine through two sub-overlords
+  confd       get a quorum answer from three confd servers while one is down
+  Perceus     run a node's boot script through provisiond
 
-It then suggests commands for another terminal. Ctrl-C stops all processes and
-removes the directory.
+After the tour, the fleet keeps running, and the demo suggests commands to try
+in another terminal. Ctrl-C stops all processes and removes the directory.
 
---console adds labels, steps, a schedule, a rollout, an event and an offline
-machine. It then opens the console, with --confirm page.`,
+--console adds sample data: labels, a job with steps, a schedule, a rollout, an
+event and an offline machine. It then opens the web console. As with
+"dominion console --confirm page", you confirm actions in the browser.`,
 		Example: `  # Take the tour, and keep the fleet running
   dominion demo
   # Take only the tour, with fewer machines

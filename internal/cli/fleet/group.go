@@ -23,16 +23,18 @@ import (
 func (a *app) groupCmd() *cobra.Command {
 	return cli.ParentCommand("group", "Manage groups of machines",
 		`A group is a named set of machines that the overlord keeps. In a target, @NAME
-means its members, and @NAME:PATTERN those that match.
+means the members of the group, and @NAME:PATTERN means the members whose names
+match PATTERN.
 
-Members can be machines, nodes, or names that have not enrolled yet. A node's
-primary group chooses its node scripts; set it with dominion node set. Programs
-on the overlord's host can provide more groups; see dominion group list.`,
+Members can be machines, network-boot nodes, or names that have not enrolled
+yet. A node also has a primary group, which selects its boot scripts; set that
+with "dominion node set". Programs on the overlord's host can provide further
+groups; see "dominion group list --help".`,
 		`  # Make a group
   dominion group set web 'web[01-20]'
   # Add two machines
   dominion group add web web21,web22
-  # Make a group that includes future machines
+  # Make a dynamic group, which also includes machines that enrol later
   dominion group set db 'db*' --dynamic
   # Use a group
   dominion ping @web`,
@@ -47,9 +49,11 @@ func (a *app) groupListCmd() *cobra.Command {
 	var sources bool
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the groups",
-		Long: `List shows the groups that the overlord keeps. With --sources it shows the
-programs in /etc/dominion/groups.d on the overlord's host, with their groups and
-problems. In a target, these groups are named @SOURCE/GROUP.`,
+		Long: `List shows the groups that the overlord keeps.
+
+With --sources it shows the group sources instead: the programs in
+/etc/dominion/groups.d on the overlord's host, each with the groups that it
+provides and any problem. In a target, write such a group as @SOURCE/GROUP.`,
 		Example: `  # List the groups as JSON
   dominion group list -o json
   # List the groups that programs provide
@@ -148,7 +152,8 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 				a.Note("dominion group set: %s", hint)
 			}
 			if req.Where != "" && !done.GetByLabels() {
-				a.Note("dominion group set: machines report their own facts, so a line of the policy that names @%s allows nothing", g.GetName())
+				a.Note("dominion group set: a line of the policy that names @%s allows nothing, because this group "+
+					"depends on facts, which machines report themselves and could fake", g.GetName())
 			}
 			return a.listGroups([]document.Group{document.GroupOf(g)})
 		}),
@@ -159,7 +164,8 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Aliases = []string{"create", "new"}
 		cli.OldFlagName(cmd, "live", "dynamic")
-		cmd.Flags().BoolVar(&req.Live, "dynamic", false, "keep the expression, so that machines that enrol later are members too")
+		cmd.Flags().BoolVar(&req.Live, "dynamic", false,
+			"store MEMBERS as a pattern, so that matching machines that enrol later become members too")
 		cmd.Flags().StringVar(&req.Where, "where", "", "with --dynamic: only machines whose facts or labels meet `CONDITION`")
 	}
 	return cmd

@@ -17,20 +17,22 @@ import (
 )
 
 const sectionsHelp = `  packages    installed packages and their versions
-  sources     their source packages, which security advisories name
+  sources     the source packages of those, as named in security advisories
   unfinished  packages that are half-installed or not configured
-  updates     newer versions, by the package lists that the machine has
-  lists       the day of these lists, and whether the repositories are frozen
-  reboot      whether packages want a reboot
+  updates     available updates, according to the machine's package lists
+  lists       the date of those lists, and whether the repositories are frozen
+              at one release, so that they get no updates
+  reboot      whether an installed package needs a reboot
   kernel      the running kernel
-  services    enabled and masked units of systemd
+  services    enabled and masked systemd units
   ports       listening ports, such as tcp/0.0.0.0:22
   users       local users, with their groups
-  keys        the fingerprints of their ssh keys
-  files       the files that the method track.add watches
+  keys        the fingerprints of the local users' ssh keys
+  files       the files that you have chosen with the method track.add
 
-PATTERN chooses names with * and ?; commas separate alternatives. Machines
-without a report are named as unknown, and the exit status is then 3.
+PATTERN selects entries by name. It may contain * and ?, and commas separate
+several patterns. Machines that have not reported an inventory are listed as
+unknown, and the exit status is then 3.
 
 ` + cli.TargetHelp
 
@@ -38,21 +40,23 @@ func (a *app) inventoryCmd() *cobra.Command {
 	var which minionsView
 	cmd := &cobra.Command{
 		Use:   "inventory TARGET [SECTION [PATTERN]]",
-		Short: "See packages, services, ports and users, also of a past day",
-		Long: `Inventory shows what the agents have reported, so it includes machines that are
-away. They look every 10 minutes, and around each order that changes something.
-SECTION is one of these; the first is the default:
+		Short: "See packages, services, ports and users, now or on a past day",
+		Long: `Inventory shows what the agents last reported, so it also covers machines that
+are offline. Each agent scans its machine every 10 minutes, and before and after
+each order that changes something.
+
+SECTION is one of the following; the default is packages:
 
 ` + sectionsHelp,
 		Example: `  # See which versions of OpenSSL the fleet has
   dominion inventory '*' packages 'openssl*'
-  # List the machines with an older one
+  # List the machines with an older version
   dominion machines --where 'source("openssl") < version("3.0.15-1")'
   # See what a machine had on Monday
   dominion inventory web1 packages --as-of monday
   # Find a port
   dominion inventory '@web' ports '*:5432'
-  # Let machines look now
+  # Make the machines scan now
   dominion call '@web' agent.inventory`,
 		Args: cli.Args(1, 3, "a target such as '*', a section and a pattern"), SuggestFor: []string{"packages", "software"},
 		ValidArgsFunction: a.completeSection,
@@ -98,7 +102,7 @@ func (a *app) noteUnfinished(ctx context.Context, conn *client.Conn, r *apipb.In
 		a.Note("dominion inventory: %s is %s on %s", item.Name, item.Value, phrase.FoldedNames(item.Machines))
 	}
 	if len(items) > maxNotes {
-		a.Note("dominion inventory: the section unfinished has %d more", len(items)-maxNotes)
+		a.Note("dominion inventory: %d more packages are listed in the section unfinished", len(items)-maxNotes)
 	}
 }
 
@@ -124,20 +128,23 @@ func (a *app) changesCmd() *cobra.Command {
 	r := new(apipb.InventoryRequest)
 	cmd := &cobra.Command{
 		Use:   "changes [TARGET [SECTION [PATTERN]]]",
-		Short: "See what has changed on machines, and during whose order",
-		Long: `Changes lists the differences that the agents have found. They look every 10
-minutes, and around each order that changes something. Each difference names the
-jobs that ran since the look before, or says "outside Dominion". Without SECTION
-it lists all of these but updates, lists, sources and unfinished:
+		Short: "See what has changed on machines, and during which job",
+		Long: `Changes lists the changes that the agents have found in their inventories. Each
+agent scans its machine every 10 minutes, and before and after each order that
+changes something. Each change is shown with the jobs that ran since the
+previous scan. If no job ran, it is marked "outside Dominion" (drift).
+
+SECTION is one of the following. Without SECTION, the command lists all of them
+except updates, lists, sources and unfinished.
 
 ` + sectionsHelp,
 		Example: `  # See what has changed since yesterday
   dominion changes '@web' --since yesterday
   # Follow one package
   dominion changes '*' packages openssl
-  # See what nobody has ordered
+  # See the changes that were made outside Dominion
   dominion changes --outside
-  # Get an event for that
+  # Raise an event for such changes
   dominion rule set '*' by-hand --outside packages,users,keys`,
 		Args: cli.Args(0, 3, "at most a target, a section and a pattern"), SuggestFor: []string{"drift"},
 		ValidArgsFunction: a.completeSection,
@@ -159,8 +166,9 @@ it lists all of these but updates, lists, sources and unfinished:
 	})
 	f := cmd.Flags()
 	f.StringVar(&span.Since, "since", "", "only changes since `TIME`: 2h, 7d, yesterday, 2027-01-05 (default: any time)")
-	f.StringVar(&span.Until, "until", "", "only changes before `TIME`; a time of day is today's, or follows --since")
-	f.BoolVar(&r.Outside, "outside", false, "only changes that name no job")
+	f.StringVar(&span.Until, "until", "",
+		"only changes before `TIME`; a time without a date means today, or the first such time after --since")
+	f.BoolVar(&r.Outside, "outside", false, "only changes made outside Dominion, while no job ran")
 	f.Uint32Var(&r.Limit, "limit", 1000, "show the newest `N` changes, at most 10000")
 	which.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)

@@ -21,19 +21,20 @@ import (
 
 func (a *app) labelCmd() *cobra.Command {
 	cmd := cli.ParentCommand("label", "Tag machines with their rack, role or owner",
-		`A label is a key and a value that you give a machine. The overlord keeps it, so
-the machine may be away, and cannot change it. Use it as labels.KEY in --where,
---order-by and the --fields of dominion machines.
+		`A label is a key and a value that you give a machine. The overlord stores the
+labels, so you can label a machine that is offline, and a machine cannot change
+its own labels. Refer to a label as labels.KEY in --where, in --order-by, and in
+the --fields of "dominion machines".
 
-A key has small letters, digits and underscores. A machine has at most 64
-labels. Changing them needs the right groups.set.`,
+A key consists of lower-case letters, digits and underscores. A machine can have
+at most 64 labels. To change labels, you need the right groups.set.`,
 		`  # Label nine machines
   dominion label set 'web[1-9]' rack=a3 env=prod
   # Choose machines by a label
   dominion ping '*' --where 'labels.env == "prod"'
   # Show labels as columns
   dominion machines --fields name,labels.rack,labels.env
-  # Make a group of them, for the policy, rules and alerts
+  # Make a group from a label, to use it in the policy, rules and alerts
   dominion group set prod '*' --dynamic --where 'labels.env == "prod"'`,
 		a.labelListCmd(), a.labelSetCmd(), a.labelRemoveCmd(), a.labelImportCmd())
 	cmd.SuggestFor = []string{"tag", "tags"}
@@ -44,13 +45,14 @@ func (a *app) labelSetCmd() *cobra.Command {
 	return a.withLabelChange(&cobra.Command{
 		Use: "set TARGET KEY=VALUE...", Aliases: []string{"add"},
 		Short: "Give machines labels",
-		Long: `Set adds labels, or changes their values. The other labels stay. A name that
-you spell out need not be enrolled yet.
+		Long: `Set adds labels to machines, or changes the values of existing labels. Other
+labels are left unchanged. You can label a machine that has not enrolled yet, if
+you give its exact name.
 
 ` + cli.TargetHelp,
 		Example: `  # Label nine machines
   dominion label set 'web[1-9]' rack=a3 env=prod
-  # Label those that are large now
+  # Label the machines that now have at least 64 GB
   dominion label set '*' --where 'facts.memory_gb >= 64' size=large`,
 		Args: cli.Args(2, -1, "a target and KEY=VALUE"),
 	}, func(c *apipb.LabelChange, words []string) (err error) {
@@ -62,8 +64,8 @@ you spell out need not be enrolled yet.
 func (a *app) labelRemoveCmd() *cobra.Command {
 	return a.withLabelChange(&cobra.Command{
 		Use: "remove TARGET KEY...", Aliases: []string{"unset"},
-		Short: "Take labels from machines",
-		Long:  "Remove takes the labels with these keys from the machines.\n\n" + cli.TargetHelp,
+		Short: "Remove labels from machines",
+		Long:  "Remove deletes the labels with these keys from the machines.\n\n" + cli.TargetHelp,
 		Example: `  # Remove a label everywhere
   dominion label remove '*' rack`,
 		Args: cli.Args(2, -1, "a target and a key"),
@@ -130,8 +132,9 @@ func (a *app) labelListCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [TARGET]", Aliases: []string{"show"},
 		Short: "List the labels, each with its machines",
-		Long: `List shows the labels that were set at this overlord. For a row for each
-machine, use dominion machines --fields name,labels.`,
+		Long: `List shows the labels that were set on this overlord, with one row for each key
+and value. To get one row for each machine instead, run
+"dominion machines --fields name,labels".`,
 		Example: `  # List all labels
   dominion label list
   # Show those of one machine

@@ -18,17 +18,20 @@ import (
 	"dominion/target"
 )
 
-const labelImportLong = `Import reads a table with a row for each machine; - is standard input. The first
-line names the columns. One is name, and each other one becomes a key:
+const labelImportLong = `Import reads a CSV file that has one row for each machine. Give - as FILE to
+read standard input. The first line has the column headings. The column "name"
+identifies the machine, and every other heading becomes the key of a label:
 
   name,rack,env
   web1,a3,prod
 
-It also reads NetBox's exports, and -o csv of label list, minions and call.
+Import also reads NetBox's exports, and the output of -o csv from the commands
+label list, machines and call.
 
-An empty cell changes nothing, unless you give --remove-empty. A row that names
-no machine, such as a patch panel, is left out with a note. After a mistake in
-any other line, all mistakes are listed and no label changes.`
+An empty cell leaves that label unchanged, unless you give --remove-empty. A row
+that is not about a machine, such as a patch panel in NetBox, is skipped with a
+note. If any other line has an error, the command lists all errors and changes
+no label.`
 
 // labelImportFlags are the flags of label import.
 type labelImportFlags struct {
@@ -42,7 +45,7 @@ func (a *app) labelImportCmd() *cobra.Command {
 		Use: "import FILE", Short: "Set labels from a CSV file", Long: labelImportLong,
 		Example: `  # See what a spreadsheet would change
   dominion label import racks.csv --dry-run
-  # Keep two labels equal to an export of NetBox
+  # Synchronise two labels with an export from NetBox
   dominion label import netbox.csv --enrolled --columns rack,role --remove-empty`,
 		Args: cli.Args(1, 1, "a file"),
 	}
@@ -54,7 +57,7 @@ func (a *app) labelImportCmd() *cobra.Command {
 	fl.StringSliceVar(&f.table.Columns, "columns", nil,
 		"read only the columns in `LIST`, each as HEADING or KEY=HEADING (default: all)")
 	fl.StringVar(&f.table.NameColumn, "name-column", "",
-		"find the machines under `HEADING` (default: name, machine, hostname or host)")
+		"take the machine names from the column `HEADING` (default: name, machine, hostname or host)")
 	fl.BoolVar(&f.enrolled, "enrolled", false, "leave out the rows of machines that are not enrolled")
 	fl.BoolVar(&f.table.RemoveEmpty, "remove-empty", false, "remove a label whose cell is empty or a dash")
 	fl.BoolVar(&f.dryRun, "dry-run", false, labelDryRun)
@@ -105,7 +108,7 @@ func (a *app) importLabels(
 func explainTableError(file string, err error) error {
 	text := strings.ReplaceAll(err.Error(), "\n", "\n"+file+": ")
 	if strings.HasPrefix(text, "line ") {
-		text += "\nno label was changed; correct the file, or read a part of it with --columns or --enrolled"
+		text += "\nno label was changed; correct the file, or import only a part of it with --columns or --enrolled"
 	}
 	return cli.Usagef("%s: %s", file, text)
 }

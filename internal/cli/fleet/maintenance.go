@@ -28,22 +28,31 @@ type maintaining struct {
 	end, cancel, list, here bool
 }
 
-const maintenanceHelp = `Maintenance takes machines out for a time. Orders that change something leave
-them out and name them, unless they have --during-maintenance. Such orders that
-wait for them are dropped. Their absence and their rules raise no alert until
-the end. Orders that read, checks, terminals and tunnels go through. Of
-steps that have begun, the running one finishes, and those with always follow.
+const maintenanceHelp = `Maintenance protects machines from changes, and silences their alerts, for a
+limited time. While a machine is in maintenance:
 
-The overlord keeps the record, so the machine may be dead. It needs the right
-overlord.maintenance on the machine.
+  - An order that changes something leaves the machine out and says so, unless
+    you give --during-maintenance. If such an order was already waiting for the
+    machine, it is dropped for that machine.
+  - Read-only orders, checks, terminals and tunnels still work.
+  - The machine raises no alert when it is offline or when a rule triggers.
+  - If the machine is running a list of steps, the current step finishes. After
+    that, only the cleanup steps (those with "always") run.
 
-A machine can have several maintenances, and is out until the last has ended.
-A new one replaces only your own of the same machines. --end and --cancel prefer
-one that all the machines share, and your own, and name those that stay.
+The overlord stores the maintenance, so you can set one for a machine that is
+down. You need the right overlord.maintenance on the machine.
 
-With --here, root on a machine makes its agent refuse the same orders, even with
---during-maintenance. That raises an event, and quiets nothing. Terminals still
-open, and so run -t works. No further step runs, not even one with always.
+A machine can have several maintenance periods, and stays in maintenance until
+the last one is over. A new period replaces only a period that you set yourself
+for the same machines. If there are several, remove (or --end) and cancel (or
+--cancel) prefer a period that all the given machines share, and one that you
+set yourself. They list the periods that remain.
+
+With --here, root on a machine puts that machine into maintenance without the
+overlord. Its agent then refuses orders that change something, even those with
+--during-maintenance. This kind of maintenance silences no alerts, and raises an
+event itself. Terminals still open, so "dominion run -t" works. A running list
+of steps stops before its next step, and even the cleanup steps do not run.
 
 ` + cli.TargetHelp
 
@@ -51,16 +60,16 @@ func (a *app) maintenanceCmd() *cobra.Command {
 	m := &maintaining{a: a}
 	cmd := &cobra.Command{
 		Use:   "maintenance [list | set | remove | cancel] [TARGET]",
-		Short: "Keep changes and alerts from machines for a time", Long: maintenanceHelp,
-		Example: `  # Take a machine out for two hours
+		Short: "Block changes to machines and silence their alerts for a time", Long: maintenanceHelp,
+		Example: `  # Put a machine into maintenance for two hours
   dominion maintenance set web3 --for 2h --reason 'new disk'
-  # Bring it back early
+  # Take it out of maintenance early
   dominion maintenance remove web3
-  # Plan one for tonight
+  # Plan a maintenance for tonight
   dominion maintenance set 'db*' --at 23:00 --until 01:00 --reason 'new switch'
-  # See which machines are out
+  # See which machines are in maintenance
   dominion maintenance list
-  # Keep changes from the machine that you are logged in to
+  # Block changes to the machine that you are logged in to
   sudo dominion maintenance set --here --for 30m --reason debugging`,
 		Args: cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.CompleteTarget,
 		SuggestFor: []string{"silence", "downtime", "blackout", "cordon"},
@@ -78,13 +87,17 @@ func (a *app) maintenanceCmd() *cobra.Command {
 	cli.ForceFlag(cmd)
 	f := cmd.Flags()
 	f.DurationVar(&m.length, "for", 0, "begin a maintenance that lasts `DURATION`, at most 90d (default: none)")
-	f.StringVar(&m.until, "until", "", "begin one that ends at `TIME` in your time zone: 18:00, '2027-01-05 04:00'")
+	f.StringVar(&m.until, "until", "",
+		"begin a maintenance that lasts until `TIME` in your time zone: 18:00, '2027-01-05 04:00'")
 	f.StringVar(&m.at, "at", "", "begin at `TIME` in your time zone: 23:00, '2027-01-05 04:00', +2h (default: now)")
-	f.StringVar(&m.reason, "reason", "", "show `TEXT` to those whose orders leave the machines out")
-	f.BoolVar(&m.end, "end", false, "end the maintenance now, as the verb remove does")
-	f.BoolVar(&m.cancel, "cancel", false, "cancel a planned maintenance; --at picks one of several")
-	f.BoolVar(&m.list, "list", false, "list the machines in maintenance, and planned ones, as the verb list does")
-	f.BoolVar(&m.here, "here", false, "in place of TARGET: this machine's own agent, which --state may name")
+	f.StringVar(&m.reason, "reason", "",
+		"give `TEXT` as the reason; operators see it when their orders leave the machines out")
+	f.BoolVar(&m.end, "end", false, "take the machines out of maintenance now; the same as maintenance remove")
+	f.BoolVar(&m.cancel, "cancel", false,
+		"cancel a planned maintenance; if there are several, select one by its start time with --at")
+	f.BoolVar(&m.list, "list", false, "list current and planned maintenance; the same as maintenance list")
+	f.BoolVar(&m.here, "here", false,
+		"act on the agent of this machine, in place of a TARGET; --state then names the agent's state directory")
 	return cmd
 }
 
@@ -99,14 +112,14 @@ func (m *maintaining) settle(cmd *cobra.Command, words []string) error {
 	}
 	switch {
 	case actions != 1:
-		return cli.Usagef("a new maintenance needs an end: give one of --for 2h and --until 18:00; " +
-			"the verbs list, remove and cancel take neither")
+		return cli.Usagef("a new maintenance needs an end: give either --for 2h or --until 18:00; list, remove and " +
+			"cancel take neither flag")
 	case given("reason") && (m.end || m.cancel || m.list):
 		return cli.Usagef("--reason needs --for or --until")
 	case given("at") && (m.end || m.list):
 		return cli.Usagef("--at needs a target, and --for, --until or --cancel")
 	case m.here && (given("at") || m.cancel):
-		return cli.Usagef("only the overlord plans a maintenance; give a target in place of --here")
+		return cli.Usagef("a maintenance can be planned only on the overlord; give a target in place of --here")
 	case m.here && (len(words) > 0 || m.filters(cmd)):
 		return cli.Usagef("--here means this machine; leave out the target")
 	case !m.here && !m.list && len(words) == 0:
@@ -226,7 +239,8 @@ func (m *maintaining) runHere() error {
 	}
 
 	if len(change.Periods) > 0 && !m.end && !own.IsHeeded() {
-		m.a.Note("dominion maintenance: warning: no agent of this release runs here, and an older one still takes changes")
+		m.a.Note("dominion maintenance: warning: no agent of this release runs here, and an older agent ignores the " +
+			"maintenance and still accepts changes")
 	}
 	if m.list {
 		return m.showList(change.Periods)
@@ -249,8 +263,9 @@ func (m *maintaining) beginHere(
 	next = next.InheritReason(before)
 	notes := admin.DescribePeriods("replaced", before)
 	for _, job := range own.ListBegunSteps() {
-		notes = append(notes, "warning: job "+job+" has begun its steps here; if they change something, not even those "+
-			"with always follow. To let it finish, end this maintenance before its next step")
+		notes = append(notes, "warning: job "+job+" is running a list of steps here; if the list changes something, "+
+			"it stops before its next step, and runs no further steps, not even those with always: true. To let the "+
+			"job finish, remove this maintenance before that step")
 	}
 	return admin.MaintenanceChange{Periods: maintenance.Table{name: {next}}, Notes: notes}, own.Begin(next)
 }

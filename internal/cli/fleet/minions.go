@@ -30,22 +30,25 @@ func (a *app) minionsCmd() *cobra.Command {
 		Aliases: []string{"minions", "machine", "hosts", "agents"},
 		Short:   "List the machines, or show, rename or remove one",
 		Long: `List the enrolled machines with their state, agent version and address. Without
-TARGET, it lists all. With the verb show, it adds their groups, labels and facts.
+TARGET, all machines are listed. "dominion machines show" also prints their
+groups, labels and facts.
 
-With --delegate it lists the machines below sub-overlords too, and VIA names
-their overlord. Those behind a sub-overlord that does not answer come from the
-map, and are unreachable.
+With --delegate the list includes the machines below sub-overlords, and the
+column VIA names the sub-overlord of each. If a sub-overlord does not answer,
+its machines are taken from the map and shown as unreachable.
 
 --fields and --sort take name, state, since, last_seen, version, address, note,
 dial_address, fingerprint, cert_expires, facts_at, overlord, groups, via,
 labels, labels.KEY, and these facts, each written as facts.NAME: hostname, os,
 version, kernel, architecture, cpu, cpu.model, cpu.count, memory_bytes,
 memory_gb, swap_bytes, disks, addresses, interfaces, virtualisation, booted_at,
-agent_version, problems, site. facts.site.NAME is your own fact: the content or
-the output of /etc/dominion/facts.d/NAME on the machine.
+agent_version, problems, site. facts.site.NAME is a custom fact: the content of
+the file /etc/dominion/facts.d/NAME on the machine, or its output if it is a
+program.
 
-The overlord keeps no facts that change all the time, such as the uptime. Sort by
-facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
+The overlord does not store facts that change all the time, such as the uptime.
+For the uptime, sort by facts.booted_at. For current values, ask the machines:
+dominion call '*' facts.all -o csv
 
 ` + cli.TargetHelp,
 		Example: `  # List all machines
@@ -54,9 +57,9 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
   dominion machines show web1
   # List those that are offline
   dominion machines --offline
-  # List the machines at every level
+  # Include the machines below sub-overlords
   dominion machines --delegate
-  # Find an old package, also on machines that are away
+  # Find an old package, also on machines that are offline
   dominion machines --where 'source("openssl") < version("3.0.15-1")'
   # Export the list
   dominion machines --fields name,groups,facts.os,facts.memory_gb -o csv
@@ -79,7 +82,9 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
 		return a.minions(ctx, cmd, &v)
 	})
 	v.register(a, cmd)
-	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, offline, lost, unreachable or cloned; any other value is the overlord's state directory")
+	cmd.Flags().Var(stateFlag{a, &v}, "state",
+		"only machines in this `STATE`: connected, offline, lost, unreachable or cloned; any other value is read as "+
+			"the overlord's state directory, as in other commands")
 	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd(), a.minionsRenameCmd())
 	return cmd
 }
@@ -152,8 +157,9 @@ func (a *app) minionsSetCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "set NAME address=[HOST:PORT]",
 		Short: "Set the address at which the overlord dials a machine",
-		Long: `Set gives the overlord the address of a minion that listens (dominion minion
---listen). An empty address means that the minion connects to the overlord.`,
+		Long: `Normally the agent connects to the overlord. If an agent listens for connections
+instead ("dominion minion --listen"), use set to give the overlord its address.
+An empty address restores the normal direction.`,
 		Example: `  # Let the overlord dial db1
   dominion machines set db1 address=db1.example.org:51234
   # Stop dialling it
@@ -188,9 +194,9 @@ func (a *app) minionsSetCmd() *cobra.Command {
 func (a *app) minionsRemoveCmd() *cobra.Command {
 	return access.RemoveCmd(a.App, &cobra.Command{
 		Short: "Remove a machine permanently",
-		Long: `Remove revokes the machine's certificates and tokens, takes it out of its
-groups, closes its events, and deletes its facts, inventory and node. Its jobs
-and audit records stay.
+		Long: `Remove revokes the machine's certificates and tokens, takes it out of its groups
+and closes its events. It deletes the machine's facts, its inventory, and its
+network-boot node if it has one. The machine's jobs and audit records are kept.
 
 To give its name and groups to a new machine, use this instead:
   dominion token create --name NAME --replace --install`,

@@ -45,10 +45,11 @@ func (v *minionsView) register(a *app, cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.BoolVar(&v.away, "offline", false, "only machines that are not connected")
 	cli.OldFlagName(cmd, "away", "offline")
-	fl.BoolVar(&v.details, "details", false, "also show groups, labels and facts, as the verb show does")
+	fl.BoolVar(&v.details, "details", false, "also show groups, labels and facts; the same as machines show")
 	fl.BoolVar(&v.facts, "facts", false, "show all facts of each machine")
-	fl.StringSliceVar(&v.fields, "fields", nil, "show these `FIELDS`, separated by commas (default: name to note)")
-	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`; -FIELD reverses (default name)")
+	fl.StringSliceVar(&v.fields, "fields", nil,
+		"show these `FIELDS`, separated by commas (default: name, state, since, last_seen, version, address, note)")
+	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`; -FIELD reverses the order (default name)")
 	for flag, f := range map[string]cobra.CompletionFunc{"fields": a.completeFields, "sort": a.completeSort} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
 			panic(err) // a bug: the flag does not exist

@@ -30,18 +30,18 @@ func (a *app) pingCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ping TARGET",
 		Short: "Check which machines answer",
-		Long: `Ping checks the session of each machine, and shows the round-trip time from the
-overlord. It signs no order and creates no job. To test orders too, call the
-method test.ping.
+		Long: `Ping checks the connection between the overlord and each machine, and shows its
+round-trip time. It signs no order and creates no job. To test that a machine
+also accepts orders, call the method test.ping.
 
-With --delegate, each sub-overlord pings its own machines. Those behind one that
-does not answer come from the map, and count as unreachable.
+With --delegate, each sub-overlord pings its own machines. If a sub-overlord
+does not answer, its machines are taken from the map and count as unreachable.
 
 -o jsonl prints {"machine", "status", "reason", "result": {"rtt_ms"}} for each
-machine, and "via" for one below a sub-overlord.`,
+machine. A machine below a sub-overlord also has the key "via".`,
 		Example: `  # Check all machines
   dominion ping '*'
-  # Check the machines at every level
+  # Include the machines below sub-overlords
   dominion ping --delegate '*'
   # Wait only a second
   dominion ping 'web[01-20]' -t 1s

@@ -33,13 +33,16 @@ func (a *app) minionsRenameCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rename OLD NEW",
 		Short: "Rename a machine, with its groups, labels and history",
-		Long: `Rename orders a machine to take another name, with a new key. Its groups, labels,
-maintenance, node, inventory and history follow. The old name is removed once
-the machine has connected under the new one. The host name stays as it is.
+		Long: `Rename orders a machine to take another name in Dominion, with a new key. The
+machine keeps its groups, labels, maintenance, network-boot node, inventory and
+history. The old name is removed once the machine has connected under the new
+one. The host name in the operating system does not change.
 
-You need the right agent.rename on both names. No other order may wait for the
-machine. Policies and live groups that spell the old name out are not changed.
-The command names the schedules that the machine loses or gains.`,
+You need the right agent.rename on both names. The rename is refused while
+another order is waiting for the machine. If a policy or a dynamic group
+contains the old name, you must change it yourself. The command lists the
+schedules that will stop or start applying to the machine because of its new
+name.`,
 		Example: `  # Rename a machine
   dominion machines rename db1 db2
   # Rename one below a sub-overlord
@@ -92,8 +95,9 @@ func reportLiftedExclusions(ctx context.Context, conn *client.Conn, old, renamed
 		spared := where.ListSparedNames(g.GetWhere())
 		isExcluded = isExcluded || slices.Contains(spared, old)
 		if isExcluded && matches(g.GetLive(), renamed) && !slices.Contains(spared, renamed) {
-			mistake.Report(ctx, fmt.Sprintf("the live group %s excludes %s, and would have it as %s; "+
-				"first set the group again so that it excludes both names, with --force", g.GetName(), old, renamed))
+			mistake.Report(ctx, fmt.Sprintf("the dynamic group %s excludes %s, but would include the machine under "+
+				"the name %s; first set the group again so that it excludes both names, with --force",
+				g.GetName(), old, renamed))
 		}
 	}
 }
@@ -117,7 +121,7 @@ func awaitNewName(ctx context.Context, o *jobview.Ordering, old, name string) er
 			continue
 		}
 		if o.View.Tell("%s is now %s", old, name); o.Request.Options.Delegate {
-			o.View.Tell("orders by the map reach it after: dominion map build")
+			o.View.Tell("to reach it with --delegate, first run: dominion map build")
 		}
 		return nil
 	}

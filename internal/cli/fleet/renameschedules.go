@@ -21,8 +21,8 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 	}
 	if err != nil {
 		if list, _ := conn.Schedules(ctx); len(list) > 0 {
-			tell("the overlord does not say which schedules %s loses or gains, as one of version 0.3.0 cannot; "+
-				"see: dominion schedule list", old)
+			tell("the overlord does not say which schedules %s loses or gains (an overlord of version 0.3.0 "+
+				"cannot); see: dominion schedule list", old)
 		}
 		return
 	}
@@ -35,13 +35,15 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 		return
 	}
 	for _, name := range effect.Gains {
-		tell("as %s it gains the schedule %s", renamed, name)
+		tell("under the name %s the machine gains the schedule %s", renamed, name)
 	}
 	for _, name := range effect.Loses {
-		tell("as %s it loses the schedule %s, whose pattern does not match that name", renamed, name)
+		tell("under the name %s the machine loses the schedule %s, whose pattern does not match that name",
+			renamed, name)
 	}
 	for _, name := range effect.Outdates {
-		tell("as %s it loses the schedule %s, until that is signed for today's machines: dominion schedule sign %[2]s",
+		tell("under the name %s the machine loses the schedule %s, until you sign the schedule again: dominion "+
+			"schedule sign %[2]s",
 			renamed, name)
 	}
 	if effect.Partial {

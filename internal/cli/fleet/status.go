@@ -34,20 +34,24 @@ func (a *app) statusCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the overlord's health",
-		Long: `Status shows the overlord's counts and problems, and the agents' versions.
-ENDING marks certificates that should have been renewed.
+		Long: `Status shows the overlord's numbers of machines, jobs and audit records, its
+problems, and the versions of the agents.
 
-Lines that begin with a word in capitals are problems. The exit status is 3 if
-the store cannot be written, the audit log is damaged, the policy was refused,
-a restore is unfinished, or half of the connected machines refuse every order.
-dominion machines shows their reasons. With --strict every problem gives 3.
+A line that begins with a word in capitals reports a problem. For example,
+ENDING marks certificates that expire soon and should already have been renewed.
 
-With --delegate, the lines about machines and agents cover the whole tree, and
-each sub-overlord has a line. SUB-OVERLORD marks its own problems, such as a
-restore. The other lines are about this overlord alone.`,
+The exit status is 3 if the store cannot be written, the audit log is damaged,
+the policy file was rejected, a restore is unfinished, or at least half of the
+connected machines refuse every order. "dominion machines" shows why a machine
+refuses orders. With --strict, the exit status is 3 for any problem.
+
+With --delegate, the lines about machines and agents include the machines below
+sub-overlords, and each sub-overlord gets a line. A line that begins with
+SUB-OVERLORD reports a problem of a sub-overlord itself, such as a restore. All
+other lines are only about the overlord that you asked.`,
 		Example: `  # Show the health
   dominion status
-  # Count the machines at every level
+  # Include the machines below sub-overlords
   dominion status --delegate
   # Print it for a monitoring script
   dominion status -o json`,
@@ -57,7 +61,7 @@ restore. The other lines are about this overlord alone.`,
 		return a.showStatus(ctx, cmd, conn, strict)
 	})
 	registerTreeFlag(cmd)
-	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 3 for every problem")
+	cmd.Flags().BoolVar(&strict, "strict", false, "exit with status 3 if there is any problem")
 	return cmd
 }
 

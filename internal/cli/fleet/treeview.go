@@ -21,7 +21,7 @@ import (
 // registerTreeFlag adds --delegate to a command that shows machines and gives no order.
 func registerTreeFlag(cmd *cobra.Command) {
 	cmd.Flags().Bool("delegate", false,
-		"also show machines below sub-overlords (default: delegate_views in overlord.yaml)")
+		"also show machines below sub-overlords (default: the key delegate_views in overlord.yaml)")
 }
 
 // treeView says how much of the tree such a command shows.

@@ -27,7 +27,8 @@ func (v *View) ShowClosing(ctx context.Context, job *client.Job, starts time.Tim
 		return nil
 	}
 	if time.Now().Before(starts) && job.Counts().Unreachable > 0 {
-		const text = "a machine that is away and has the order still starts it, unless it connects before %s"
+		const text = "an offline machine that already has the order still starts it, unless the machine reconnects " +
+			"before %s"
 		v.Tell(text, phrase.LocalStamp(starts))
 	}
 	return v.App.Text("closed; %s\n", phrase.Counts(job.Counts()))

@@ -63,9 +63,11 @@ type OrderFlags struct {
 func (f *OrderFlags) Register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.BoolVar(&f.Async, "async", false, "print the job's id and return, without waiting for results")
-	fl.DurationVar(&f.waitFor, "wait-for", 0, "wait up to `DURATION` for machines that are away, at most 7d (default: do not wait)")
+	fl.DurationVar(&f.waitFor, "wait-for", 0,
+		"wait up to `DURATION` for machines that are offline, at most 7d (default: do not wait)")
 	fl.IntVar(&f.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
-	fl.BoolVar(&f.DryRun, "dry-run", false, "show what would change; if the method cannot, list the machines and send nothing")
+	fl.BoolVar(&f.DryRun, "dry-run", false,
+		"show what would change; if the method has no dry run, only list the machines and send nothing")
 	fl.StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
 	fl.BoolVar(&f.private, "private", false, "keep the arguments out of jobs and logs")
 	fl.StringVar(&f.at, "at", "", "start at `TIME` in your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h; implies --async, unless you give --async=false (default: now)")

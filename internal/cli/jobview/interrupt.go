@@ -81,7 +81,7 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 	case err != nil:
 		in.tell("%v", err)
 	case len(left.Running) > 0:
-		in.tell("told to stop on %s; waiting for the end", phrase.ReadableNames(left.Running))
+		in.tell("told to stop on %s; waiting for them to finish", phrase.ReadableNames(left.Running))
 	}
 }
 

@@ -204,7 +204,8 @@ func (o *Ordering) tellStart(ctx context.Context, job *client.Job) {
 		v.Tell("no machine is named %s", phrase.ReadableNames(job.Unknown))
 	}
 	if held := o.Sender.HeldMachines(ctx, job); held != "" {
-		v.Tell("the overlord holds the order for %s and must run then; stages, live output and old agents need that",
+		v.Tell("the overlord holds the order for %s until the start time, so the overlord must be running then; "+
+			"this is necessary with stages, live output or old agents",
 			held)
 	}
 }
@@ -223,6 +224,7 @@ func (o *Ordering) tellLimits(job *client.Job) {
 	}
 	long := job.Timeout == 0 || job.Timeout > time.Minute
 	if long && opt.Timeout != 0 && opt.Wait <= 0 && opt.At.IsZero() {
-		v.Tell("the job gives up on a machine that is cut off for 30 s; to outlast outages, give --wait-for 24h")
+		v.Tell("the job gives up on a machine that is offline for 30 s; to wait through longer outages, give " +
+			"--wait-for 24h")
 	}
 }

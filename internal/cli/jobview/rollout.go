@@ -31,12 +31,14 @@ type RolloutFlags struct {
 func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.canary, "canary", "",
-		"run in stages that end after these `NUMBERS` of machines, such as 1,10%,100%")
+		"run in stages; `NUMBERS` says how many machines are done in total after each stage, such as 1,10%,100%")
 	fl.StringVar(&f.batch, "batch", "", "put `N` machines in each stage, or a share such as 10%")
 	fl.StringVar(&f.most, "max-failures", "", "stop when more than `N` machines have failed, or a share such as 5% (default 0)")
 	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "do not count unreachable machines as failures")
 	fl.DurationVar(&f.rules.Pause, "pause", 0, "wait `DURATION` between stages (default: no pause)")
-	fl.BoolVar(&f.rules.Confirm, "confirm", false, "ask before each further stage, or wait for dominion job resume")
+	fl.BoolVar(&f.rules.Confirm, "confirm", false,
+		"ask before each stage after the first; without a terminal, the job waits until you resume it (dominion job "+
+			"resume)")
 	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
 	for flag, words := range map[string][]string{
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts.", "labels."},
@@ -79,7 +81,8 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		return cli.Usagef("%s", call.DetailOf(err))
 	}
 	if given("wait-for") {
-		return cli.Usagef("--wait-for and stages exclude each other: the next stage would wait for machines that are away")
+		return cli.Usagef("--wait-for and stages exclude each other: the next stage would wait for machines that " +
+			"are offline")
 	}
 	o.Rollout = f.rules
 	return nil

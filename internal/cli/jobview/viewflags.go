@@ -25,7 +25,8 @@ func (f *ViewFlags) Register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	cli.QuietFlag(cmd)
 	fl.BoolVar(&f.diff, "diff", false, "show the most frequent answer in full, and only the differences of the others")
-	fl.StringVar(&f.sort, "sort", "", "sort by `KEY`: name, size (number of machines) or a column; -KEY reverses (default size)")
+	fl.StringVar(&f.sort, "sort", "",
+		"sort by `KEY`: name, size (number of machines) or a column; -KEY reverses the order (default size)")
 }
 
 // Check rejects invalid flags and combinations.

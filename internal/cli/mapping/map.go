@@ -24,10 +24,11 @@ import (
 )
 
 func (a *app) mapCmd() *cobra.Command {
-	return cli.ParentCommand("map", "Find and show the tree of overlords",
-		`The map is the tree of sub-overlords and machines below an overlord. Orders with
---delegate reach only the machines in it. It is the file map in the overlord's
-state directory, in the format of func-build-map.`,
+	return cli.ParentCommand("map", "Build and show the map of sub-overlords and their machines",
+		`The map lists the tree of sub-overlords and machines below an overlord. An order
+with --delegate reaches only the machines that are in the map. The map is stored
+as the file "map" in the overlord's state directory, in the format of
+func-build-map.`,
 		`  # Find all sub-overlords and machines
   dominion map build
   # Show the tree
@@ -67,7 +68,7 @@ type MapBuildFlags struct {
 func (f *MapBuildFlags) On(cmd *cobra.Command) {
 	f.timeout = Seconds(delegation.DefaultTimeout)
 	fl := cmd.Flags()
-	fl.BoolVarP(&f.Append, "append", "a", false, "keep the entries that only the old map has")
+	fl.BoolVarP(&f.Append, "append", "a", false, "keep the entries of the old map that are not found again")
 	short := "o"
 	if cmd.Name() == "build" { // help does not offer -o, which is --output in all other commands of dominion
 		fl.BoolVarP(&f.onlyAlive, "only-alive", short, false, "the same as --onlyalive")
@@ -127,21 +128,23 @@ func (a *app) mapBuildCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "build",
 		Short: "Ask all sub-overlords for their machines, and write the map",
-		Long: `Build asks all sub-overlords for their machines and replaces the map. An
-interrupted build leaves the old map.
+		Long: `Build asks all sub-overlords for their machines and replaces the map. If the
+build is interrupted, the old map stays in place.
 
-A sub-overlord that does not answer appears without machines. --append keeps its
-machines from the old map, and --onlyalive leaves it out. With both, the answers
-are added to the old map. --onlyalive also pings each machine, and waits 5
-seconds or half of --timeout, whichever is less.
+By default, a sub-overlord that does not answer appears in the map without
+machines. With --append it keeps the machines that it had in the old map. With
+--onlyalive it is left out. With both flags, everything that answers is added to
+the old map. --onlyalive also pings each machine, and waits 5 seconds or half of
+--timeout for the answer, whichever is less.
 
-A name that two machines with different keys share is reported and not routed. A
-sub-overlord that appears below itself is cut off.
+If two machines with different keys have the same name, the command reports
+that, and no order is routed to that name. If a sub-overlord appears below
+itself, the loop is cut at that point.
 
---output has no short form here.`,
+In this command, --output has no short form.`,
 		Example: `  # Rebuild the map
   dominion map build
-  # Keep the machines of silent sub-overlords
+  # Keep the machines of sub-overlords that do not answer
   dominion map build --append --verbose
   # Write a local map of the machines that answer
   dominion map build --onlyalive --timeout 10 --map ./map`,
@@ -257,12 +260,14 @@ func (a *app) mapShowCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show", Aliases: []string{"list"},
 		Short: "Show the map as a tree",
-		Long: `Show draws each overlord with its machines. Machines that did not answer when
-the map was built appear with the reason. Shared names and removed entries
-follow the tree.
+		Long: `Show draws each overlord with its machines. A machine that did not answer when
+the map was built is shown with the reason. Below the tree, the command lists
+the names that occur more than once, and the entries that were left out of the
+map.
 
---svg draws the console's picture instead: the overlords as they answer now,
-with their machines counted. With --map it draws that file.`,
+--svg writes a picture instead, the same as in the web console. It shows the
+overlords in their current state, each with its number of machines. With --map,
+the picture shows the content of that file.`,
 		Example: `  # Show the overlord's map
   dominion map show
   # Show a local map

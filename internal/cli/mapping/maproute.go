@@ -27,8 +27,9 @@ func (a *app) mapRouteCmd() *cobra.Command {
 		Use:   "route TARGET",
 		Short: "Show the routes that orders take to machines",
 		Long: `Route shows through which sub-overlords an order with --delegate reaches each
-machine. The shortest route wins, then the first by name. The other routes are
-used if the session with the route's first overlord is lost.`,
+machine. If a machine has several routes, the shortest is used, and of equally
+short routes the first by name. The other routes are used for failover, when the
+connection to the first sub-overlord of that route is lost.`,
 		Example: `  # Show the route to one machine
   dominion map route web1
   # Show all routes of a local map
@@ -164,11 +165,13 @@ func (a *app) mapDiffCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff [FILE]",
 		Short: "Show what a fresh build would change",
-		Long: `Diff asks all sub-overlords as map build does, and writes nothing. It marks new
-entries with +, missing ones with - and moved machines with >. With FILE it
-compares that map instead of a fresh one.
+		Long: `Diff asks all sub-overlords for their machines, as map build does, and compares
+the answers with the current map. It writes nothing. It marks new entries with
++, missing entries with - and moved machines with >. With FILE, it compares the
+current map with that file, and does not ask the sub-overlords.
 
-As with diff, the exit status is 0 without differences and 1 with some.`,
+As with diff, the exit status is 0 if there are no differences, and 1 if there
+are some.`,
 		Example: `  # Compare the map with the fleet
   dominion map diff
   # Compare it with a local map

@@ -29,10 +29,11 @@ func (a *app) eventsCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "events [TARGET]", Aliases: []string{"event"},
-		Short: "Show problems, such as machines that are away",
+		Short: "Show problems, such as machines that are offline",
 		Long: `Events shows the newest events, in order of time. A machine raises an event when
-one of its rules changes state: ok, warning, unknown or critical. The overlord
-raises one when a machine is away. To make rules, see: dominion rule
+one of its monitoring rules changes to another state: ok, warning, unknown or
+critical. The overlord raises an event when a machine is offline. To create
+rules, see: dominion rule
 
 Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
 		Example: `  # Show what is wrong now
@@ -132,7 +133,7 @@ func (v *eventView) read(ctx context.Context) error {
 		return fmt.Errorf("list events: %w", err)
 	}
 	if v.req.Follow {
-		return call.Errorf(call.Unavailable, "the overlord ended the answer")
+		return call.Errorf(call.Unavailable, "the overlord closed the stream")
 	}
 	return nil
 }

@@ -17,12 +17,15 @@ import (
 func (a *app) eventsCloseCmd() *cobra.Command {
 	var req apipb.CloseEventsRequest
 	cmd := &cobra.Command{
-		Use: "close TARGET [NAME]", Short: "Close events of missing cleanup or repeated runs",
-		Long: `Close says that you have dealt with a machine that skipped a step with always,
-or repeated a scheduled run. It changes nothing on the machine. NAME picks one
-event. Other events close by themselves when their cause is gone.
+		Use: "close TARGET [NAME]", Short: "Close events about skipped cleanup or a repeated scheduled run",
+		Long: `Most events close by themselves when their cause is gone. Close is for two kinds
+that you may have to close by hand: a machine has skipped a cleanup step (a step
+with "always"), or it has repeated a scheduled run. Use the command after you
+have checked or fixed the machine. It changes nothing on the machine. With NAME,
+only that event is closed.
 
-It needs the right overlord.events on the machines, and is on the audit log.`,
+You need the right overlord.events on the machines. The audit log records that
+you closed the events.`,
 		Example: `  # Close the events of a machine that you have undrained by hand
   dominion events close web1 --reason 'undrained by hand'
   # Close one event on all machines
@@ -64,7 +67,8 @@ func (a *app) closeEvents(ctx context.Context, conn *client.Conn, req *apipb.Clo
 		closed = append(closed, document.EventOf(e))
 		if way := e.GetWay(); way != "" && !ways[way] {
 			ways[way] = true
-			a.Note("dominion events close: the sub-overlord %s keeps its own copy open; close that there", way)
+			a.Note("dominion events close: the sub-overlord %s has its own copy of the event, which is still open; "+
+				"run this command there too", way)
 		}
 	}
 

@@ -30,35 +30,39 @@ type hooks struct {
 
 func (a *app) hookCmd() *cobra.Command {
 	h := &hooks{a: a}
-	long := `The overlord sends each event to its hooks: a machine is away or back, or a rule
-has changed state. An alert waits for up to a day until it is accepted.
+	long := `The overlord sends each event as an alert to its alert destinations: for example
+when a machine goes offline or comes back, or when a rule changes state. If a
+destination does not accept an alert, the overlord keeps trying for up to 24
+hours.
 
-As root on the overlord's host, these commands keep files in
-/etc/dominion/hooks.d/event. From your own computer they keep hooks in the
-overlord's store, and need the right overlord.alerts. No restart is needed.`
+When you run these commands as root on the overlord's host, each destination is
+a file in /etc/dominion/hooks.d/event. When you run them from your own computer,
+destinations are kept in the overlord's store, and you need the right
+overlord.alerts. Changes take effect without a restart.`
 	cmd := cli.ParentCommand("alert", "Send alerts by mail, to a chat or to a pager", long,
 		`  # Send alerts by mail
   dominion alert add mail oncall@example.org --smtp mail.example.org
-  # Post them to the URL in a file
+  # Post alerts to Slack, with the secret URL read from a file
   dominion alert add slack @url.txt
   # Let the overlord send a test mail
   dominion alert test mail`,
 		h.addCmd(), h.setCmd(),
 		&cobra.Command{
 			Use: "list [NAME]", Aliases: []string{"show"}, Short: "List the destinations of alerts",
-			Long:    "List shows where alerts go. For the problems themselves, see: dominion events --open",
+			Long: "List shows where alerts are sent. To list the current problems instead, run:\n" +
+				"  dominion events --open",
 			Example: "  # List the destinations\n  dominion alert list",
 			Args:    cli.Args(0, 1, "at most a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.list),
 		},
 		&cobra.Command{
-			Use: "test NAME", Short: "Let the overlord send a test",
-			Example: "  # Test the hook named mail\n  dominion alert test mail",
-			Args:    cli.Args(1, 1, "a hook's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.test),
+			Use: "test NAME", Short: "Send a test alert from the overlord to a destination",
+			Example: "  # Test the destination named mail\n  dominion alert test mail",
+			Args:    cli.Args(1, 1, "a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.test),
 		},
 		&cobra.Command{
-			Use: "remove NAME", Short: "Remove a hook and its waiting alerts",
-			Example: "  # Remove the hook named mail\n  dominion alert remove mail",
-			Args:    cli.Args(1, 1, "a hook's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.remove),
+			Use: "remove NAME", Short: "Remove a destination and its undelivered alerts",
+			Example: "  # Remove the destination named mail\n  dominion alert remove mail",
+			Args:    cli.Args(1, 1, "a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.remove),
 		},
 		&cobra.Command{
 			Use: "send FILE", Short: "Deliver the event on standard input", Hidden: true,
@@ -110,7 +114,7 @@ func (h *hooks) list(_ context.Context, p *hookPlace, words []string) error {
 			}
 			docs = append(docs, document.HookOf(d))
 		}
-		h.a.Note("dominion alert list: these are only the files of this host: %v", p.silent)
+		h.a.Note("dominion alert list: only the destinations in files on this host are listed: %v", p.silent)
 	}
 	docs, err := cli.KeepNamed("alert", docs, words, func(d document.Hook) string { return d.Name })
 	if err != nil {

@@ -39,19 +39,20 @@ type hookFlags struct {
 
 func (h *hooks) addFlags(cmd *cobra.Command, f *hookFlags, smtp string) {
 	fl := cmd.Flags()
-	fl.StringVar(&f.level, "level", "", "send only events of `LEVEL` or worse, and their ends")
+	fl.StringVar(&f.level, "level", "", "send only events of `LEVEL` or worse, and a notice when they are resolved")
 	fl.StringSliceVar(&f.Groups, "group", nil, "send only events of the machines in `GROUP`; may be repeated")
 	fl.Uint32Var(&f.MergeOffline, "merge-offline", 0,
-		"page once if more than `N` machines go offline together (default: once for each)")
+		"open a single incident if more than `N` machines go offline together (default: one incident for each machine)")
 	fl.StringVar(&f.SMTP, "smtp", smtp, "`HOST[:PORT]` of the mail server")
 	fl.StringVar(&f.From, "from", "", "sender's `ADDRESS` (default: dominion@ and the overlord's host name)")
 	fl.StringVar(&f.User, "user", "", "log in at the mail server as `USER`")
 	fl.StringVar(&f.passwordFile, "password-file", "", "read the mail password from `FILE`; - is standard input")
-	fl.StringVar(&f.TLS, "tls", "", "`KIND` of TLS for mail: starttls, implicit or none (default: as offered)")
+	fl.StringVar(&f.TLS, "tls", "",
+		"`KIND` of TLS for mail: starttls, implicit or none (default: what the server offers)")
 	fl.StringVar(&f.EHLO, "ehlo", "", "greet the mail server with this `NAME`")
 	fl.StringVar(&f.caFile, "ca-file", "", "also trust the certificates in `FILE`")
 	fl.StringArrayVar(&f.Headers, "header", nil,
-		"add the HTTP header `'NAME: VALUE'`, or those in @FILE; may be repeated")
+		"add the HTTP header `'NAME: VALUE'`, or the headers in @FILE; may be repeated")
 	fl.StringVar(&f.Proxy, "proxy", "", "post through the proxy at this `URL` or in @FILE; none for no proxy")
 	fl.DurationVarP(&f.Timeout, "timeout", "t", 0,
 		"give up an attempt after `DURATION` (default: hooks.timeout, or 30s)")
@@ -71,10 +72,13 @@ func (h *hooks) addCmd() *cobra.Command {
 	var stored bool
 	cmd := &cobra.Command{
 		Use:   "add mail ADDRESS... | KIND URL | pagerduty KEY",
-		Short: "Add or replace a hook",
-		Long: `KIND is slack, mattermost, discord, teams, alertmanager, or webhook for any
-other receiver, which gets a POST of {"text": …, "event": {…}, "events": […]}.
-Write a secret URL, key or header into a file and give @FILE.`,
+		Short: "Add or replace an alert destination",
+		Long: `Add creates an alert destination. KIND is slack, mattermost, discord, teams,
+alertmanager or webhook. Use webhook for any other receiver; it gets a POST
+request with the body {"text": …, "event": {…}, "events": […]}.
+
+To keep a secret URL, key or header off the command line, write it into a file
+and give @FILE in its place.`,
 		Example: `  # Send mail through a server that needs a login
   dominion alert add mail ops@example.org --user ops --password-file pw
   # Post to a chat
@@ -115,9 +119,11 @@ Write a secret URL, key or header into a file and give @FILE.`,
 	h.addFlags(cmd, &f, "localhost:25")
 	cli.ForceFlag(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&name, "name", "", "`NAME` of the hook (default: its kind)")
-	fl.StringVar(&f.URL, "url", "", "`URL` for pagerduty (default: that of its US region)")
-	fl.BoolVar(&stored, "stored", false, "on the overlord's host: keep the hook in the store, for all its hosts")
+	fl.StringVar(&name, "name", "", "`NAME` of the destination (default: its kind, such as mail)")
+	fl.StringVar(&f.URL, "url", "", "`URL` of PagerDuty's API (default: the URL of its US region)")
+	fl.BoolVar(&stored, "stored", false,
+		"on the overlord's host: keep the destination in the store and not in a file, so that standby hosts have it "+
+			"too")
 	return cmd
 }
 
@@ -126,7 +132,7 @@ func (f *hookFlags) takeWords(words []string) error {
 	kind := words[0]
 	switch {
 	case !slices.Contains(notify.Kinds(), kind):
-		return cli.Usagef("%q is no kind of hook; there are %s", kind, strings.Join(notify.Kinds(), ", "))
+		return cli.Usagef("%q is not a kind of destination; choose one of %s", kind, strings.Join(notify.Kinds(), ", "))
 	case kind == notify.Mail:
 		if f.To = words[1:]; len(splitAddresses(f.To)) == 0 {
 			return cli.Usagef("give at least one mail address")
@@ -200,21 +206,23 @@ func (h *hooks) noteUnknownGroups(ctx context.Context, p *hookPlace, to notify.H
 	known, err := cli.GroupNames(ctx, p.conn, "")
 	for _, group := range to.Groups {
 		if _, _, sourced := target.Source(group); err == nil && !sourced && !slices.Contains(known, group) {
-			h.a.Note("dominion alert: there is no group %s, so the hook gets the alerts of all machines", group)
+			h.a.Note("dominion alert: there is no group %s, so the destination gets the alerts of all machines", group)
 		}
 	}
 }
 
 func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 	if !hook.Counts(name) {
-		return cli.Usagef("--name %q: a file of that name would not run, since it looks like a package's leftover", name)
+		return cli.Usagef("--name %q: the overlord would ignore a file of that name, since it looks like a leftover "+
+			"of a package manager", name)
 	}
 	if p.stranger {
-		return errors.New("this host has no overlord that would read the hook; run dominion login first, " +
-			"or run this on the overlord's host, or name its configuration with --config")
+		return errors.New("this host has no overlord that would use the destination; run dominion login first, or " +
+			"run this on the overlord's host, or name its configuration with --config")
 	}
 	if isStored(p.listed, name) {
-		return fmt.Errorf("the overlord stores a hook named %s; replace it with --stored, or choose a --name", name)
+		return fmt.Errorf("the overlord's store already has a destination named %s; replace it with --stored, or "+
+			"choose a --name", name)
 	}
 	file, verb := filepath.Join(p.dir, name), "added"
 	if old, _, err := notify.ReadFile(file); err == nil {
@@ -273,7 +281,8 @@ func (h *hooks) store(ctx context.Context, p *hookPlace, name string, to notify.
 
 func (h *hooks) noteDropped(secrets []string) {
 	if len(secrets) > 0 {
-		h.a.Note("dominion alert set: dropped with the old address: %s", strings.Join(secrets, ", "))
+		h.a.Note("dominion alert set: the address has changed, so these secrets were deleted: %s",
+			strings.Join(secrets, ", "))
 	}
 }
 
@@ -281,15 +290,18 @@ func (h *hooks) setCmd() *cobra.Command {
 	var f hookFlags
 	cmd := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Change some settings of a hook",
-		Long: `The other settings stay, and an empty value clears one. If the address, the user,
-the kind of TLS, the CA or the proxy changes, the secrets that you do not give
-again are dropped.`,
+		Short: "Change some settings of an alert destination",
+		Long: `Set changes the settings that you give, and keeps all others. An empty value
+clears a setting.
+
+If you change the address, the user, the kind of TLS, the CA or the proxy, the
+stored secrets are deleted, so that they cannot be sent to another receiver.
+Give them again in the same command.`,
 		Example: `  # Send only critical events
   dominion alert set mail --level critical
   # Send the events of all machines again
   dominion alert set chat --group ''`,
-		Args: cli.Args(1, 1, "a hook's name"), ValidArgsFunction: h.completeName,
+		Args: cli.Args(1, 1, "a destination's name"), ValidArgsFunction: h.completeName,
 	}
 	cmd.RunE = h.do(func(ctx context.Context, p *hookPlace, words []string) error {
 		only := changedSettings(cmd)
@@ -334,7 +346,8 @@ func (h *hooks) changeFile(file string, with notify.Hook, only []string) error {
 		return err
 	}
 	if !plain {
-		return fmt.Errorf("%s has lines of your own; edit it, or replace it with dominion alert add", file)
+		return fmt.Errorf("%s has been changed by hand; edit the file yourself, or replace it with dominion alert "+
+			"add", file)
 	}
 	to, dropped, err := old.Change(with, only)
 	if err != nil {

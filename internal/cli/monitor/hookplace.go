@@ -134,7 +134,7 @@ func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) 
 }
 
 var errNoAlertService = call.Errorf(call.Unavailable,
-	"the overlord's program is too old to keep or test hooks; upgrade it first")
+	"the overlord's program is too old to store or test alert destinations; upgrade it first")
 
 func askDestinations(ctx context.Context, conn *client.Conn) (*apipb.DestinationsResponse, error) {
 	resp, err := conn.Alerts.Destinations(ctx, connect.NewRequest(&apipb.DestinationsRequest{}))
@@ -154,8 +154,8 @@ func reportReplacedHook(ctx context.Context, listed []*apipb.Destination, added 
 		isSame := old.GetDoes() == added.GetDoes() && old.GetLevel() == added.GetLevel() &&
 			slices.Equal(old.GetGroups(), added.GetGroups())
 		if old.GetName() == added.GetName() && !isSame {
-			mistake.Report(ctx, fmt.Sprintf("this replaces the hook %s, which is %s; "+
-				"give another --name to have both, or --name %[1]s to replace it", old.GetName(), document.HookOf(old)))
+			mistake.Report(ctx, fmt.Sprintf("this replaces the destination %s, which is %s; give another --name to "+
+				"have both, or --name %[1]s to replace it", old.GetName(), document.HookOf(old)))
 		}
 	}
 }

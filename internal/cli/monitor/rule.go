@@ -25,12 +25,16 @@ import (
 )
 
 func (a *app) ruleCmd() *cobra.Command {
-	return cli.ParentCommand("rule", "Raise events from metrics, such as a full disk", `The overlord keeps rules for a group, or for '*', and sends them to its machines
-at once. A machine raises an event when a rule changes state. A machine that is
-away needs no rule. To get alerts, see: dominion alert add
+	return cli.ParentCommand("rule", "Raise events from metrics, such as a full disk",
+		`A rule is a condition on a machine's metrics. You set it for a group, or for all
+machines with '*', and the overlord sends it to those machines at once. A
+machine raises an event when a rule changes state. You need no rule to detect
+machines that are offline: the overlord raises that event itself. To have events
+sent to you as alerts, see: dominion alert add
 
-With each change you sign all rules of the group. They end if you are revoked,
-and rest while the policy does not let you set rules.`,
+Whenever you change a rule, you sign all rules of that group. If your
+certificate is revoked, those rules stop until another operator signs them. They
+are also paused for as long as the policy does not allow you to set rules.`,
 		`  # Warn of disks that are over 90% full
   dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
   # List the rules
@@ -108,7 +112,8 @@ func (a *app) changeRules(ctx context.Context, conn *client.Conn, group string, 
 		return err
 	}
 	if doc.revoked {
-		return fmt.Errorf("these rules ended with their signer; read them with dominion rule list, then: dominion rule sign %s", shellword.Quote(doc.Group))
+		return fmt.Errorf("these rules have stopped because their signer was revoked; read them with dominion rule "+
+			"list, then: dominion rule sign %s", shellword.Quote(doc.Group))
 	}
 	if err := a.checkKeptRules(&served, &doc); err != nil {
 		return err
@@ -141,8 +146,8 @@ func (a *app) changeRules(ctx context.Context, conn *client.Conn, group string, 
 		a.Note("dominion rule: the agents of %s are too old to take rules; upgrade them", old)
 	}
 	if old := resp.Msg.GetNotStopped(); old != "" {
-		a.Note("dominion rule: the agents of %s are too old to stop a rule during the hold; "+
-			"they keep it until: dominion recover --confirm", old)
+		a.Note("dominion rule: the agents of %s are too old to stop a rule during the hold after a restore; they "+
+			"keep the rule until you run: dominion recover --confirm", old)
 	}
 	return a.listRules(ctx, conn, []string{doc.Group})
 }
@@ -156,9 +161,12 @@ func (a *app) ruleSetCmd() *cobra.Command {
 	cmd = &cobra.Command{
 		Use: "set GROUP NAME --when CONDITION", Aliases: []string{"add"},
 		Short: "Add or replace a rule",
-		Long: `A CONDITION is written in CEL, over the metrics that the method metric.read
-shows. If rules share a name, the one in a machine's minion.yaml wins, then that
-of a group, then that of '*'.`,
+		Long: `Write CONDITION in CEL (Common Expression Language). It can use the metrics that
+the method metric.read returns.
+
+If several rules for a machine have the same name, only one applies. A rule in
+the machine's minion.yaml takes precedence over a rule for a group, and a rule
+for a group takes precedence over a rule for '*'.`,
 		Example: `  # Warn of disks that are over 90% full
   dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
   # Raise a critical event after five minutes
@@ -198,8 +206,11 @@ of a group, then that of '*'.`,
 	fl := cmd.Flags()
 	fl.StringVar(&r.When, "when", "", "raise a warning if `CONDITION` is true")
 	fl.StringVar(&r.Critical, "critical", "", "raise a critical event if `CONDITION` is true")
-	fl.StringSliceVar(&outside, "outside", nil, "instead, warn if `SECTIONS` of the inventory change while no order runs")
-	fl.DurationVar(&r.For, "for", 0, "raise the event only after the condition has held for `DURATION` (default: at once)")
+	fl.StringSliceVar(&outside, "outside", nil,
+		"in place of a condition: warn if these `SECTIONS` of the inventory change outside Dominion, while no order "+
+			"runs")
+	fl.DurationVar(&r.For, "for", 0,
+		"raise the event only after the condition has been true for `DURATION` (default: at once)")
 	fl.DurationVar(&r.Every, "every", 30*time.Second, "check the rule every `DURATION`")
 	fl.StringVar(&r.Text, "text", "", "`TEXT` of the event")
 	cli.ForceFlag(cmd)

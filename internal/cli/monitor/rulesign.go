@@ -21,9 +21,13 @@ func (a *app) ruleSignCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sign GROUP",
 		Short: "Take over the rules that another operator signed",
-		Long: `With a roster, sign shows the rules and asks. Without a terminal it needs --yes
-if none of the roster's people has signed them, or if this computer has signed
-a later version.`,
+		Long: `Sign puts your own signature on the existing rules of a group. Use it, for
+example, when the rules have stopped because their signer was revoked.
+
+If the fleet has a roster (the signed list of people that machines obey), sign
+shows the rules and asks for confirmation. Without a terminal, you must give
+--yes in two cases: if nobody on the roster has signed the rules, or if this
+computer has signed a later version than the overlord has.`,
 		Example: `  # Sign a group's rules yourself
   dominion rule sign @db`,
 		Args: cli.Args(1, 1, "a group or '*'"),
@@ -33,7 +37,7 @@ a later version.`,
 			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error { return a.takeOverRules(ctx, d, yes) })
 		}),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "with a roster: do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "if the fleet has a roster: do not ask for confirmation")
 	return cmd
 }
 
@@ -79,7 +83,7 @@ func (a *app) takeOverRules(ctx context.Context, d *groupRules, yes bool) error 
 	a.showServedRules(d)
 	d.origin = nil
 	if doubt != "" {
-		a.Note("dominion rule: %s, so the overlord may have chosen them", doubt)
+		a.Note("dominion rule: %s, so a compromised overlord could have chosen them", doubt)
 	}
 	if yes || !a.InTerm && doubt == "" {
 		return nil
@@ -93,7 +97,8 @@ func (a *app) checkKeptRules(served, next *groupRules) error {
 	switch origin := next.origin; {
 	case origin == nil || len(next.Rules) == 0:
 	case origin.doubt != "":
-		return fmt.Errorf("%s, so the overlord may have chosen them; read and keep them first: dominion rule sign %s",
+		return fmt.Errorf("%s, so a compromised overlord could have chosen them; review and sign them first: "+
+			"dominion rule sign %s",
 			origin.doubt, shellword.Quote(next.Group))
 	case !origin.isLast:
 		a.showServedRules(served)
@@ -115,15 +120,16 @@ func (a *app) noteTakeover(conn *client.Conn, served, next *groupRules) {
 
 	signer := served.Signer.Identity.Name
 	if signer != cmp.Or(conn.Login().Operator, "root") {
-		a.Note("dominion rule: you take over %s from %s, since a group's rules have one signer; they stop if you are "+
-			"removed. To take all back, %[2]s runs: dominion rule sign %s",
+		a.Note("dominion rule: you take over %s from %s, since all rules of a group have one signer; they stop if "+
+			"you are removed. To become their signer again, %[2]s runs: dominion rule sign %s",
 			strings.Join(kept, ", "), signer, shellword.Quote(next.Group))
 	}
 }
 
 // showServedRules prints the rules from their signed bytes. A later list from the overlord could have others.
 func (a *app) showServedRules(d *groupRules) {
-	a.Note("dominion rule: your signature continues these rules for %s, by %s:", d.Group, d.Signer.Identity.Name)
+	a.Note("dominion rule: your signature also covers these existing rules for %s, last signed by %s:",
+		d.Group, d.Signer.Identity.Name)
 	for _, r := range d.Rules {
 		when := r.When
 		if sections := r.Outside(); sections != nil {

@@ -45,8 +45,9 @@ func findStoppedRules(ctx context.Context, conn *client.Conn, docs []groupRules)
 			return nil, err
 		}
 		if verdict := judgeRules(ctx, conn, v, d, members); len(verdict.Denied) > 0 {
-			stopped[d.Group] = fmt.Sprintf("on %s: %s; to fix it, a person of the roster who may call %s there alone runs: "+
-				"dominion rule sign %s", target.Fold(verdict.Denied), verdict.Why, rules.Right, shellword.Quote(d.Group))
+			stopped[d.Group] = fmt.Sprintf("on %s: %s; to fix it, a person on the roster who may call %s on those "+
+				"machines without approval runs: dominion rule sign %s",
+				target.Fold(verdict.Denied), verdict.Why, rules.Right, shellword.Quote(d.Group))
 		}
 	}
 	return stopped, nil

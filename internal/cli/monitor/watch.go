@@ -46,15 +46,17 @@ func (a *app) watchCmd() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use: "watch TARGET [METRIC]...", Short: "Show CPU, memory and disk use live",
-		Long: `Watch shows metrics of machines until Ctrl-C. On a terminal it redraws one row
-for each machine. Elsewhere, and with -o jsonl or csv, it prints one line for
-each machine and sample.
+		Long: `Watch shows metrics of machines until you press Ctrl-C. On a terminal it shows
+one row for each machine, and keeps updating it. If the output is not a
+terminal, or with -o jsonl or -o csv, it prints one line for each sample of each
+machine.
 
 A METRIC is cpu, load, memory, swap, disk, network, processes or uptime. The
-default is cpu, memory, load and disk. Add a file system or an interface after a
-colon, and a part after a dot: cpu.iowait, disk:/srv, disk:/.free_bytes,
-network:eth0.sent_bytes. disk and network alone show the highest value. For the
-parts, see: dominion modules metric.read`,
+default is cpu, memory, load and disk. To select one file system or interface,
+add it after a colon, as in disk:/srv. To select one field of a metric, add it
+after a dot, as in cpu.iowait, disk:/.free_bytes or network:eth0.sent_bytes.
+Without a colon, disk and network show the highest value among all file systems
+or interfaces. To list the fields, run: dominion modules metric.read`,
 		Example: `  # Watch the web servers
   dominion watch 'web*'
   # Choose the metrics, and sort by one
@@ -76,9 +78,9 @@ parts, see: dominion modules metric.read`,
 	fl := cmd.Flags()
 	fl.DurationVar(&f.interval, "interval", 2*time.Second, "take a sample every `DURATION`")
 	fl.IntVar(&f.count, "count", 0, "stop after `N` samples (default: at Ctrl-C)")
-	fl.StringVar(&f.sort, "sort", "", "sort by `METRIC`, highest first; -METRIC reverses (default name)")
-	fl.Float64Var(&f.warn, "warn", 80, "show values from `PERCENT` up in yellow")
-	fl.Float64Var(&f.critical, "critical", 90, "show values from `PERCENT` up in red")
+	fl.StringVar(&f.sort, "sort", "", "sort by `METRIC`, highest first; -METRIC reverses the order (default name)")
+	fl.Float64Var(&f.warn, "warn", 80, "show values of `PERCENT` or more in yellow")
+	fl.Float64Var(&f.critical, "critical", 90, "show values of `PERCENT` or more in red")
 	return cmd
 }
 

@@ -18,13 +18,17 @@ import (
 	"dominion/module"
 )
 
-const callLong = `Call runs a method on machines. Equal answers are shown once, with their
-machines. Lists of objects become tables.
+const callLong = `Call runs a method on machines. If several machines give the same answer, it is
+shown once, with their names. An answer that is a list of objects is shown as a
+table.
 
 Give arguments as name=value, or as plain values in the order of the method's
-fields. dominion modules lists the methods, and the fields of one method. For a
-field of type bytes and for a secret field, name=@FILE reads a local file,
-name=@- reads standard input, and name=@@x means @x.
+fields. "dominion modules" lists the methods, and "dominion modules METHOD"
+lists the fields of a method.
+
+A field of type bytes and a secret field can also be read from a local file with
+name=@FILE, or from standard input with name=@-. To give such a field a value
+that begins with @, double the sign: name=@@x means @x.
 
 ` + cli.TargetHelp + `
 
@@ -32,17 +36,17 @@ name=@- reads standard input, and name=@@x means @x.
 
 ` + jobview.RolloutHelp + `
 
-Ctrl-C cancels the job, stops the calls that run, and waits for their end; a
-second Ctrl-C exits at once. If the connection breaks, the job continues and
-this command reconnects.
+Ctrl-C cancels the job, stops the running calls, and waits until they have
+stopped; a second Ctrl-C exits at once. If the connection to the overlord
+breaks, the job continues and this command reconnects.
 
 -o jsonl prints {"machine", "status", "reason", "result"} for each machine.
 -o json prints one document, {"job", "method", "counts", "results"}.
 For the statuses, see: dominion help statuses`
 
-const confirmHelp = `You must confirm the number of machines for a destructive method, and for a
-change on more than 100 machines (guard in overlord.yaml). Type the number, or
-give --yes-count N.`
+const confirmHelp = `You must confirm the number of machines if the method is destructive, or if it
+changes something on more than 100 machines. (The key guard in overlord.yaml
+sets that limit.) Type the number when asked, or give --yes-count N.`
 
 // callFlags are the flags of dominion call.
 type callFlags struct {
@@ -67,7 +71,7 @@ func (a *app) callCmd() *cobra.Command {
   dominion call '*' disk.usage over=90
   # Restart a tenth of a group at a time
   dominion call '@web' service.restart nginx --batch 10% --comment 'ticket 123'
-  # Include machines that return within a day
+  # Include offline machines that come back within a day
   dominion call '*' package.upgrade openssl --wait-for 24h --async
   # Get JSON from the Debian machines
   dominion call '*' facts.all --where 'facts.os == "debian"' -o jsonl
@@ -87,7 +91,8 @@ func (a *app) callCmd() *cobra.Command {
 	f.view.Register(cmd)
 	cmd.Flags().BoolVar(&f.live, "live", false, "show the method's output on standard error while it runs")
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
-		"print the lines of a log or a command as they come; stop when the reader leaves, and a log after 24h")
+		"print the lines of a log or a command as they come; stop when the output pipe or terminal is closed; a log "+
+			"is followed for at most 24h")
 	cmd.Flags().StringVar(&f.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	return cmd
 }

@@ -34,19 +34,21 @@ func (a *app) checkCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [FLAGS] MACHINE PLUGIN [ARGUMENT]...",
 		Short: "Run a Nagios plugin on a machine",
-		Long: `Check runs a plugin on one machine, and passes on its text and exit status: 0
-ok, 1 warning, 2 critical, 3 unknown. If there is no answer, it prints UNKNOWN
-and the reason. Nagios or Icinga can call it in place of check_nrpe.
+		Long: `Check runs a Nagios plugin on one machine, and passes on the plugin's text and
+exit status: 0 ok, 1 warning, 2 critical, 3 unknown. If the machine does not
+answer, the command prints UNKNOWN and the reason. Nagios or Icinga can call
+this command in place of check_nrpe.
 
-All words after PLUGIN go to the plugin. A usage error also gives 3.
+All words after PLUGIN are passed to the plugin. A usage error of this command
+also gives exit status 3.
 
-By default, whoever may run checks is root on the machine: plugins run as the
-agent's user, and some, such as negate, run any program. To prevent that, set
-checks.user, and checks.plugins or checks.commands, in each minion.yaml; see
-docs/operate/monitoring.md. Then give the monitoring server a key for checks
-alone:
+By default, anyone who may run checks has in effect root access to the machine.
+Plugins run as the agent's user, and some plugins, such as negate, can run any
+program. To prevent that, set checks.user in each minion.yaml, together with
+checks.plugins or checks.commands; see docs/operate/monitoring.md. Then give the
+monitoring server a key that may only run checks:
   dominion operator add nagios --only check.run
-A policy line can also limit that key to fixed commands; see
+A line in the policy can also limit that key to fixed commands; see
 docs/security/conditions.md.`,
 		Example: `  # Check the load
   dominion check web1 check_load -w 4 -c 8

@@ -44,7 +44,7 @@ func (a *app) checkCommandFlags(ctx context.Context, cmd *cobra.Command, first i
 		}
 		if !isOneWord && slices.Contains(strings.Fields(commonFlags), flag.Name) {
 			mistake.Report(ctx, fmt.Sprintf("%s is read as a flag of dominion, so the command runs without it; "+
-				"write -- before the command, and our flags before that", name))
+				"write -- before the command, and dominion's own flags before the --", name))
 		}
 	}
 	return nil

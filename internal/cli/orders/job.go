@@ -21,10 +21,11 @@ const recentJobs = 1000 // jobs per page of a list
 
 func (a *app) jobCmd() *cobra.Command {
 	return cli.ParentCommand("job", "List, follow and cancel jobs",
-		`A job is an order being carried out. It continues when your command ends, and
-after a restart of the overlord.
+		`A job is an order being carried out. The job continues when your command exits,
+and after a restart of the overlord. A job is "open" until it has finished, and
+"closed" afterwards.
 
-An ID is the job's whole id, or at least 6 characters of either end.`,
+As ID, give the job's full id, or at least its first 6 or last 6 characters.`,
 		`  # List the jobs that are still open
   dominion job list --open
   # Follow a job
@@ -42,8 +43,14 @@ func (a *app) jobListCmd() *cobra.Command {
 	var f client.JobFilter
 	var search cli.SearchFlags
 	cmd := &cobra.Command{
-		Use:  "list [TARGET]...",
-		Long: "List shows who ordered what, with secrets masked. With TARGET it shows the jobs\nof those machines, whatever target the order had. A group means its present\nmembers. --grep reads all records that the other filters leave.", Short: "List the jobs, newest first",
+		Use:   "list [TARGET]...",
+		Short: "List the jobs, newest first",
+		Long: `List shows who ordered what, with secrets masked. With TARGET it shows the jobs
+that included those machines, however the order's own target was written. A
+group in TARGET means the machines that are in the group now.
+
+--grep has to read every record that passes the other filters, so combine it
+with them if the log is large.`,
 		Example: `  # List what was run on web7
   dominion job list web7
   # Find out who restarted it
@@ -79,7 +86,7 @@ func (a *app) jobListCmd() *cobra.Command {
 		})
 	})
 	fl := cmd.Flags()
-	fl.BoolVar(&f.Open, "open", false, "only jobs that are not closed")
+	fl.BoolVar(&f.Open, "open", false, "only jobs that have not finished")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
 	fl.IntVar(&f.Limit, "limit", 50, "show at most `N` jobs; 0: all")
 	cli.RefuseRepeats(fl, "operator")

@@ -21,11 +21,12 @@ import (
 
 func (a *app) jobWatchCmd() *cobra.Command {
 	return a.viewCmd(client.WatchOptions{}, &cobra.Command{
-		Use: "watch ID", Short: "Follow a job to its end",
-		Long: `Watch shows a job as call does, from its first result on, and ends with the
-job's exit status. While commands run, their last lines and those that follow
-appear on standard error, unless you give -q or -o. Ctrl-C does not cancel the
-job.`,
+		Use: "watch ID", Short: "Follow a job until it finishes",
+		Long: `Watch shows all results of a job in the same form as "dominion call", including
+those that have already arrived. It waits until the job has finished, and exits
+with the job's exit status. If commands are still running, their most recent
+output and all further output appear on standard error, unless you give -q or
+-o. Ctrl-C stops watching, and does not cancel the job.`,
 		Example: `  # Follow a job
   dominion job watch 0c52a1
   # Follow it as JSON lines
@@ -36,10 +37,11 @@ job.`,
 func (a *app) jobResultsCmd() *cobra.Command {
 	return a.viewCmd(client.WatchOptions{Now: true}, &cobra.Command{
 		Use: "results ID", Short: "Show the stored results of a job",
-		Long: `Results shows the results that are stored now, in the formats of call. If the
-job is open, machines without a result have the status "awaited", and the exit
-status is 3. A command that still runs shows its last lines; JSON has them under
-the key "recent".`,
+		Long: `Results shows the results that the overlord has stored so far, in the same
+formats as "dominion call". If the job is still running, machines without a
+result have the status "awaited", and the exit status is 3. For a command that
+is still running, its most recent output is shown; in JSON it is under the key
+"recent".`,
 		Example: `  # Show the results
   dominion job results 0c52a1
   # Print one JSON line for each machine
@@ -108,13 +110,17 @@ func (a *app) jobCancelCmd() *cobra.Command {
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "cancel ID", Short: "Stop a job",
-		Long: `Cancel withdraws the calls that have not started, stops the running ones, and
-waits until the job is closed. A running call may still succeed; see dominion
-job results. A line with MAY RUN names the machines that could not be told.
+		Long: `Cancel withdraws the calls that have not started, stops the running calls, and
+waits until the job is closed. A running call may still succeed before it is
+stopped; check with "dominion job results". If the cancellation could not be
+delivered to some machines, a line that begins with MAY RUN lists them.
 
-A closed job can be cancelled too, on machines whose session was lost while its
-command ran. Steps with always still run, unless you cancel the job again.`,
-		Example: `  # Stop a job and wait for its end
+You can also cancel a job that is already closed. This stops its command on
+machines that lost their connection while the command was running.
+
+In a job with steps, the cleanup steps (those with "always") still run. To stop
+them too, cancel the job a second time.`,
+		Example: `  # Stop a job and wait until it has stopped
   dominion job cancel 0c52a1
   # Stop it and return at once
   dominion job cancel 0c52a1 --no-wait`,
@@ -162,8 +168,9 @@ func (a *app) cancelLostJob(
 		return err
 	}
 
-	v.Tell("the restore has lost this job, so only connected machines were asked; repeat the command when others " +
-		"return. If it then finds no further machine, it also stops the steps with always")
+	v.Tell("the restore has lost this job, so only connected machines were asked to cancel it; repeat the command " +
+		"when the others reconnect. If the repeated command finds no further machine with the job, it also stops " +
+		"the cleanup steps (always)")
 	if a.Output == cli.OutText {
 		return v.ShowCancelled(c)
 	}
@@ -182,14 +189,15 @@ func (a *app) cancelJob(ctx context.Context, conn *client.Conn, v *jobview.View,
 		}
 	}
 	if info.Open() && info.Method == client.MethodSteps && !info.Cancelled.IsZero() && len(c.Running) > 0 {
-		v.Tell("no cleanup on %s: a second cancellation stops any steps with always too; see: dominion events --open",
+		v.Tell("no cleanup on %s: a second cancellation also stops the cleanup steps (always); see: dominion events "+
+			"--open",
 			a.Fold(c.Running))
 	}
 	if c.StaysOpen {
-		v.Tell("the job closes when the overlord carries out jobs again; see: dominion status")
+		v.Tell("the job closes when the overlord is able to run jobs again; see: dominion status")
 	} else if info.Open() && !noWait {
 		if info.Method == client.MethodSteps && info.Cancelled.IsZero() {
-			v.Tell("steps with always still run; to end them too, cancel the job again")
+			v.Tell("the cleanup steps (always) still run; to stop them too, cancel the job again")
 		}
 		job, err := conn.Watch(ctx, info.ID, client.WatchOptions{Reconnect: a.Reconnect})
 		if err != nil {
@@ -209,11 +217,11 @@ func (a *app) cancelJob(ctx context.Context, conn *client.Conn, v *jobview.View,
 
 func (a *app) jobPauseCmd() *cobra.Command {
 	return a.steerCmd(&cobra.Command{
-		Use: "pause ID", Short: "Hold the next stage of a rollout",
-		Long: `Pause lets the current stage of a rollout finish. The next stage waits for
-dominion job resume, until the order expires after 24 hours. A job without
-stages can only be cancelled.`,
-		Example: `  # Hold a rollout
+		Use: "pause ID", Short: "Pause a rollout before its next stage",
+		Long: `Pause lets the current stage of a rollout finish. The next stage does not begin
+until you run "dominion job resume". The order still expires 24 hours after it
+was given. A job without stages cannot be paused, only cancelled.`,
+		Example: `  # Pause a rollout
   dominion job pause 0c52a1`,
 	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
 		return conn.PauseJob(ctx, job.ID)

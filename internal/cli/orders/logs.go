@@ -24,11 +24,12 @@ func (a *app) logsCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "logs TARGET [UNIT | /PATH]", Aliases: []string{"log"},
 		Short: "Show or follow the journal, or a log file, of machines",
-		Long: `Show the newest lines of the systemd journal on machines: all of it, or only one
-unit. With an absolute path, show the end of that file instead.
+		Long: `Show the newest lines of the systemd journal on machines, either of the whole
+journal or of one UNIT. With an absolute path, show the last lines of that file
+instead.
 
-This is a short form of dominion call with the methods log.journal and log.tail,
-and needs the right to call them.
+This is a short form of "dominion call" with the method log.journal or log.tail,
+so you need the right to call that method.
 
 ` + cli.TargetHelp,
 		Example: `  # Show the last lines of a service

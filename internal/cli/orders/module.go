@@ -22,12 +22,13 @@ const maxModule = 480 << 10
 
 func (a *app) moduleCmd() *cobra.Command {
 	return cli.ParentCommand("module", "Install your own modules on machines",
-		`Module installs, removes and lists custom modules. These are programs in any
-language that describe their methods; see docs/daily/writing-modules.md. To list all
-methods that you can call, use dominion modules.
+		`Module installs, removes and lists custom modules. A custom module is a program,
+in any language, that provides methods and prints a description of them; see
+docs/daily/writing-modules.md. To list all methods that you can call, use
+"dominion modules".
 
-A machine accepts push and remove only if its minion.yaml has modules_push:
-true.`,
+A machine accepts push and remove only if its minion.yaml contains the line
+  modules_push: true`,
 		`  # Install a module on a group
   dominion module push '@web' ./disk_health.py
   # See which custom modules the group has
@@ -42,12 +43,15 @@ func (a *app) modulePushCmd() *cobra.Command {
 	cmd := a.moduleOrder(&cobra.Command{
 		Use: "push TARGET NAME|FILE", Aliases: []string{"add", "install"},
 		Short: "Install or replace a module on machines",
-		Long: fmt.Sprintf(`Push sends a program to machines. Each machine checks the program's description,
-and installs it only if it is valid. The next call can use it.
+		Long: fmt.Sprintf(`Push sends a module's program to machines. Each machine checks the description
+that the program prints, and installs the program only if the description is
+valid. You can call the module's methods immediately afterwards.
 
-FILE contains a slash or a dot, and the module gets its base name without the
-extension. A plain NAME is a file in --dir. The limit is %d KiB; for a larger
-program use dominion copy. FILE may also be a module that was written for Func.`, maxModule>>10),
+If the argument contains a slash or a dot, it is the path of a FILE, and the
+module is named after the file, without its extension. Otherwise it is the NAME
+of a file in the directory that --dir names. The file may have at most %d KiB;
+install a larger program with "dominion copy". The file may also be a module
+that was written for Func.`, maxModule>>10),
 		Example: `  # Install a local file
   dominion module push '*' ./disk_health.py
   # See what a module from --dir would change
@@ -79,7 +83,7 @@ func (a *app) moduleRemoveCmd() *cobra.Command {
 		Use:   "remove TARGET NAME",
 		Short: "Remove a module from machines",
 		Long: `Remove deletes a module from the machines. You must confirm the number of
-machines. Running calls continue.`,
+machines. Calls to the module that are already running continue.`,
 		Example: `  # Remove a module from one machine
   dominion module remove web1 disk_health --yes-count 1
   # See where it would be removed

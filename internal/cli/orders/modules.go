@@ -25,11 +25,12 @@ func (a *app) modulesCmd() *cobra.Command {
 		Use: "modules [MODULE | MODULE.METHOD]", Aliases: []string{"methods"},
 		Short: "List the methods that you can call",
 		Long: `Modules lists the methods that machines offer. With MODULE.METHOD it shows the
-method's arguments and result. -o json and -o jsonl print the whole schemas.
+method's arguments and result. -o json and -o jsonl print the complete schemas.
 
 Machines can have different versions of a custom module. The list shows the most
-common one, and MODULE.METHOD shows all. Disabled modules come last, with the
-reason. To install your own modules, use dominion module.`,
+common version; give MODULE.METHOD to see all versions of that method. Disabled
+modules are listed last, each with the reason. To install your own modules, use
+"dominion module".`,
 		Example: `  # List all methods
   dominion modules
   # List those of one module

@@ -31,25 +31,33 @@ func (a *app) jobRerunCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "rerun ID [VALUE | name=value]... [-- COMMAND...]", Short: "Repeat a job where it did not succeed",
-		Long: `Rerun orders the method of a closed job again, for the machines that failed,
-were unreachable or were skipped.
+		Long: `Rerun repeats a finished job on the machines that failed, were unreachable or
+were skipped.
 
-A closed job keeps its arguments only as masked text, which job show prints.
-Give them again as for call, or give the flags of a run and its command after
---. You may change a value. If an argument of the job is missing, nothing is
-sent, and the error has the whole command. --as-given skips that comparison.
-The arguments of a private or redacted job are unknown, so on a terminal you
-need that flag for it, and a script gets a warning.
+You must give the arguments again, because the overlord keeps those of a
+finished job only as text with secrets masked ("dominion job show" prints it).
+For a job of "dominion call", write the arguments as you did there. For a job of
+"dominion run", give flags such as --user again, and the command after --.
 
-The new order keeps the job's stages, dry run, timeout and privacy. Stages that
-you give replace all of the job's, and --dry-run=false carries out a dry run.
-The order uses the map if the job did; give --map FILE again if the job had one.
+You may change the value of an argument. But if you leave out an argument that
+the job had, nothing is sent, and the error message shows the complete command
+to use. --as-given turns this check off. The check is impossible for a private
+or redacted job, whose arguments are unknown. For such a job you must give
+--as-given on a terminal; in a script, the command only prints a warning.
 
-With a roster, a command gets a shell only if you give --shell. --from-failed
-then shows the steps that it leaves out, and asks.`,
+The new order inherits the job's stages, its timeout, and its --dry-run and
+--private flags. If you give any flag for stages, it replaces all of the job's
+settings for stages. To repeat a dry run as a real run, give --dry-run=false. If
+the job used --delegate, so does the new order; if it used --map FILE, give that
+flag again.
+
+If the fleet has a roster (the signed list of people that machines obey), the
+command does not rely on what the overlord says about the job. A command then
+runs in a shell only if you give --shell. And --from-failed shows the steps that
+it would skip, and asks for confirmation.`,
 		Example: `  # Repeat a job that had no arguments
   dominion job rerun 0c52a1
-  # Repeat a call, and wait for machines that are away
+  # Repeat a call, and wait for machines that are offline
   dominion job rerun 0c52a1 name=chronyd --wait-for 24h
   # Repeat a command
   dominion job rerun 0c52a1 -- systemctl restart chronyd
@@ -86,20 +94,24 @@ then shows the steps that it leaves out, and asks.`,
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) { return r.send(ctx, o, words[0]) })
 	})
 	cmd.Flags().DurationVarP(&timeout, "timeout", "t", 0,
-		"stop the method after `DURATION`; 0: no limit (default: the job's; steps have their own)")
-	cmd.Flags().StringVar(&r.steps, "steps", "", "repeat a job of steps with this `FILE`")
+		"stop the method after `DURATION`; 0: no limit (default: the job's timeout; steps have their own timeouts)")
+	cmd.Flags().StringVar(&r.steps, "steps", "", "repeat a job of dominion steps, with the steps in `FILE`")
 	cmd.Flags().BoolVar(&r.fromFailed, "from-failed", false, "with --steps: each machine begins at the step that failed")
-	cmd.Flags().BoolVar(&r.yes, "yes", false, "with --from-failed and a roster: do not ask")
+	cmd.Flags().BoolVar(&r.yes, "yes", false,
+		"with --from-failed, if the fleet has a roster: do not ask for confirmation")
 	cmd.Flags().BoolVar(&r.run.shell, "shell", false,
-		"run COMMAND with /bin/sh (default: as the job did, but never with a roster)")
+		"run COMMAND with /bin/sh (default: as the job did; with a roster, only if you give this flag)")
 	cmd.Flags().StringVar(&r.run.process.User, "user", "", "run COMMAND as `USER`, a name or uid")
 	cmd.Flags().StringVar(&r.run.process.Dir, "dir", "", "run COMMAND in the working directory `DIR`")
 	cmd.Flags().BoolVar(&r.run.login, "login", false, "apply the user's limits and /etc/environment to COMMAND")
 	cmd.Flags().StringArrayVar(&r.run.process.Env, "env", nil,
-		"set the variable `KEY=VALUE` for COMMAND; KEY alone passes your own value; may be repeated")
-	cmd.Flags().StringVar(&r.run.stdin, "stdin", "", "send `FILE` as standard input of COMMAND; - is your own")
-	cmd.Flags().BoolVar(&r.terms.AsGiven, "as-given", false, "send these arguments even if the job had more")
-	cmd.Flags().BoolVar(&r.terms.NoStages, "no-stages", false, "order all machines at once, even if the job had stages")
+		"set the variable `KEY=VALUE` for COMMAND; KEY alone passes its value from your environment; may be repeated")
+	cmd.Flags().StringVar(&r.run.stdin, "stdin", "",
+		"send `FILE` as standard input of COMMAND; - sends your own standard input")
+	cmd.Flags().BoolVar(&r.terms.AsGiven, "as-given", false,
+		"send the arguments as given, even if the job had further ones")
+	cmd.Flags().BoolVar(&r.terms.NoStages, "no-stages", false,
+		"run on all machines at once, even if the job had stages")
 	cmd.Flags().StringVar(&r.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
@@ -175,9 +187,10 @@ func (r *rerun) check(info *client.JobInfo) error {
 	case info.Method == callargs.MethodScript && (r.isPersonal || r.command || !hasWords):
 		return cli.Usagef("the script of a job must be named again: %s", hint)
 	case r.run.shell && !isRun || given("shell") && isRun && hasWords && !r.command:
-		return cli.Usagef("--shell is for the job of a run, and needs the command after --")
+		return cli.Usagef("--shell is only for a job of dominion run, and needs the command after --")
 	case slices.ContainsFunc(runFields, given) && (!isRun || hasWords && !r.command):
-		return cli.Usagef("--user, --dir, --env, --login and --stdin are for the job of a run, with the command after --")
+		return cli.Usagef("--user, --dir, --env, --login and --stdin are only for a job of dominion run, with the " +
+			"command after --")
 	case info.Method == client.MethodSteps:
 	case r.steps != "" || r.fromFailed:
 		return cli.Usagef("job %s has no steps; leave out --steps and --from-failed", info.ID)
@@ -186,8 +199,8 @@ func (r *rerun) check(info *client.JobInfo) error {
 	case r.isPersonal && (!isRun || !r.command && hasWords):
 		return cli.Usagef("with a roster the overlord must not choose the method; name it: %s", hint.asCall())
 	case r.isPersonal && info.Method == "command.shell" && !given("shell"):
-		return cli.Usagef("the overlord says that the job had a shell, and with a roster only you can ask for one; "+
-			"if it had: %s", hint)
+		return cli.Usagef("the overlord says that the job used a shell, but with a roster you must ask for a shell "+
+			"yourself; if that is right, run: %s", hint)
 	case !hasWords && isRun:
 		return cli.Usagef("the command of a job is not kept; give it again: %s", hint)
 	case !hasWords && len(hint.terms.Arguments) > 0 && !r.terms.AsGiven:
@@ -221,7 +234,7 @@ func (r *rerun) refusePlaceholders() error {
 // explainMissing returns the error for arguments that lack, or may lack, some of the job's.
 func (r *rerun) explainMissing(e *order.MissingError) error {
 	if len(e.Missing) == 0 {
-		return cli.Usagef("%v; nothing was sent; if you have given all that it had, add --as-given", e)
+		return cli.Usagef("%v; nothing was sent; if you have given all arguments of the job, add --as-given", e)
 	}
 	hint := newRerunHint(r.cmd, r.job)
 	hint.method, hint.terms.DryRun = e.Method, hint.terms.DryRun || e.Given.DryRun
@@ -260,7 +273,7 @@ func (r *rerun) confirmStarts(ctx context.Context, v *jobview.View, args []byte)
 		return err
 	}
 	for _, start := range list.Starts {
-		v.Tell("the overlord says that %s can do without these steps:", phrase.CountedNames(start.Machines))
+		v.Tell("the overlord says that %s can skip these steps:", phrase.CountedNames(start.Machines))
 		for i, before := range start.Before {
 			outcome := string(before.Status)
 			if len(before.Result) > len("{}") {

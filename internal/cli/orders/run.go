@@ -41,27 +41,33 @@ type runFlags struct {
 }
 
 const runLong = `Run starts a command on machines and shows its output. It uses no shell, unless
-you give --shell. A machine has failed if the exit status is not 0.
+you give --shell. A machine counts as failed if the command's exit status is not
+0.
 
-On a terminal, each line appears as it is written, after the machine's name.
-Elsewhere, and with --fold, equal outputs are shown once at the end; of a long
-output, the beginning and the end are kept. Control characters are escaped,
-except with --raw. --follow prints lines at once into a pipe too, has no time
-limit, and stops the command when the reader leaves.
+On a terminal, each line appears as soon as it is written, after the machine's
+name. If the output is not a terminal, or with --fold, the output is shown when
+the job has finished, and machines with identical output are grouped. In that
+case only the beginning and the end of a long output are kept. Control
+characters are escaped, except with --raw.
 
-Unlike ssh, run sends your standard input only with --stdin -.
+--follow prints each line at once, even into a pipe. The command then has no
+timeout, and is stopped when the pipe or terminal is closed.
 
-Ctrl-C stops the command on the machines. If the connection breaks, it runs on.
-For work that takes hours, give --async --timeout 0 --wait-for 24h, and follow
-its output with dominion job watch.
+Unlike ssh, run does not send your standard input, unless you give --stdin -.
+
+Ctrl-C stops the command on the machines. If your connection to the overlord
+breaks, the command keeps running. For work that takes hours, give --async
+--timeout 0 --wait-for 24h, and follow the output with "dominion job watch".
 
 ` + cli.TargetHelp + `
 
-You must confirm the number of machines if it is over 100 (guard in
-overlord.yaml). Type the number, or give --yes-count N.
+If the target has more than 100 machines, you must confirm their number. (The
+key guard in overlord.yaml sets that limit.) Type the number when asked, or give
+--yes-count N.
 
-In JSON, the result of a machine is {"exit", "stdout", "stderr"}. Output that
-is not UTF-8 is in "stdout_base64", and the end of a long one in "stdout_tail".`
+In JSON, the result of a machine is {"exit", "stdout", "stderr"}. Output that is
+not UTF-8 is in "stdout_base64". If a long output was cut, its end is in
+"stdout_tail".`
 
 func (a *app) runCmd() *cobra.Command {
 	var (
@@ -109,7 +115,8 @@ func (a *app) runCmd() *cobra.Command {
 			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, tty, words)
 		}
 		if a.InTerm && len(words) == 2 && f.stdin == "" && slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "fish"}, path.Base(words[1])) {
-			return cli.Usagef("this gives no terminal, so %s would end at once; use dominion shell or -t, run commands with --shell -- 'a; b', or a file with dominion script", words[1])
+			return cli.Usagef("this gives no terminal, so %s would exit at once; for a terminal, use dominion shell "+
+				"or -t; for shell commands, give --shell -- 'a; b'; for a file, use dominion script", words[1])
 		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
 	})
@@ -137,13 +144,15 @@ func (f *runFlags) register(cmd *cobra.Command, flags *jobview.JobFlags, how *jo
 	fl := cmd.Flags()
 	fl.StringVar(&f.process.Dir, "dir", "", "run in the working directory `DIR` (default /)")
 	fl.StringVar(&f.process.User, "user", "", "run as `USER`, a name or uid (default: the agent's user)")
-	fl.BoolVar(&f.login, "login", false, "apply the user's limits and /etc/environment, as ssh does; -t always does")
-	fl.StringArrayVar(&f.process.Env, "env", nil, "set the variable `KEY=VALUE`; KEY alone passes your own value; may be repeated")
+	fl.BoolVar(&f.login, "login", false,
+		"apply the user's limits and /etc/environment, as ssh does; this is always done with -t")
+	fl.StringArrayVar(&f.process.Env, "env", nil,
+		"set the variable `KEY=VALUE`; KEY alone passes its value from your environment; may be repeated")
 	fl.StringVar(&f.stdin, "stdin", "", "send `FILE` as standard input, at most 400 KiB; - is your own standard input")
-	fl.BoolVar(&f.fold, "fold", false, "show equal outputs once, at the end (default when not on a terminal)")
+	fl.BoolVar(&f.fold, "fold", false, "show identical outputs only once, at the end (default when not on a terminal)")
 	fl.BoolVarP(&f.follow, "follow", "f", false,
-		"print lines as they come, also into a pipe; stop when the reader leaves")
-	fl.BoolVar(&f.raw, "raw", false, "pass the output of a single machine on unchanged")
+		"print lines as they come, even into a pipe; stop the command when the pipe or terminal is closed")
+	fl.BoolVar(&f.raw, "raw", false, "print the exact bytes of the output; only for a single machine")
 }
 
 func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFlags, how *jobview.OrderFlags, f *runFlags, words []string) error {
@@ -168,7 +177,7 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 	case f.raw && f.fold:
 		return cli.Usagef("--raw and --fold exclude each other")
 	case f.raw && how.Async:
-		return cli.Usagef("--raw needs a reader; leave out --async")
+		return cli.Usagef("--raw must wait for the output; leave out --async")
 	case f.raw && opt.Limit == 0:
 		opt.Limit = 1 // the bytes of several machines would mix
 	case f.raw && opt.Limit > 1:
@@ -257,7 +266,8 @@ func (f *runFlags) adviseInput() string {
 type ttyFlags struct{ on, record bool }
 
 func (f *ttyFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&f.on, "tty", "t", false, "run COMMAND on a terminal of a single machine, and end with its exit status")
+	cmd.Flags().BoolVarP(&f.on, "tty", "t", false,
+		"run COMMAND on a terminal of a single machine, and exit with its exit status")
 	cmd.Flags().BoolVar(&f.record, "record", false, "with -t: "+streams.RecordHelp)
 }
 

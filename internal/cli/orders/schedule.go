@@ -19,12 +19,15 @@ import (
 )
 
 func (a *app) scheduleCmd() *cobra.Command {
-	return cli.ParentCommand("schedule", "Run a command, a method or steps again and again",
-		`You sign a schedule once, and each machine runs it by its own clock, also while
-the overlord is away. Each run becomes a job. A machine that fails or misses a
-run has an event until its next good one.
+	return cli.ParentCommand("schedule", "Run a command, a method or steps on a schedule, like cron",
+		`You sign a schedule once. Each machine then runs it by its own clock, even while
+the overlord is unreachable. Each run becomes a job. If a run fails or is missed
+on a machine, an event stays open for that machine until its next successful
+run.
 
-A schedule ends if you are revoked, and rests where the policy denies a step.`,
+A schedule stops permanently if its signer is revoked. On a machine where the
+policy no longer allows the signer one of the steps, the schedule is paused
+until the policy allows that step again.`,
 		`  # Trim the disks each Sunday night
   dominion schedule set trim 'db*' --cron '0 3 * * 0' -- fstrim -a
   # See the next and the last runs
@@ -49,9 +52,12 @@ func (a *app) completeSchedule(cmd *cobra.Command, words []string, _ string) ([]
 func (a *app) scheduleListCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the schedules with their next and last runs",
-		Long: `MISSED counts the runs since the last signing that some machine has missed.
-MODE marks the schedules that only report drift, and change nothing.
-TYPED AS has the groups and the condition whose machines TARGET lists.`,
+		Long: `List shows each schedule with its state, signer, target, and next and last run.
+
+MISSED is the number of runs that at least one machine has missed since the
+schedule was last signed. MODE marks the schedules that only report drift, and
+change nothing. If a schedule was set with a group or --where, TYPED AS shows
+what was typed, and TARGET shows the machines that matched when it was signed.`,
 		Example: `  # List all schedules
   dominion schedule list`,
 		Args: cli.Args(0, 0, "nothing"),
@@ -133,9 +139,12 @@ func (a *app) scheduleShowCmd() *cobra.Command {
 func (a *app) scheduleStopCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Aliases: []string{"stop"}, Short: "Remove a schedule, and cancel its runs",
-		Long: `A line with MAY RUN names the machines that could not be told. Another
-operator's schedule needs the right overlord.schedules. The steps are deleted;
-to keep them, use dominion schedule pause.`,
+		Long: `Remove takes a schedule off its machines, cancels its runs and deletes its
+steps. To keep the steps, use "dominion schedule pause" instead.
+
+If some machines could not be reached, they may still run the schedule; a line
+that begins with MAY RUN lists them. To remove another operator's schedule, you
+need the right overlord.schedules.`,
 		Example: `  # Remove a schedule
   dominion schedule remove trim`,
 		SuggestFor: []string{"cancel"},
@@ -149,7 +158,7 @@ to keep them, use dominion schedule pause.`,
 			manual, _ := order.ListManualRuns(ctx, conn, s.Name) // The stop has succeeded in any case.
 			for _, j := range manual {
 				hint := a.AddressHints("to stop it too: dominion job cancel " + j.ID.String())
-				a.Note("dominion schedule remove: a run by hand goes on; %s", hint)
+				a.Note("dominion schedule remove: a run that was started by hand continues; %s", hint)
 			}
 			return a.showWithdrawal("stopped", s)
 		}),
@@ -226,18 +235,22 @@ func (a *app) scheduleSignCmd() *cobra.Command {
 	var f scheduleFlags
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "sign NAME", Short: "Sign a schedule again, for today's machines or with a new end",
-		Long: `Sign puts your signature under the same target, times and steps. Read them
-first with dominion schedule show. Without a roster you can thus take over
-another operator's schedule, if you have the right overlord.schedules.
+		Use: "sign NAME", Short: "Sign a schedule again, to update its machines or its expiry",
+		Long: `Sign signs a schedule again in your name, with the same target, times and steps.
+Read them first with "dominion schedule show". If the fleet has no roster, you
+can take over another operator's schedule in this way; you need the right
+overlord.schedules for that.
 
-Groups and --where stand for their machines of today, and the command says which
-it gains and loses. A paused schedule stays paused.
+Groups and --where are evaluated again, and the command says which machines are
+added to the schedule and which are removed. A paused schedule stays paused.
 
-With a roster it renews only your own schedules; take over another's with
-dominion schedule set. It shows what you would sign, secrets included, and asks.
-Without a terminal it signs only the version that this computer has signed last,
-and for no further machines, unless you give --yes.`,
+If the fleet has a roster (the signed list of people that machines obey), you
+can sign only your own schedules. To take over another person's schedule, use
+"dominion schedule set". With a roster, sign also shows what you are about to
+sign, secrets included, and asks for confirmation. Without a terminal it cannot
+ask, so it signs only if the schedule is the version that this computer last
+signed, and no machines are added. --yes lifts these two conditions, but a
+version that this computer has replaced or removed is still refused.`,
 		Example: `  # Keep a schedule for another year
   dominion schedule sign trim --until 1y`,
 		Args: cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
@@ -253,7 +266,7 @@ and for no further machines, unless you give --yes.`,
 		}
 		return a.showSigned(cmd, s)
 	})
-	f.registerSigning(cmd, "as it is")
+	f.registerSigning(cmd, "unchanged")
 	cmd.Flags().BoolVar(&yes, "yes", false, yesUsage)
 	return cmd
 }
@@ -268,7 +281,8 @@ func (a *app) showSigned(cmd *cobra.Command, s client.Schedule) error {
 	return a.showSchedule(s)
 }
 
-const yesUsage = "with a roster: do not ask, but refuse a version known to be outdated"
+const yesUsage = "if the fleet has a roster: do not ask for confirmation; a version of the schedule that is known " +
+	"to be outdated is still refused"
 
 // prepareRenewal decides how steps from the overlord are confirmed. It shows nothing with --yes, since the description
 // has secrets and a script's output is often logged.
@@ -279,8 +293,9 @@ func (a *app) prepareRenewal(opt *client.Options, name, question string, yes boo
 	opt.ConfirmRenewal = func(ctx context.Context, description string, isOutdated bool) error {
 		switch {
 		case yes && isOutdated:
-			return fmt.Errorf("the overlord has a version of %s that this computer has replaced or stopped, so it was "+
-				"restored or is stolen; read that version on a terminal without --yes, or use dominion schedule set", name)
+			return fmt.Errorf("the overlord has a version of %s that this computer has replaced or stopped, so the "+
+				"overlord was restored from a backup or is compromised; review that version on a terminal without "+
+				"--yes, or use dominion schedule set", name)
 		case yes:
 			return nil
 		}

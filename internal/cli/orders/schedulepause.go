@@ -14,12 +14,14 @@ func (a *app) schedulePauseCmd() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use: "pause NAME", Short: "Start no runs of a schedule until it is resumed",
-		Long: `Pause takes a schedule from its machines, and keeps its steps. A run that has
-begun finishes. The times of the pause are not made up, and do not count as
-missed. dominion status lists the schedule until you resume or stop it.
+		Long: `Pause stops machines from starting runs of a schedule, but keeps the schedule
+and its steps. A run that has already begun finishes. Runs that fall into the
+pause are not made up later, and do not count as missed. "dominion status" lists
+the schedule until you resume or remove it.
 
-A line with MAY RUN names the machines that could not be told. Another
-operator's schedule needs the right overlord.schedules.`,
+If some machines could not be reached, they may still run the schedule; a line
+that begins with MAY RUN lists them. To pause another operator's schedule, you
+need the right overlord.schedules.`,
 		Example: `  # Pause a schedule during a migration
   dominion schedule pause trim --reason 'new storage'`,
 		SuggestFor: []string{"disable", "suspend", "hold"},
@@ -39,10 +41,10 @@ operator's schedule needs the right overlord.schedules.`,
 func (a *app) scheduleResumeCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "resume NAME", Short: "Let a paused schedule run again",
-		Long: `Resume gives a paused schedule back to its machines, from its next time on.
-
-Another operator's schedule needs the right overlord.schedules, and the right to
-each step's method on its machines.`,
+		Long: `Resume lets machines run a paused schedule again, starting at its next scheduled
+time. To resume another operator's schedule, you need the right
+overlord.schedules, and the right to call each step's method on the schedule's
+machines.`,
 		Example: `  # Resume a schedule
   dominion schedule resume trim`,
 		SuggestFor: []string{"enable", "unpause", "continue"},
@@ -53,7 +55,8 @@ each step's method on its machines.`,
 				return err
 			}
 			if s.Spread > 0 && slices.ContainsFunc(s.Runs, func(r client.ScheduleRun) bool { return r.Job.IsZero() }) {
-				a.Note("dominion schedule resume: machines whose turn in the open run had not come skip that run")
+				a.Note("dominion schedule resume: machines that were still waiting for their --spread delay in the " +
+					"current run skip that run")
 			}
 			s.Runs = nil
 			return a.showSchedule(s)

@@ -12,16 +12,20 @@ import (
 	"dominion/internal/front/order"
 )
 
-const scheduleRunLong = `Run gives a schedule's steps to its machines as one order of yours, as dominion
-steps does. TARGET chooses among them. It also works while the schedule is
-paused, and changes neither its times nor its events.
+const scheduleRunLong = `Run sends a schedule's steps to its machines now, as one order signed by you,
+like "dominion steps". With TARGET, only those of the schedule's machines that
+match get the order. This also works while the schedule is paused. It does not
+change the schedule's times, and does not open or close the schedule's events.
 
-A schedule with --drift stays a dry run. One with --spread needs stages on more
-than one machine. Machines below sub-overlords are reached by the map.
+If the schedule was set with --drift, this run is a dry run too. If it was set
+with --spread and the run has more than one machine, you must give stages, such
+as --batch 1. Machines below sub-overlords are reached only if they are in the
+map.
 
-You need the right to each step's method, and overlord.schedules for another
-operator's schedule. With a roster it runs only your own schedules, and asks as
-dominion schedule sign does.`
+You need the right to call each step's method. For another operator's schedule
+you also need the right overlord.schedules. If the fleet has a roster, you can
+run only your own schedules, and the command asks for confirmation as
+"dominion schedule sign" does.`
 
 func (a *app) scheduleRunCmd() *cobra.Command {
 	var (
@@ -66,12 +70,13 @@ func (a *app) scheduleRunCmd() *cobra.Command {
 		})
 	})
 
-	flags.Register(cmd, "stop a machine's steps after `DURATION` in all (default: each has its own timeout)")
+	flags.Register(cmd,
+		"stop after `DURATION` for all steps of a machine together (default: only each step's own timeout)")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	view.Register(cmd)
-	cmd.Flags().Lookup("dry-run").Usage = "show what each step would change, and name the steps that cannot"
+	cmd.Flags().Lookup("dry-run").Usage = "show what each step would change, and mark the steps that have no dry run"
 	cmd.Flags().BoolVar(&yes, "yes", false, yesUsage)
-	cmd.Flags().BoolVar(&mayOverlap, "overlap", false, "also start on machines whose last run has not ended")
+	cmd.Flags().BoolVar(&mayOverlap, "overlap", false, "also start on machines where the previous run has not finished")
 	return cmd
 }

@@ -25,19 +25,24 @@ import (
 	"dominion/internal/work/schedules"
 )
 
-const scheduleSetLong = `Set adds or replaces a schedule. Give a command after --, a method with its
-arguments as for dominion call, or a file as for dominion steps.
+const scheduleSetLong = `Set adds or replaces a schedule. Say what to run in one of three ways: a command
+after --, a method with its arguments as for "dominion call", or a file of steps
+with --steps, as for "dominion steps".
 
-A pattern also covers machines that join later, also below sub-overlords. A
-group or --where stands for its machines of today. When they change, dominion
-status says so until you run dominion schedule sign.
+A pattern in TARGET, such as 'db*', also covers machines that enrol later,
+including machines below sub-overlords. A group or --where, in contrast, is
+expanded once, when you sign: machines that match later do not run the schedule.
+If the matching machines change, "dominion status" reports that until you run
+"dominion schedule sign".
 
-A time that the clocks skip runs when they have changed, and one that they
-repeat runs once. A machine that was off runs the last time that it missed,
-unless that is longer ago than --within.
+When daylight saving time skips a scheduled time, the run starts after the
+clocks have changed. When it repeats a scheduled time, the run happens only
+once. A machine that was switched off makes up the most recent run that it
+missed, unless that run is more than --within overdue.
 
-With --drift, the runs change nothing, and raise an event when they would.
---dry-run is an older name for that, and no preview: it sets the schedule too.`
+With --drift, each run is a dry run: it changes nothing, and raises an event if
+it would change something. In this command, --dry-run is an older name for
+--drift. It is not a preview: the schedule is really set.`
 
 // scheduleFlags are the flags of schedule set.
 type scheduleFlags struct {
@@ -77,22 +82,24 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	f.Register(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.times.Cron, "cron", "", "run at the `TIMES` of a crontab, such as '0 3 * * sun' or @daily")
-	fl.StringVar(&f.times.Zone, "zone", "", "read --cron in the time `ZONE`, such as Europe/Berlin (default: yours)")
-	fl.DurationVar(&f.times.Every, "every", 0, "instead, run every `DURATION`, at least 10s (default: by --cron)")
-	fl.DurationVar(&f.times.Spread, "spread", 0, "give each machine its own delay below `DURATION` (default: none)")
+	fl.StringVar(&f.times.Zone, "zone", "",
+		"time `ZONE` of --cron, such as Europe/Berlin (default: that of this computer)")
+	fl.DurationVar(&f.times.Every, "every", 0, "in place of --cron: run every `DURATION`, at least 10s (default: none)")
+	fl.DurationVar(&f.times.Spread, "spread", 0,
+		"spread the load: delay each machine by its own fixed time of less than `DURATION` (default: none)")
 	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: run it)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
 	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run, with an event if it would change something")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "the same as --drift; this is no preview")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift; this is not a preview, and sets the schedule")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
-		"stop the command or method after `DURATION` (default: 1h; a method's own)")
+		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
 	fl.BoolVar(&f.command.shell, "shell", false, "run the command with /bin/sh -c")
 	fl.StringVar(&f.command.process.User, "user", "", "run the command as `USER` (default: the agent's user)")
 	fl.StringVar(&f.command.process.Dir, "dir", "", "run the command in the working directory `DIR` (default /)")
 	fl.StringArrayVar(&f.command.process.Env, "env", nil,
-		"set the variable `KEY=VALUE`; KEY alone passes your own value; may be repeated")
+		"set the variable `KEY=VALUE`; KEY alone passes its value from your environment; may be repeated")
 	fl.BoolVar(&f.command.login, "login", false, "apply the user's limits and /etc/environment, as cron does")
-	fl.StringVar(&f.command.stdin, "stdin", "", "give each run the present content of `FILE` as standard input")
+	fl.StringVar(&f.command.stdin, "stdin", "", "read `FILE` now, and give its content to each run as standard input")
 	fl.StringVar(&f.options.Comment, "comment", "", "record `TEXT` with each run")
 	fl.BoolVar(&f.options.Private, "private", false, "keep the arguments out of jobs and logs")
 	f.registerSigning(cmd, "1y")
@@ -102,7 +109,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 
 func (f *scheduleFlags) registerSigning(cmd *cobra.Command, end string) {
 	cmd.Flags().StringVar(&f.until, "until", "",
-		"end at `TIME`, or after a duration such as 90d, at most 5y (default: "+end+")")
+		"let the schedule expire at `TIME`, or after a duration such as 90d, at most 5y (default: "+end+")")
 	cmd.Flags().IntVar(&f.options.Confirmed, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
 }
 
@@ -181,7 +188,7 @@ func (a *app) setSchedule(
 		return err
 	}
 	if named.UsesGroups {
-		v.Tell("the schedule names the %s of today; %s", phrase.Plural(len(named.Names), "machine"),
+		v.Tell("the schedule is limited to the %s matching now; %s", phrase.Plural(len(named.Names), "machine"),
 			describeUpkeep(ctx, conn, s))
 	}
 	if old.State == "active" || old.State == schedules.Paused || old.State == schedules.Blocked {
@@ -222,7 +229,8 @@ func (f *scheduleFlags) readWork(
 	case dash < 0 && hasCommandFlag:
 		return nil, cli.Usagef("--shell, --user, --dir, --env, --login and --stdin go with a command after --")
 	case cmd.Flags().Changed("timeout") && (f.file != "" || f.timeout <= 0):
-		return nil, cli.Usagef("--timeout: give up to 24h; in a file, each step has its own key timeout")
+		return nil, cli.Usagef("--timeout: give a duration of at most 24h; with --steps, set the key timeout of " +
+			"each step in the file instead")
 	case f.file != "":
 		return a.readSteps(ctx, conn, f.file)
 	case dash == 2:

@@ -24,12 +24,14 @@ func (a *app) scriptCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "script FILE TARGET [-- ARGUMENT...]",
 		Short: "Run a local script on machines",
-		Long: `Script runs FILE on machines, and shows its output as dominion run does. - is
-standard input. Each machine deletes its copy afterwards.
+		Long: `Script runs the local FILE on machines, and shows its output as "dominion run"
+does. Give - as FILE to read the script from standard input. Each machine
+deletes its copy afterwards.
 
-The script's #! line names its interpreter. Without one, the extensions .py,
-.pl, .rb and .bash choose it, and /bin/sh runs all others. DOS line ends and a
-byte-order mark are removed. A script has at most 16 MiB. Logs show its name,
+The script's #! line names its interpreter. If there is no such line, the
+extensions .py, .pl, .rb and .bash select the interpreter, and any other file
+runs with /bin/sh. DOS line endings are converted, and a byte-order mark is
+removed. A script may have at most 16 MiB. The logs record the script's name,
 arguments and digest.`,
 		Example: `  # Run a script with arguments
   dominion script cleanup.sh 'web*' -- --days 30

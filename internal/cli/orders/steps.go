@@ -13,11 +13,14 @@ import (
 	"dominion/module"
 )
 
-const stepsLong = `Steps gives machines a list of calls as one order. Each machine runs them in
-turn, also across a reboot and without the overlord. After a failure only the
-steps with always follow. You need the right to each step's method.
+const stepsLong = `Steps sends machines a list of calls as one order. Each machine runs the steps
+one after the other by itself, and continues across a reboot and while the
+overlord is unreachable. If a step fails, the remaining steps are skipped,
+except for the cleanup steps: those with "always: true". You need the right to
+call each step's method.
 
-FILE is YAML with at most 100 steps; - is standard input:
+FILE is a YAML list of at most 100 steps. Give - to read standard input. For
+example:
 
   - {run: [/usr/local/bin/drain]}
   - {id: up, call: package.upgrade, with: {security: true, refresh: true}}
@@ -26,11 +29,13 @@ FILE is YAML with at most 100 steps; - is standard input:
   - {copy: motd, to: /etc/motd}
   - {run: [/usr/local/bin/undrain], always: true}
 
-A step may also have until, retry and may_fail. A command gets 1m unless its
-step has a timeout.
+A step may also have the keys "until" (a condition that its result must meet),
+"retry" (for how long to repeat a read-only step that fails) and "may_fail"
+(continue if the step fails). A command is stopped after 1 minute, unless its
+step sets another timeout.
 
-Ctrl-C cancels the job, and the steps with always still run. A further dominion
-job cancel ends those too.
+Ctrl-C cancels the job, but the cleanup steps still run. To stop them too,
+cancel the job again with "dominion job cancel".
 
 ` + jobview.RolloutHelp
 
@@ -48,7 +53,7 @@ func (a *app) stepsCmd() *cobra.Command {
   dominion steps patch.yaml '@web' --dry-run
   # Patch one machine, then a tenth, then all
   dominion steps patch.yaml '@web' --canary 1,10%,100% --max-failures 1
-  # Go on where a job failed
+  # Continue a job from the step that failed
   dominion job rerun 0c52a1 --steps patch.yaml --from-failed`,
 		Args:              cli.Args(2, 2, "a file and a target"),
 		ValidArgsFunction: a.completeFileAndTarget,
@@ -71,11 +76,12 @@ func (a *app) stepsCmd() *cobra.Command {
 			return o.Send(ctx)
 		})
 	})
-	flags.Register(cmd, "stop a machine's steps after `DURATION` in all (default: each has its own timeout)")
+	flags.Register(cmd,
+		"stop after `DURATION` for all steps of a machine together (default: only each step's own timeout)")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	view.Register(cmd)
-	cmd.Flags().Lookup("dry-run").Usage = "show what each step would change, and name the steps that cannot"
+	cmd.Flags().Lookup("dry-run").Usage = "show what each step would change, and mark the steps that have no dry run"
 	return cmd
 }
 

@@ -54,7 +54,8 @@ func (v *addressValue) Set(text string) error {
 func (f *tunnelFlags) register(cmd *cobra.Command) {
 	f.streamFlags.register(cmd)
 	cmd.Flags().Var(&f.address, "address",
-		"reach the port on this `IP` address of the machine (default: loopback, or the port's only address)")
+		"reach the port on this `IP` address of the machine (default: loopback, or the only address on which the "+
+			"port listens)")
 }
 
 // arguments returns the arguments of tunnel.connect.
@@ -70,15 +71,17 @@ func (a *app) connectCmd() *cobra.Command {
 	var flags tunnelFlags
 	cmd := &cobra.Command{
 		Use: "connect MACHINE[:PORT]", Short: "Join standard input and output to a TCP port of a machine",
-		Long: `Connect joins standard input and output to a TCP port of MACHINE. The default port
-is 22. The machine needs no open port, and the overlord cannot read the bytes.
+		Long: `Connect joins standard input and output to a TCP port of MACHINE, like netcat.
+The default port is 22. The tunnel goes through the overlord, so the port need
+not be reachable from the network. The overlord cannot read the data.
 
-It ends when both directions have ended, or the server has closed the connection. If
-input that it has read did not reach the server, the exit status is 1.
+The command exits when both directions have reached the end of their data, or
+when the server on the machine closes the connection. If the command has read
+input that did not reach the server, the exit status is 1.
 
-It is made for ssh's ProxyCommand: see dominion ssh-config. The policy must allow
-the method tunnel.connect.`,
-		Example: `  # Ssh, without a configuration
+The command is meant as a ProxyCommand for ssh; see "dominion ssh-config". The
+policy must allow you the method tunnel.connect.`,
+		Example: `  # Log in with ssh, without a configuration file
   ssh -o ProxyCommand='dominion connect %h:%p' web1
   # Ask a service that listens only on localhost
   printf 'PING\r\n' | dominion connect cache1:6379`,

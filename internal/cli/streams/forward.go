@@ -45,13 +45,16 @@ func (a *app) forwardCmd() *cobra.Command {
 	var flags tunnelFlags
 	cmd := &cobra.Command{
 		Use: "forward [ADDRESS:]LOCAL:MACHINE:PORT...", Short: "Forward local TCP ports to ports of machines",
-		Long: `Forward listens on the port LOCAL, and joins each connection to PORT of MACHINE, as
-ssh -L does. It runs until Ctrl-C. The overlord cannot read the bytes.
+		Long: `Forward listens on the local port LOCAL, and forwards each connection to PORT of
+MACHINE, as ssh -L does. It runs until you press Ctrl-C. The overlord cannot
+read the data.
 
-It listens on 127.0.0.1 and ::1 unless you give an ADDRESS. Everybody who can
-connect there uses your rights. With LOCAL 0 the kernel chooses a port.
+The command listens on 127.0.0.1 and ::1, unless you give an ADDRESS. Anyone who
+can connect to the local port reaches the machine with your rights. If LOCAL is
+0, the kernel chooses a free port.
 
-Each connection is an order of the method tunnel.connect, and is on the audit log.`,
+Each connection is an order with the method tunnel.connect, and is recorded in
+the audit log.`,
 		Example: `  # The database of db1 on localhost:15432
   dominion forward 15432:db1:5432
   # Two ports at once

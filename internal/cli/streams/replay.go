@@ -40,14 +40,17 @@ func JobReplayCmd(a *cli.App) *cobra.Command {
 	var f replayFlags
 	cmd := &cobra.Command{
 		Use: "replay ID", Short: "Play the recording of a terminal, or save it for asciinema",
-		Long: `Replay fetches the recording of a job of dominion shell or dominion run -t from its
-machine, and compares it with the digest in the job's result. The overlord cannot
-read it. The policy must allow the method terminal.replay. If a closed terminal has
-no digest, replay fails, unless you give --unverified.
+		Long: `Replay plays the recorded terminal of a job of "dominion shell" or
+"dominion run -t". It fetches the recording from the machine, and verifies it
+against the digest in the job's result. The overlord cannot read the recording.
+The policy must allow you the method terminal.replay. If the terminal has been
+closed but the job has no digest, replay fails, unless you give --unverified.
 
-On a terminal it plays at the original pace; elsewhere it prints all output at once.
-It shows only text, colours and cursor movements. --to saves the unchanged file: keep
-such a copy if you need the recording while its machine is away.`,
+On a terminal, the recording plays at its original pace. Otherwise all output is
+printed at once. Only text, colours and cursor movements are shown; other
+control sequences are filtered out. --to saves the unfiltered file. The
+recording is stored only on the machine, so save such a copy if you may need it
+while the machine is offline.`,
 		Example: `  # Find the terminals of a machine
   dominion job list --machine web1 --method terminal.open
   # Play one at twice the speed
@@ -76,7 +79,8 @@ such a copy if you need the recording while its machine is away.`,
 	fl.StringVar(&f.to, "to", "", "write the recording to `FILE` in asciicast v2, or - for standard output")
 	fl.Float64Var(&f.speed, "speed", 1, "play faster by this `FACTOR`")
 	fl.DurationVar(&f.maxPause, "max-pause", 2*time.Second, "shorten longer pauses to this `DURATION`")
-	fl.BoolVar(&f.unverified, "unverified", false, "also take the recording of a closed terminal whose digest is missing")
+	fl.BoolVar(&f.unverified, "unverified", false,
+		"accept the recording of a closed terminal even if there is no digest to verify it")
 	return cmd
 }
 
@@ -125,14 +129,14 @@ func fetchRecording(ctx context.Context, a *cli.App, cmd *cobra.Command, word st
 		return err
 	}
 	if want == nil && !info.Closed.IsZero() && !unverified {
-		return fmt.Errorf("the recording on %s cannot be verified: %s; to take it all the same, add --unverified",
+		return fmt.Errorf("the recording on %s cannot be verified: %s; to accept it anyway, add --unverified",
 			machine, whyNoDigest(info))
 	}
 	o := Order{Target: machine, Method: stream.MethodReplay, Way: order.WayDirect, Options: client.Options{Delegate: info.Delegate}}
 	s, err := openStream(ctx, a, cmd, conn, o, map[string]string{"job": info.ID.String()}, client.StreamOptions{})
 	if call.CodeOf(err) == call.NoSession {
-		return fmt.Errorf("the recording is on %s, which is away; try again when it is back. "+
-			"To have recordings at hand, keep copies with --to FILE: %w", machine, err)
+		return fmt.Errorf("the recording is on %s, which is offline; try again when it is back. To avoid this in "+
+			"future, keep copies with --to FILE: %w", machine, err)
 	}
 	if err != nil {
 		return err
@@ -172,7 +176,8 @@ func whyNoDigest(info client.JobInfo) string {
 // if the job has no result from the machine.
 func recordingOf(ctx context.Context, conn *client.Conn, info client.JobInfo) (machine string, _ *stream.Recording, err error) {
 	if info.Method != stream.MethodTerminal {
-		return "", nil, fmt.Errorf("job %s is no terminal but %s; see its output with: dominion job results %[1]s", info.ID, info.Method)
+		return "", nil, fmt.Errorf("job %s is not a terminal session, but a call of %s; see its output with: "+
+			"dominion job results %[1]s", info.ID, info.Method)
 	}
 	job, err := conn.Watch(ctx, info.ID, client.WatchOptions{Now: true})
 	if err != nil {

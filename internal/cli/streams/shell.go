@@ -32,14 +32,17 @@ func (a *app) shellCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "shell MACHINE", Short: "Open a login shell on a machine",
-		Long: `Shell opens a login shell on MACHINE, as the agent's user unless you give --user. The
-machine needs no sshd and no open port, and the overlord cannot read the terminal.
+		Long: `Shell opens a login shell on MACHINE, as the agent's user unless you give
+--user. The machine needs no sshd and no open port. The overlord cannot read
+what you type or see.
 
-Type exit to leave. If the terminal hangs, type Enter, then ~ and a dot. A lost
-connection ends the shell; run tmux there for work that must go on.
+Type exit to leave. If the terminal hangs, press Enter, then ~ and a dot, as in
+ssh. If the connection is lost, the shell is stopped, so use tmux on the machine
+for work that must continue.
 
-The exit status is the shell's, or 255 if the terminal did not open or was cut. The
-policy must allow the method terminal.open. For a single program, use dominion run -t.`,
+The exit status is that of the shell, or 255 if the terminal could not be opened
+or was disconnected. The policy must allow you the method terminal.open. To run
+a single program on a terminal, use "dominion run -t".`,
 		Example: `  # Log in as root
   dominion shell web1
   # As another user, recorded, with a reason for the audit log
@@ -69,7 +72,9 @@ policy must allow the method terminal.open. For a single program, use dominion r
 	fl := cmd.Flags()
 	fl.StringVar(&f.User, "user", "", "log in as `USER`")
 	fl.StringVar(&f.Dir, "dir", "", "start in `DIRECTORY` (default: the user's home)")
-	fl.StringArrayVar(&f.Env, "env", nil, "set an environment variable, `KEY=VALUE`, or KEY to pass yours on; may be repeated")
+	fl.StringArrayVar(&f.Env, "env", nil,
+		"set an environment variable, `KEY=VALUE`, or KEY alone to pass its value from your environment; may be "+
+			"repeated")
 	fl.BoolVar(&record, "record", false, RecordHelp)
 	return cmd
 }

@@ -26,15 +26,20 @@ func (a *app) sshConfigCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ssh-config [TARGET]", Short: "Print a configuration that lets ssh reach machines by name",
 		Long: `Ssh-config prints a configuration for OpenSSH. With it, ssh, scp, rsync, git and
-Ansible reach the machines of TARGET by name, through dominion connect. The default
-TARGET is all machines. Run it again when you have added machines.
+Ansible reach the machines of TARGET by name, through "dominion connect" and
+without a bastion host. The default TARGET is all machines. Run the command
+again when you have added machines.
 
-sshd on the machine still checks your ssh key, and needs to listen only on localhost.
-For these machines the file overrides your ProxyCommand and ProxyJump. Unless you have
-set StrictHostKeyChecking, ssh accepts their new host keys without asking.
+sshd on the machine still checks your ssh key, but it needs to listen only on
+localhost. For these machines the configuration overrides your own ProxyCommand
+and ProxyJump. It also makes ssh accept their new host keys without asking,
+unless you have set StrictHostKeyChecking yourself.
 
-With a roster, a name with a dot gets that only if TARGET has the name or its domain.
-Names such as localhost are left out unless TARGET has them.`,
+There are two exceptions, because a machine could have the name of a host
+outside the fleet. If the fleet has a roster, the host key of a name that
+contains a dot is accepted automatically only if TARGET spells out that name or
+its domain. And names that mean your own computer, such as localhost, are left
+out unless TARGET spells them out.`,
 		Example: `  # Write a file; then begin ~/.ssh/config with: Include dominion.conf
   dominion ssh-config > ~/.ssh/dominion.conf
   # Include the machines below sub-overlords

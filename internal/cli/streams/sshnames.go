@@ -72,8 +72,8 @@ func (a *app) chooseSSHNames(ctx context.Context, conn *client.Conn, expr string
 
 	s := sortSSHNames(names, expr, v != nil || digest == roster.Hidden)
 	if len(s.own) > 0 {
-		a.Note("dominion ssh-config: left out, because ssh takes the name for this computer: %s; "+
-			"to include such a machine, name it in the target", phrase.FoldedNames(s.own))
+		a.Note("dominion ssh-config: left out, because to ssh the name means this computer: %s; to include such a "+
+			"machine, name it in the target", phrase.FoldedNames(s.own))
 	}
 	if len(s.doubted) > 0 {
 		a.Note("dominion ssh-config: ssh checks new host keys itself for %s, because only the overlord says that they "+

@@ -25,7 +25,7 @@ type streamFlags struct {
 
 func (f *streamFlags) register(cmd *cobra.Command) {
 	f.delegate.Register(cmd)
-	cmd.Flags().StringVar(&f.comment, "comment", "", "`TEXT` that stands beside the order in jobs and logs, such as a ticket")
+	cmd.Flags().StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
 }
 
 func (f *streamFlags) order(cmd *cobra.Command, machine, method string) (o Order, err error) {

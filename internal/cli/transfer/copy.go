@@ -26,30 +26,36 @@ import (
 	"dominion/module"
 )
 
-const copyLong = `Copy writes a file, or the content of a directory, to machines. PATH is
-absolute. If it ends with a slash, the source goes into that directory. A
-missing directory is created, but its parent must exist.
+const copyLong = `Copy writes a file, or the content of a directory, to machines. PATH must be
+absolute. If PATH ends with a slash, the source is placed inside that directory,
+under its own name. A missing destination directory is created, but its parent
+must exist.
 
-The file is uploaded to the overlord once, and each machine fetches it from
-there. It appears under its name only when its SHA-256 is right. An interrupted
-copy resumes, also when you repeat the command.
+Each file is uploaded to the overlord once, and the machines fetch it from
+there. On a machine, the file appears under its final name only after its
+SHA-256 has been verified. An interrupted copy resumes where it stopped, also
+when you repeat the command.
 
-A file is skipped if it has the same size and time, or the same content. Times,
-holes and symbolic links are kept.
+A file is skipped if the machine already has it with the same size and
+modification time, or with the same content. Modification times, holes in sparse
+files and symbolic links are preserved.
 
 An existing file or directory keeps its mode and owner. A new one gets the
 source's mode, without setuid and setgid, and belongs to the agent's user.
---mode and --owner change that, except for an existing top directory.
+--mode and --owner override both rules. They do not change the destination
+directory itself if it already exists.
 
---exclude-files takes the patterns of rsync: *.log is a name at any depth, /tmp
-is at the top of the source, and cache/ is a directory. --exclude, in contrast,
-leaves out machines.
+--exclude-files takes patterns as rsync does: *.log matches a name at any depth,
+/tmp matches only at the top of the source, and cache/ matches only directories.
+Do not confuse it with --exclude, which leaves out machines.
 
-Nothing is deleted without --delete. It removes what the source lacks, after
-everything else has arrived, and needs the right to file.remove too. It spares
-excluded files, mounts and Dominion's own files, and follows no link. It refuses
-an empty source and the system's top directories. If the destination has another
-name than the source, it asks first, unless you give --force.`
+Nothing is deleted unless you give --delete. That flag removes the files in the
+destination that the source does not have, after everything else has been
+copied. It also needs the right to call file.remove. It never deletes excluded
+files, mounted file systems or Dominion's own files, and it follows no symbolic
+link. It refuses an empty source, and a top directory of the system as the
+destination. If the destination directory has a different name than the source,
+the command asks first, unless you give --force.`
 
 func (a *app) copyCmd() *cobra.Command {
 	var (

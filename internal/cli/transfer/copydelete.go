@@ -26,7 +26,7 @@ func (c *copying) confirmDeletion(ctx context.Context) error {
 		return err
 	}
 	if !info.IsDir() {
-		return cli.Usagef("--delete needs a directory as the source, and %s is none", c.from)
+		return cli.Usagef("--delete needs a directory as the source, but %s is not a directory", c.from)
 	}
 	if err := prune.CheckPath(c.to); err != nil {
 		return cli.Usagef("--delete: %s", call.DetailOf(err))

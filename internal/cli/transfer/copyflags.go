@@ -24,8 +24,9 @@ type copyFlags struct {
 func (f *copyFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.BoolVar(&f.checksum, "checksum", false, "compare files by content, not by size and time")
-	fl.BoolVar(&f.diff, "diff", false, "show what changes, as --dry-run does")
-	fl.StringVar(&f.mode, "mode", "", "set this `MODE` on all files, such as 0644; source means the source's modes")
+	fl.BoolVar(&f.diff, "diff", false, "copy, and show the changes in the same form as --dry-run")
+	fl.StringVar(&f.mode, "mode", "",
+		"set this `MODE` on all files, such as 0644; the word source copies the modes of the source files")
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
 	fl.Lookup("owner").NoOptDefVal = "true"
 	fl.BoolVar(&f.delete, "delete", false, "after a complete copy, delete the files that the source lacks")

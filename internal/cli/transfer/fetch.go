@@ -13,21 +13,24 @@ import (
 	"dominion/internal/modules/copy"
 )
 
-const fetchLong = `Fetch copies a file or a directory from machines to DIR/MACHINE/PATH. A file
-appears under its name only when its SHA-256 is right. If you repeat an
-interrupted fetch, files of 1 MiB and more resume. Files that are here already,
-with the same content, time and mode, are not sent again.
+const fetchLong = `Fetch copies a file or a directory from machines to the local path
+DIR/MACHINE/PATH. A file appears under its final name only after its SHA-256 has
+been verified. If you repeat an interrupted fetch, files of 1 MiB and more
+resume where they stopped. A file is not transferred again if the local copy has
+the same content, modification time and mode.
 
-PATH may have the wildcards of a shell: *, ?, [a-z], and ** for any number of
-directories. Quote it; each machine expands it. --exclude-files takes the
-patterns of rsync. --exclude, in contrast, leaves out machines.
+PATH may contain the wildcards of a shell: *, ?, [a-z], and ** for any number of
+directories. Quote PATH, so that each machine expands the wildcards and your
+shell does not. --exclude-files takes patterns as rsync does. Do not confuse it
+with --exclude, which leaves out machines.
 
-A growing file arrives with the size that it had when its turn came. A file that
-is truncated or overwritten meanwhile is read again. Files in /proc and /sys are
-read to their end. An unreadable file is reported, and the others arrive.
+A file that keeps growing, such as a log, is fetched up to the size that it had
+when its transfer began. A file that is truncated or overwritten during the
+transfer is read again. Files in /proc and /sys are read to their end. If a file
+cannot be read, it is reported, and the other files are still fetched.
 
-Permissions, times and holes are kept; owners are not. Links and devices are
-skipped and reported.`
+Permissions, modification times and holes in sparse files are preserved; owners
+are not. Symbolic links and devices are skipped and reported.`
 
 func (a *app) fetchCmd() *cobra.Command {
 	var (

@@ -156,6 +156,6 @@ func explainRefusal(results []*client.Group) string {
 func (f *fetching) explainMissing(v *jobview.View) {
 	isMissing := func(g *client.Group) bool { return strings.Contains(g.Detail, errtext.NoSuchFile) }
 	if (f.unexpanded != "" || strings.Contains(f.from, "{")) && slices.ContainsFunc(v.Folder.Groups(), isMissing) {
-		v.Tell("wildcards were not expanded: %s", cmp.Or(f.unexpanded, "braces are none; use *, ? or [a-z]"))
+		v.Tell("wildcards were not expanded: %s", cmp.Or(f.unexpanded, "braces are not wildcards; use *, ? or [a-z]"))
 	}
 }

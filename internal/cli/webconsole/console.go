@@ -38,19 +38,21 @@ func (a *app) consoleCmd() *cobra.Command {
 	var f Flags
 	cmd := &cobra.Command{
 		Use: "console", Short: "Open the fleet in a browser",
-		Long: `Console serves live pages on this computer: machines, orders, jobs, the map, the
-audit log, and the machines that wait to join. It signs with your key, and the
-browser never gets that key.
+		Long: `Console runs a web interface on this computer. Its live pages show machines,
+orders, jobs, the map, the audit log, and the machines that are waiting to
+enrol. This command signs orders with your key; the browser never gets the key.
 
-You confirm each action, and each order that does more than look, with one key
-in this terminal. So a script in the page cannot act for you. --confirm page
-gives that protection up.
+You confirm each action, and each order that is not read-only, by pressing a key
+in this terminal. A malicious script in the page therefore cannot act in your
+name. With --confirm page you confirm in the browser instead, and lose that
+protection.
 
-It prints a link that works once; Enter prints another. On a server it also
-prints the ssh command that brings the pages to your own computer.`,
+The command prints a link that works only once; press Enter to get another. If
+it opens no browser, as on a server, it also prints the ssh command that
+forwards the console to your own computer.`,
 		Example: `  # Open the console
   dominion console
-  # Feed a screen on the wall
+  # Run a read-only dashboard, as for a screen on the wall
   dominion console --read-only
   # Serve on a port that ssh -L forwards already
   dominion console --no-browser --port 8800`,
@@ -77,11 +79,12 @@ prints the ssh command that brings the pages to your own computer.`,
 		return Serve(ctx, a.App, conn, f)
 	})
 	fl := cmd.Flags()
-	fl.BoolVar(&f.readOnly, "read-only", false, "only show; refuse orders and actions")
+	fl.BoolVar(&f.readOnly, "read-only", false, "only show information; refuse orders and actions")
 	fl.StringVar(&f.Confirm, "confirm", "terminal", "confirm actions in this `PLACE`: terminal or page")
 	fl.BoolVar(&f.noBrowser, "no-browser", false, "only print the link")
 	fl.IntVar(&f.port, "port", 0, "listen on this `PORT` of loopback (default: a free one)")
-	fl.DurationVar(&f.idle, "idle", time.Hour, "end when no page was visible for `DURATION`; 0: never")
+	fl.DurationVar(&f.idle, "idle", time.Hour,
+		"exit when no page of the console has been visible in a browser for `DURATION`; 0: never")
 	places := cobra.FixedCompletions([]string{"terminal", "page"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("confirm", places); err != nil {
 		panic(err) // The flag was added above.
@@ -129,7 +132,7 @@ func Serve(ctx context.Context, a *cli.App, conn *client.Conn, f Flags) error {
 	if err := g.Wait(); !errors.Is(err, console.ErrIdle) {
 		return err
 	}
-	a.Note("dominion console: ended, because no page was visible for %s", phrase.Duration(f.idle))
+	a.Note("dominion console: exited, because no page was visible for %s", phrase.Duration(f.idle))
 	return nil
 }
 
