@@ -19,8 +19,9 @@ import (
 
 func (a *app) certCmd() *cobra.Command {
 	return cli.ParentCommand("cert", "Sign, list and revoke certificates",
-		`A machine without a token requests a certificate and waits. Compare the
-fingerprint in cert pending with the one that the machine prints, then sign.`,
+		`A machine without a token requests a certificate and waits for you to sign it.
+Compare the fingerprint in dominion cert pending with the one that the machine
+prints. If they match, run dominion cert sign.`,
 		`  # List the waiting machines
   dominion cert pending
   # Admit one
@@ -36,8 +37,9 @@ func (a *app) certPendingCmd() *cobra.Command {
 		Long: `Pending lists the requests that wait for a signature. A request is kept for 7
 days. NAME may be a glob.
 
-If you have opened a terminal or tunnel to a machine of that name, NOTE says
-whether the request has the same key.`,
+If you have opened a terminal or tunnel to a machine before, this computer knows
+the machine's key. The column NOTE then says whether a request for that
+machine's name comes from the same key.`,
 		Example: `  # List all requests
   dominion cert pending
   # List some as JSON
@@ -91,14 +93,15 @@ func (a *app) certSignCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "sign NAME", Short: "Sign a certificate request",
 		Long: `Sign grants the certificate that NAME requested. NAME may be a glob. If several
-keys request one name, choose with --fingerprint. If the name is in use,
---replace revokes its current certificate.
+keys have requested the same name, choose one with --fingerprint. If the name is
+in use by another key, add --replace, which revokes the current certificate.
 
-Sign operators and overlords one at a time, as operator/NAME or overlord/NAME,
-and give the fingerprint.
+The requests of operators and overlords must be signed one at a time. Write
+operator/NAME or overlord/NAME, and give --fingerprint.
 
-If this computer knows another key for the name, sign warns. On a terminal it
-also asks, unless you give the fingerprint.`,
+Sign warns if this computer knows a different key for the name, from an earlier
+terminal or tunnel. On a terminal it also asks for confirmation, unless you give
+--fingerprint.`,
 		Example: `  # Admit a machine
   dominion cert sign web1
   # Admit all that match
@@ -118,12 +121,15 @@ also asks, unless you give the fingerprint.`,
 			return err
 		}
 		if held := resp.Msg.GetHeld(); len(held) > 0 {
-			a.Note("dominion cert sign: left alone: %s (in use by another key, asked for by several, rejected before, or refused by a hook); sign each by name, see: dominion cert pending",
+			a.Note("dominion cert sign: left alone: %s (not signed, because the name is in use by another key, "+
+				"or was requested by several keys, rejected before, or refused by a hook); sign each by name, see: "+
+				"dominion cert pending",
 				strings.Join(slices.Compact(slices.Sorted(slices.Values(held))), ", "))
 		}
 		return a.names("signed", words[0], "request of", resp.Msg.GetSigned())
 	})
-	cmd.Flags().StringVar(&fingerprint, "fingerprint", "", "only the key with this `FINGERPRINT`, as cert pending shows it")
+	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
+		"sign only the request with this key `FINGERPRINT`, as cert pending shows it")
 	cmd.Flags().BoolVar(&replace, "replace", false, "revoke the name's current certificate")
 	return cmd
 }
@@ -148,9 +154,9 @@ func (a *app) certRejectCmd() *cobra.Command {
 	var fingerprint string
 	cmd := &cobra.Command{
 		Use: "reject NAME", Short: "Reject a certificate request",
-		Long: `Reject refuses the request of NAME, which may be a glob. The same key is refused
-when it asks again.`,
-		Example: `  # Turn a machine away
+		Long: `Reject refuses the certificate request of NAME, which may be a glob. Later
+requests from the same key are refused too.`,
+		Example: `  # Reject a machine's request
   dominion cert reject web9`,
 		Args: cli.Args(1, 1, "a name or a glob"),
 	}
@@ -161,7 +167,8 @@ when it asks again.`,
 		}
 		return a.names("rejected", words[0], "request of", resp.Msg.GetRejected())
 	})
-	cmd.Flags().StringVar(&fingerprint, "fingerprint", "", "only the key with this `FINGERPRINT`, as cert pending shows it")
+	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
+		"reject only the request with this key `FINGERPRINT`, as cert pending shows it")
 	return cmd
 }
 
@@ -234,7 +241,7 @@ func (a *app) compareRequestedKeys(ctx context.Context, conn *client.Conn, name,
 		case known.KeyFor(r) == "" || fingerprint != "" && fingerprint != r.GetFingerprint():
 		case known.Differs(r):
 			differs = true
-			a.Note("dominion cert sign: %s: %s has %s, and the machine had %s. Unless it was reinstalled, "+
+			a.Note("dominion cert sign: %s: %s has %s, and the machine had %s. Unless the machine was reinstalled, "+
 				"somebody is posing as it", known.Describe(r), which, r.GetFingerprint(), known.KeyFor(r))
 		default:
 			a.Note("dominion cert sign: %s has %s, %s", which, known.Describe(r), r.GetFingerprint())

@@ -33,18 +33,23 @@ func (a *app) certRevokeCmd() *cobra.Command {
 	req, dry := &apipb.RevokeCertRequest{}, false
 	cmd := &cobra.Command{
 		Use: "revoke [ROLE/]NAME", Short: "Lock out a machine, an operator or a sub-overlord",
-		Long: `Revoke ends the certificates of NAME and lists what ends with them: sessions,
-open streams, waiting orders, tokens made for NAME or by NAME, the approval of
-its node, and the machines below a sub-overlord. Running commands continue; stop
-them with dominion job cancel. Lines with MAY RUN name the machines that have an
-order and could not be told. Lines with NO CLEANUP name those that skip their
-steps with always.
+		Long: `Revoke revokes the certificates of NAME, and lists everything that is closed,
+cancelled or revoked with them: sessions, open terminals and tunnels, waiting
+orders, tokens made for NAME or by NAME, and the approval of its node for
+network boot. Revoking a sub-overlord also cuts off the machines below it.
+
+Commands that are already running continue; stop them with dominion job cancel.
+Two kinds of line in the output need your attention:
+
+  MAY RUN     These machines already have an order and could not be told of the
+              revocation, so they may still run it.
+  NO CLEANUP  These machines will skip their cleanup steps (those marked always).
 
 A machine stays in the fleet until you revoke or remove it, even if its
-certificates expire while it is off.`,
+certificates expire while it is switched off.`,
 		Example: `  # Lock out a machine
   dominion cert revoke web1 --reason 'disk sold'
-  # See what revoking an operator would end
+  # Preview the effects of revoking an operator
   dominion cert revoke operator/alice --dry-run`,
 		Args: cli.Args(1, 1, "a name"),
 	}
@@ -68,15 +73,15 @@ certificates expire while it is off.`,
 			return err
 		}
 		if resp.Msg.GetUnrecorded() && req.Role == "overlord" {
-			defer a.Note("dominion cert revoke: %s cannot be told, so the orders that wait below it may still run; "+
-				"shut it and its machines down", words[0])
+			defer a.Note("dominion cert revoke: %s cannot be notified, so the orders that wait below it may still "+
+				"run; shut it and its machines down", words[0])
 		}
 		return showRevocation(a.App, conn, words[0], dry, resp.Msg, skipped)
 	})
 	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator or overlord")
-	cmd.Flags().StringVar(&req.Serial, "serial", "", "only the certificate with this `SERIAL`, in hex")
+	cmd.Flags().StringVar(&req.Serial, "serial", "", "revoke only the certificate with this `SERIAL`, in hex")
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "record `TEXT` in the revocation list and the audit log")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would end")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be revoked or cancelled")
 	return cmd
 }
 
@@ -126,7 +131,8 @@ func showRevocation(
 		})
 	}
 	if m.GetUnlisted() {
-		a.Note("dominion cert revoke: only this overlord refuses %s for now; the others learn of it when the host of the root's key answers", name)
+		a.Note("dominion cert revoke: only this overlord refuses %s for now; "+
+			"the others learn of the revocation when the host that has the root key answers", name)
 	}
 	if a.Output != cli.OutText {
 		list := func(s []string) []string { return append([]string{}, s...) }

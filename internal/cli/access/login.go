@@ -34,24 +34,29 @@ func (a *app) loginCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "login --overlord ADDR --pin PIN (NAME | --sso)",
 		Short: "Log in as an operator from this machine",
-		Long: `Login creates a key on this machine and gets the certificate of operator NAME.
-It saves both as a context in ~/.config/dominion. All commands then use that
-context to reach the overlord. A login for another fleet is never replaced: if
-one has the operator's name, the new context gets a suffix.
+		Long: `Login creates a key on this computer, and gets a certificate for it as operator
+NAME. It saves both in ~/.config/dominion as a context (a named login). All
+commands then use that context to reach the overlord.
 
-dominion operator add prints the token. Without a token, login waits for
-dominion cert sign; you can interrupt it and run it again.
+The new context is named after the operator. If a login for another fleet
+already has that name, that login is kept and the new name gets a suffix.
 
-dominion pin, on the overlord's host, prints the pin: the fingerprint of the
-fleet's root. The server must be an overlord directly under that root.
+You need the pin, which is the fingerprint of the fleet's root key. To print it,
+run dominion pin on the overlord's host. The server that you log in to must be
+an overlord whose certificate comes directly from that root key.
 
-With --sso you log in at your company's provider instead, for 12 hours. After
-the first time it needs no other flag. A CI job gives its platform's token.
-This computer remembers the fleet's provider, and refuses another one until you
-accept it with --accept-provider.`,
+An administrator creates your token with dominion operator add. Without a token,
+login waits until an administrator runs dominion cert sign; you can interrupt it
+and run it again.
+
+With --sso you log in through your company's single sign-on provider instead,
+for 12 hours. After the first time, --sso needs no other flag. A CI job passes
+the token that its CI platform issues. This computer remembers the fleet's
+provider. If the overlord later names a different provider, login refuses it
+until you accept it with --accept-provider.`,
 		Example: `  # Log in with a token
   dominion login --overlord dc1 --pin sha256:… --token-file alice.token alice
-  # Log in to a second fleet, and wait for a signature
+  # Log in to a second fleet, and wait until somebody runs cert sign
   dominion login --overlord 10.0.0.1:51235 --pin sha256:… --context lab alice
   # Log in by single sign-on
   dominion login --sso --overlord dc1 --pin sha256:…
@@ -68,19 +73,21 @@ accept it with --accept-provider.`,
 		}),
 	}
 	f := cmd.Flags()
-	f.StringVar(&given.pin, "pin", "", "`PIN` of the fleet's root, sha256:…")
+	f.StringVar(&given.pin, "pin", "", "`PIN` (fingerprint) of the fleet's root key, sha256:…")
 	f.StringVar(&given.tokenFile, "token-file", "", "read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
-	f.StringVar(&a.Overlord, "overlord", "", "`ADDR` of the overlord, HOST[:PORT]; commas separate its hosts")
+	f.StringVar(&a.Overlord, "overlord", "",
+		"`ADDR` of the overlord, HOST[:PORT]; separate several hosts of one overlord by commas")
 	f.StringVar(&a.Context, "context", "", "`NAME` of the new context (default: the operator's name)")
 	f.StringVar(&given.name, "name", "", "the released name of --context")
 	f.Lookup("name").Hidden = true
 	given.proxy.Register(f, "that the context always uses (or "+cli.ProxyVariable+")")
 	f.DurationVar(&given.wait, "wait", 0, "give up after `DURATION` (default: never; 10m with --sso)")
 	f.BoolVar(&given.sso, "sso", false, "log in by single sign-on, in a browser")
-	f.BoolVar(&given.device, "device", false, "as --sso, with the browser on any other computer")
+	f.BoolVar(&given.device, "device", false, "like --sso, but use a browser on another computer")
 	f.DurationVar(&given.life, "for", 0, "with --sso: stay logged in for `DURATION` (default: 12h; 1h for a CI job)")
-	f.StringVar(&given.acceptProvider, "accept-provider", "", "with --sso: use only the provider with this `DIGEST`")
-	f.StringVar(&given.keyFile, "key", "", "use the key in ssh-agent whose public half is in `FILE`")
+	f.StringVar(&given.acceptProvider, "accept-provider", "",
+		"with --sso: accept the provider with this `DIGEST`, and refuse any other")
+	f.StringVar(&given.keyFile, "key", "", "use the key in ssh-agent whose public key is in `FILE`")
 	f.BoolVar(&given.list, "list", false, "list your logins")
 	f.StringVar(&given.use, "use", "", "make the login `CONTEXT` the current one")
 	_ = cmd.RegisterFlagCompletionFunc("use", completeLogins) // The flag exists.
@@ -97,7 +104,7 @@ func (a *app) runLogin(ctx context.Context, f *loginFlags, words []string) error
 	case f.use != "":
 		return a.useLogin(dir, f.use)
 	case f.life != 0 && (!f.sso || f.life < time.Second):
-		return cli.Usagef("--for needs --sso, and at least 1s; other logins renew themselves")
+		return cli.Usagef("--for needs --sso, and at least 1s; logins without --sso are renewed automatically")
 	case f.acceptProvider != "" && !f.sso:
 		return cli.Usagef("--accept-provider needs --sso")
 	case f.sso:
@@ -158,7 +165,7 @@ func (a *app) loginContext(operator, pin, name string) (*client.Context, error) 
 		return nil, cli.Usagef("--overlord: %v", call.DetailOf(err))
 	}
 	if pin == "" {
-		return nil, cli.Usagef("give the root's pin with --pin; on the overlord's host dominion pin prints it")
+		return nil, cli.Usagef("give the fleet's pin with --pin; on the overlord's host dominion pin prints it")
 	}
 	if err := pki.CheckPin(pin); err != nil {
 		return nil, cli.Usagef("--pin: %v", err)

@@ -70,9 +70,12 @@ func (a *app) logoutCmd() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use: "logout [CONTEXT]", Short: "Delete a login from this computer",
-		Long: `Logout deletes the key and the certificate of a login, by default of the current
-one. Its jobs and schedules go on. A copy of the key would still work; against
-that, use dominion cert revoke.`,
+		Long: `Logout deletes the key and the certificate of a login from this computer.
+Without CONTEXT it deletes the current login. Jobs and schedules that were
+signed with the login keep running.
+
+Logout does not revoke the certificate, so a copy of the key would still work.
+To prevent that, use dominion cert revoke.`,
 		Example: `  # Delete the current login
   dominion logout
   # Delete all of them
@@ -154,7 +157,7 @@ func (a *app) avoidOtherFleet(dir string, oc *client.Context) {
 		oc.Name = nameByFleet(oc)
 	}
 	if oc.Name != wanted {
-		a.Note("dominion login: context %s is for another fleet and stays; this login is named %s", wanted, oc.Name)
+		a.Note("dominion login: context %s is for another fleet and is kept; this login is named %s", wanted, oc.Name)
 	}
 }
 
@@ -180,7 +183,8 @@ func (a *app) saveLogin(dir string, oc *client.Context, key crypto.Signer, chain
 		a.Note("dominion login: DOMINION_CONTEXT still sends commands to the other fleet at %s; set it to %s",
 			before.Overlord, oc.Name)
 	default:
-		a.Note("dominion login: commands now go to another fleet; to go back to that at %s: dominion login --use %s",
+		a.Note("dominion login: commands now go to another fleet; to go back to the fleet at %s: "+
+			"dominion login --use %s",
 			before.Overlord, before.Name)
 	}
 	return nil

@@ -72,7 +72,8 @@ func (a *app) chooseContext(dir string, oc *client.Context, key crypto.Signer) {
 	}
 	if _, inAgent := key.(*sshagent.Key); err == nil && !inAgent {
 		if oldKey, _, _ := old.Reusable(); oldKey != nil {
-			a.Note("dominion login: this login has a key file; the last one had its key in ssh-agent, by --key")
+			a.Note("dominion login: this login keeps its key in a file; your previous login had its key in " +
+				"ssh-agent, by --key")
 		}
 	}
 }
@@ -175,7 +176,8 @@ func (a *app) checkProvider(dir string, f *loginFlags, offered consent.Provider)
 			damage, digest)
 	}
 	show("the overlord names another provider than at your last sign-on")
-	return false, fmt.Errorf("nothing was sent to the provider, because a stolen overlord could collect your token for "+
-		"another application. If your administrators confirm the change, repeat the command with: --accept-provider %s",
+	return false, fmt.Errorf("nothing was sent to the provider, because a compromised overlord could use this change "+
+		"to collect your token for another application. If your administrators confirm the change, "+
+		"repeat the command with: --accept-provider %s",
 		digest)
 }

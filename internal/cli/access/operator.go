@@ -33,11 +33,13 @@ func (a *app) operatorAddCmd() *cobra.Command {
 	var only string
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Create a login token for an operator",
-		Long: `Add prints a token once; it is not stored. On the operator's own machine, run:
+		Long: `Add prints a login token. The token is not stored, so you see it only once. On
+the operator's own computer, run:
   dominion login --overlord HOST:51235 --pin PIN --token-file FILE NAME
 
---only makes a key for a program. It may call that method and see its own jobs,
-and nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
+--only METHOD creates a restricted login for a program, such as a CI job. That
+login may call only METHOD, and sees only its own jobs. The restriction becomes
+part of the operator's name, so the program logs in as NAME.only.METHOD.`,
 		Example: `  # Create a token for alice
   dominion operator add alice > alice.token
   # Create one for a program that may only reload services
@@ -69,7 +71,7 @@ and nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
 		}
 		return a.newToken(resp.Msg.GetToken(), resp.Msg.GetInfo())
 	})
-	cmd.Flags().StringVar(&only, "only", "", "limit the key to this `METHOD`")
+	cmd.Flags().StringVar(&only, "only", "", "allow this operator to call only `METHOD`")
 	cli.TTLFlag(cmd, &life, time.Hour)
 	return cmd
 }
@@ -101,12 +103,13 @@ func (a *app) operatorListCmd() *cobra.Command {
 func (a *app) operatorAdmitCmd() *cobra.Command {
 	req := new(apipb.ReadmitRequest)
 	cmd := &cobra.Command{
-		Use: "admit NAME", Short: "Let a revoked name use single sign-on again",
-		Long: `A name that was revoked or removed stays out, whatever the provider says. Admit
-ends that. Its revoked certificates stay revoked.`,
+		Use: "admit NAME", Short: "Let a revoked operator use single sign-on again",
+		Long: `An operator who was revoked or removed cannot log in by single sign-on, even if
+the provider still accepts the account. Admit lifts that ban. Certificates that
+were revoked stay revoked, so the operator must log in again.`,
 		Example: `  # Let alice log in again
   dominion operator admit sso.alice
-  # Her account at the provider was made anew
+  # The same, after her account at the provider was deleted and recreated
   dominion operator admit --unbind sso.alice`,
 		Args: cli.Args(1, 1, "the operator's name"), ValidArgsFunction: a.CompleteOperator,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -120,6 +123,7 @@ ends that. Its revoked certificates stay revoked.`,
 			return a.Text("%s may log in again\n", req.Operator)
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Unbind, "unbind", false, "give the name, with its jobs, to the next account that has it")
+	cmd.Flags().BoolVar(&req.Unbind, "unbind", false, "release the name from its account at the provider; "+
+		"the next account that logs in under this name gets the name and its jobs")
 	return cmd
 }

@@ -17,12 +17,13 @@ func Part() cli.Part {
 		Commands: buildCommands,
 		Traits: map[string]cli.Traits{
 			"cert": {EmptyFlags: []cli.EmptyFlag{
-				{Name: "fingerprint", Effect: "any key of that name counts; copy it from: dominion cert pending"},
+				{Name: "fingerprint", Effect: "any key with that name is matched; copy the fingerprint from: " +
+					"dominion cert pending"},
 			}},
 			"cert revoke": {EmptyFlags: []cli.EmptyFlag{
 				{
 					Name:   "serial",
-					Effect: "all certificates of that name are revoked; copy it from: dominion cert list",
+					Effect: "all certificates of that name are revoked; copy the serial from: dominion cert list",
 				},
 			}},
 			"login": {

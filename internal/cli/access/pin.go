@@ -22,9 +22,9 @@ func (a *app) pinCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "pin",
 		Short: "Print the pin: the fingerprint of the fleet's root",
-		Long: `Pin prints the digest of the root's public key, sha256:…. Minions and operators
-need it to recognise the overlord. On the overlord's host it works even if the
-overlord is not running.`,
+		Long: `Pin prints the pin: the digest of the fleet's public root key, as sha256:….
+Agents and operators need the pin to recognise the overlord. On the overlord's
+host, this command works even if the overlord is not running.`,
 		Example: `  # Print it on the overlord's host
   dominion pin
   # Ask a remote overlord

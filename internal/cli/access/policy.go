@@ -23,9 +23,10 @@ import (
 )
 
 func (a *app) policyCmd() *cobra.Command {
-	return cli.ParentCommand("policy", "Show and try what operators may do",
-		`Without a policy, every operator may do everything. With one, an operator may
-do only what a line allows. Root on the overlord's host is never limited by it.
+	return cli.ParentCommand("policy", "Show and test what operators may do",
+		`Without a policy, every operator may do everything. With one, an operator may do
+only what a line of the policy allows (role-based access control, RBAC). The
+policy never limits root on the overlord's host.
 
 Write the lines to /var/lib/dominion/overlord/policy.yaml:
 
@@ -35,16 +36,21 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
   - {teams: web, methods: service.restart, targets: "web*",
      when: 'args.name == "nginx"'}
 
-  operators  who may act: names or globs, separated by commas; or teams
+  operators  who may act: names or globs, separated by commas
+  teams      who may act, by team
   methods    what they may call: methods or globs. "dominion run" calls
              command.run. @read-only stands for all methods that only read
   targets    on which machines (dominion help targets)
   when       a condition in CEL over args, count, labels and now
-  read       facts, jobs, outputs. If no line has it, all read everything
+  read       what they may read: facts, jobs, outputs. If no line has this key,
+             every operator may read everything
 
-Administrative actions have names like methods, and need targets: "*".
-methods: "*" does not cover cert, token, operator, overlord, cluster.key and
-audit.redact. A machine can have its own policy, which no overlord overrides.`,
+Administrative actions, such as token.create, are listed under methods too, and
+their line needs targets: "*". The glob "*" under methods does not include the
+actions of cert, token, operator, overlord, cluster.key and audit.redact; list
+those explicitly.
+
+A machine can have its own policy, which no overlord overrides.`,
 		`  # Find mistakes in the file
   dominion config check
   # Put it in force
@@ -94,8 +100,9 @@ func (a *app) policyShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show [OPERATOR]", Aliases: []string{"list"},
 		Short: "Show the policy in force, or one operator's lines",
-		Long: `Show prints the lines that are in force, which may differ from the file. Without
-the right overlord.policy you see only your own.`,
+		Long: `Show prints the lines of the policy that the overlord has loaded, which may
+differ from the file. Without the right overlord.policy, you see only the lines
+that apply to you.`,
 		Example: `  # Show the lines for bob and his teams
   dominion policy show bob`,
 		Args: cli.Args(0, 1, "an operator"), ValidArgsFunction: a.CompleteOperator,
@@ -120,7 +127,8 @@ the right overlord.policy you see only your own.`,
 			case d.All && d.Unlimited:
 				a.Note("dominion policy show: there is no policy, so every operator may do everything")
 			case d.All && len(d.Lines) == 0:
-				a.Note("dominion policy show: no line is in force, so only root may act; see: dominion status")
+				a.Note("dominion policy show: no line of a policy is in force, so only root may act; see: " +
+					"dominion status")
 			case !d.All:
 				a.Note("dominion policy show: rights of %s: %s", d.Operator, d.Summarize())
 			}
@@ -134,10 +142,12 @@ func (a *app) policyCheckCmd() *cobra.Command {
 	req := new(apipb.CheckPolicyRequest)
 	cmd := &cobra.Command{
 		Use: "check OPERATOR TARGET METHOD [ARGUMENT]...", Short: "Say whether a call is allowed, and by which line",
-		Long: `Check asks the overlord's policy and the roster about a call, and runs nothing.
-Write the arguments as for dominion call. It exits with 3 unless the operator may
-make the call alone on each machine. Asking about another operator needs the
-right overlord.policy.`,
+		Long: `Check tests whether the overlord's policy and the roster allow a call. It runs
+nothing. Write the arguments as for dominion call.
+
+The exit status is 3 unless the operator may make the call on every machine of
+TARGET without a second person's approval. To ask about another operator, you
+need the right overlord.policy.`,
 		Example: `  # May alice restart sshd?
   dominion policy check alice web1 service.restart sshd
   # And nginx, on Saturday?
@@ -176,7 +186,7 @@ right overlord.policy.`,
 		}
 		return a.checkPolicy(ctx, conn, req)
 	})
-	cmd.Flags().StringVar(&at, "at", "", "ask for this `TIME` instead of now")
+	cmd.Flags().StringVar(&at, "at", "", "evaluate the policy for this `TIME` instead of now")
 	cmd.Flags().StringSliceVar(&req.Teams, "team", nil, "assume that single sign-on has put the operator into this `TEAM`")
 	return cmd
 }

@@ -21,7 +21,7 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 	req, dry := &apipb.RevokeCertRequest{Role: string(role), Forget: true}, false
 	cmd.Use, cmd.Args = "remove NAME", cli.Args(1, 1, "one name")
 	cmd.Flags().StringVar(&req.Reason, "reason", "removed", "record `TEXT` in the revocation list and the audit log")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what the revocation would end")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be revoked or cancelled")
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		name, err := input.Name(words[0])
 		if err != nil {
@@ -60,8 +60,9 @@ func (a *app) operatorRemoveCmd() *cobra.Command {
 	return RemoveCmd(a.App, &cobra.Command{
 		Short: "Remove an operator permanently",
 		Long: `Remove revokes the operator's keys and tokens, cancels the operator's open jobs,
-and ends the rules that the operator signed. It does not edit the policy file.`,
-		Example: `  # See what would end
+and stops the monitoring rules that the operator signed. It does not edit the
+policy file.`,
+		Example: `  # Preview what would be revoked or cancelled
   dominion operator remove alice --dry-run
   # Remove the operator
   dominion operator remove alice`,
@@ -75,7 +76,8 @@ and ends the rules that the operator signed. It does not edit the policy file.`,
 		}
 		a.Note("removed operator %s; delete the policy's lines for that name before somebody else gets it", name)
 		if v, _ := conn.Roster(ctx); v != nil && v.Has(name) { // It is only advice.
-			a.Note("the ssh key of %s still counts, also for earlier approvals; remove it with: dominion roster edit", name)
+			a.Note("the ssh key of %s still counts in the roster, also for earlier approvals; remove it with: "+
+				"dominion roster edit", name)
 		}
 		return failed
 	})

@@ -17,8 +17,10 @@ import (
 
 func (a *app) tokenCmd() *cobra.Command {
 	return cli.ParentCommand("token", "Manage the tokens with which machines enrol",
-		`A join token lets machines enrol without a manual signature. Give it to them in
-a file (dominion setup minion --token-file), or use the install line.`,
+		`A join token lets machines enrol without waiting for dominion cert sign. Give
+the token to a machine in a file (dominion setup minion --token-file), or use
+the install line: a shell command that contains a token, and installs and enrols
+the agent.`,
 		`  # Let ten web servers enrol within an hour
   dominion token create --name 'web*' --uses 10 --ttl 1h --to token
   # Print the line that adds machines
@@ -79,7 +81,7 @@ func tokenRow(t document.Token) []string {
 func (a *app) tokenRevokeCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Aliases: []string{"remove"},
-		Short: "Revoke a token", Long: "Revoke ends a token. Machines that enrolled with it stay enrolled.",
+		Short: "Revoke a token", Long: "Revoke makes a token invalid. Machines that enrolled with it stay enrolled.",
 		Example: `  # Revoke a token by its id
   dominion token revoke 1a2b3c4d`,
 		Args: cli.Args(1, 1, "the id that token list shows"),

@@ -35,13 +35,16 @@ func (a *app) tokenCreateCmd() *cobra.Command {
 	c := &tokenCreate{a: a}
 	cmd := &cobra.Command{
 		Use: "create --name NAME | --install", Short: "Create a join token, or the line that adds machines",
-		Long: `Create prints a token once; it is not stored. The token enrols machines whose
-names match --name. With --role overlord it enrols one overlord of exactly that
-name; create it on the overlord that holds the root key.
+		Long: `Create prints a join token. The token is not stored, so you see it only once. It
+enrols machines whose names match --name.
 
---install prints a line instead, which installs and enrols the agent when you
-paste it on a machine. --cloud-init prints user data that does the same. Both
-default to any name, 100 machines and 24 hours.`,
+With --role overlord, the token enrols one overlord of exactly that name. Create
+such a token on the overlord that holds the root key.
+
+--install prints a shell command instead, the install line. Paste it on a
+machine to install and enrol the agent. --cloud-init prints user data that does
+the same. With either flag, the token by default accepts any name, enrols up to
+100 machines, and expires after 24 hours.`,
 		Example: `  # Print the line that adds machines
   dominion token create --install
   # Write user data for cloud-init
@@ -129,7 +132,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	text := cmp.Or(doc.CloudInit, doc.Install, doc.Token)
 	if c.to != "" {
 		if err := setup.WriteSecret(c.to, text); err != nil {
-			return fmt.Errorf("write the token %s, which nobody has now: %w", doc.ID, err)
+			return fmt.Errorf("write the token %s (it was created, but nobody has received it): %w", doc.ID, err)
 		}
 		doc = document.TokenOf("", token.Info)
 	}

@@ -30,23 +30,26 @@ import (
 const installLong = `Install logs in to each machine with your ssh, installs the minion (agent), and waits
 until it is connected. Run it again at any time: it changes only what is missing.
 
-ssh reads ~/.ssh/config as usual, and must log in without a prompt. The user must be
-root or have sudo. Install asks once for a sudo password if a machine wants one.
-Machines need systemd and curl, and must reach the overlord (server). Under sudo,
-ssh runs as you wherever root's login fails. To use your ssh agent there, write
-sudo --preserve-env=SSH_AUTH_SOCK.
+ssh reads ~/.ssh/config as usual, and must log in without a prompt. The user
+must be root or have sudo. Install asks once for a sudo password if a machine
+wants one. Machines need systemd and curl, and must reach the overlord (server).
+
+If you run install under sudo, ssh first runs as root. For machines where that
+login fails, ssh runs again as your own user. sudo hides your ssh agent, unless
+you write sudo --preserve-env=SSH_AUTH_SOCK.
 
 TARGET is a name, an IP address or a range, with an optional USER@ in front. Each
 machine enrols under the name that you give.
 
 --inventory reads an Ansible inventory (INI, YAML or a folder), and adds the
-installed machines to its groups. TARGET then chooses among its hosts, also by
-glob or @group; the default is all. The inventory's user, port and ssh arguments
-win over the options here, and these over ansible.cfg.`
+installed machines to the groups that the inventory gives them. TARGET then
+chooses among the inventory's hosts, also by glob or @group; the default is all.
+The inventory's user, port and ssh arguments override the flags of this command,
+and the flags override ansible.cfg.`
 
 const installExample = `  # As the user admin, with sudo
   dominion install 'web[01-50]' --user admin
-  # See what an inventory says, then install one of its groups
+  # List the hosts and groups of an inventory
   dominion install --inventory hosts.ini --dry-run
   # Install one of its groups
   dominion install --inventory hosts.ini @web
@@ -94,13 +97,15 @@ func (a *app) installCmd() *cobra.Command {
 	fl.StringVarP(&f.jump, "jump", "J", "", "connect through the jump `HOST`, as ssh -J")
 	fl.StringVarP(&f.sshConfig, "ssh-config", "F", "", "read `FILE` in place of ~/.ssh/config")
 	fl.StringArrayVar(&f.sshOptions, "ssh-option", nil, "pass `KEY=VALUE` to ssh -o; may be repeated")
-	fl.BoolVar(&f.acceptNew, "accept-new-host-keys", false, "trust unknown host keys and name their machines; a changed key is still refused")
+	fl.BoolVar(&f.acceptNew, "accept-new-host-keys", false,
+		"trust unknown ssh host keys, and list the machines that had one; a changed key is still refused")
 	fl.StringVar(&f.passwordFile, "sudo-password-file", "", "read the sudo password from `FILE`, or - for standard input")
 	fl.StringVar(&f.address, "address", "", "`HOST` by which the machines reach the overlord (default: as in the install line)")
 	f.proxy.Register(fl, "through which the machines reach the overlord")
-	fl.BoolVar(&f.replace, "replace", false, "for reinstalled machines: revoke the certificate that the name has now")
+	fl.BoolVar(&f.replace, "replace", false, "for reinstalled machines: revoke the current certificate of each name")
 	fl.IntVar(&f.parallel, "parallel", 32, "work on `N` machines at a time")
-	fl.DurationVar(&f.connectTimeout, "connect-timeout", 20*time.Second, "give up a login after this `DURATION`")
+	fl.DurationVar(&f.connectTimeout, "connect-timeout", 20*time.Second,
+		"give up on an ssh login after this `DURATION`")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 10*time.Minute, "give up the installation on a machine after this `DURATION`")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "list the machines with their addresses and groups, and connect to nothing")
 	cli.ForceFlag(cmd)

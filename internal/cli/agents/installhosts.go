@@ -179,7 +179,7 @@ func (p *hostPool) add(word string) (names []string, err error) {
 	case strings.Contains(word, "/"), slices.Contains([]string{".ini", ".yml", ".yaml"}, filepath.Ext(word)):
 		return nil, cli.Usagef("%q looks like a file; give it as: --inventory %[1]s", word)
 	case strings.Contains(word, ":"):
-		return nil, cli.Usagef("%q is not a name or a range such as web[01-50]; a port goes into --port", word)
+		return nil, cli.Usagef("%q is not a name or a range such as web[01-50]; give a port with --port", word)
 	case strings.Contains(word, "["):
 		if addresses, err = target.ReadList(word); err != nil {
 			return nil, cli.Usagef("%v", err)

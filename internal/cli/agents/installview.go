@@ -162,7 +162,8 @@ func (v *installView) show(groups []string, groupErr error) error {
 	case err != nil:
 		return err
 	case counts.Answered < counts.Targeted:
-		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%d of %s did not join the fleet; mend the causes, then run this again",
+		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%d of %s did not join the fleet; fix the causes, "+
+			"then run this again",
 			counts.Targeted-counts.Answered, phrase.Plural(counts.Targeted, "machine")))
 	case groupErr != nil:
 		return cli.QuietExit(cli.ExitFailed)

@@ -25,17 +25,22 @@ func (a *app) moveCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move ADDRESS [TARGET]",
 		Short: "Tell machines and logins a new address of the overlord",
-		Long: `Move orders the overlord's machines and sub-overlords to look for it at ADDRESS
-too. Give it while the old address still works. Each machine tries the new one,
-and says whether the overlord answers there already. It gives the old one up only
-after it has had a session at the new one. Commas separate several hosts.
+		Long: `Move tells the overlord's machines and sub-overlords that the overlord will also
+be at ADDRESS. Run it while the old address still works. If the overlord has
+several hosts, separate their addresses by commas.
 
-Operators' logins learn the address with their next command, and install lines
-include it. With TARGET only those machines are told, and no login.
+Each machine tries the new address, and reports whether the overlord already
+answers there. A machine keeps the old address until it has connected at the new
+one.
 
-Machines in maintenance are told too. For those that are away, add --wait-for.
-Until a machine has confirmed the address, dominion status names it.`,
-		Example: `  # See who reaches the new address
+Operators' logins learn the new address with their next command, and install
+lines include it. If you give TARGET, only those machines are told, and logins
+are not.
+
+Machines in maintenance are told too. To include machines that are offline, add
+--wait-for. dominion status lists each machine that has not yet confirmed the
+address.`,
+		Example: `  # See which machines can reach the new address
   dominion move dc2.example.org --dry-run
   # Tell everybody, also machines that return within a week
   dominion move dc2.example.org --wait-for 7d --async`,
@@ -53,7 +58,8 @@ Until a machine has confirmed the address, dominion status names it.`,
 			return err
 		}
 		if r.Options.Delegate {
-			return cli.Usagef("machines below a sub-overlord know only its address; to move that, give the command there")
+			return cli.Usagef("machines below a sub-overlord know only its address; to move a sub-overlord, " +
+				"run this command at that sub-overlord")
 		}
 		r.Options.DuringMaintenance, how.Way = true, order.WayDirect
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
@@ -73,8 +79,9 @@ Until a machine has confirmed the address, dominion status names it.`,
 // reportMissingHosts objects to fewer addresses than the overlord has hosts. Machines give up all others.
 func reportMissingHosts(ctx context.Context, addresses, hosts []string) {
 	if len(nameset.Sort(addresses)) < len(hosts) {
-		mistake.Report(ctx, fmt.Sprintf("the overlord has %d hosts (%s), and machines would not follow a takeover by "+
-			"one that is left out; give an address for each, with commas", len(hosts), strings.Join(hosts, ",")))
+		mistake.Report(ctx, fmt.Sprintf("the overlord has %d hosts (%s), and machines would not follow a failover to "+
+			"a host that is left out; give an address for each, separated by commas",
+			len(hosts), strings.Join(hosts, ",")))
 	}
 }
 
@@ -108,7 +115,8 @@ func sendMove(ctx context.Context, o *jobview.Ordering, address string, logins b
 	}
 	if err := announce(false); err != nil {
 		out.Job.Close()
-		return none, cli.ExitWith(cli.ExitFailed, "the machines are being told, but no login; repeat the command: "+err.Error())
+		return none, cli.ExitWith(cli.ExitFailed,
+			"the machines are being told the address, but operators' logins are not; repeat the command: "+err.Error())
 	}
 	_ = conn.CanRenameAndMove(ctx) // Any request lets this operator's own login learn the address.
 	o.View.Tell("each login learns the address with its next command; after that, move the overlord")

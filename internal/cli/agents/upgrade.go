@@ -17,21 +17,26 @@ import (
 	"dominion/internal/front/order"
 )
 
-const upgradeLong = `Upgrade gives the agents that TARGET names the version of this command. It sends
-the Linux programs of its own package, or those of --program. The signed order
-names the SHA-256 of each, so an overlord cannot substitute another program.
+const upgradeLong = `Upgrade brings the agents of TARGET to the version of this command. It sends the
+Linux programs from this command's own package, or those given with --program.
+The signed order contains the SHA-256 of each program, so an overlord cannot
+substitute another.
 
-Each agent waits for its other jobs to end, and then tries the new program. It
-installs the program once that has connected. It keeps the old one if the new one
-crashes, or has no session for 2 minutes while an overlord is active.
+Each agent waits for its other jobs to finish, and then starts the new program
+on trial. The agent installs the new program once that program has connected to
+the overlord. It keeps the old program if the new one crashes, or has no session
+for 2 minutes although an overlord is active.
 
-A terminal or tunnel that is still open after --wait-idle fails its machine, unless
-you give --end-streams.
+If a terminal or tunnel is still open after --wait-idle, the upgrade fails on
+that machine. With --end-streams, the agent closes terminals and tunnels
+instead.
 
-Agents that run the program already stay as they are. Sub-overlords are left out.
-If TARGET has agents of version 0.1.0, all are upgraded by copy.put and
-command.run. So they are if one is too old for --end-streams.
-dominion status shows the versions.
+Agents that already run the program are not changed. Sub-overlords are left out;
+upgrade each on its own host. dominion status shows the versions.
+
+All machines of TARGET are upgraded with the methods copy.put and command.run
+instead if any of them has an agent of version 0.1.0, or if you give
+--end-streams and any agent is too old for that flag.
 
 ` + cli.TargetHelp + `
 
@@ -50,7 +55,7 @@ func (a *app) upgradeCmd() *cobra.Command {
   dominion upgrade '*' --dry-run
   # One machine first, then a tenth, then all. A failure stops the rollout
   dominion upgrade '*' --canary 1,10%,100% --pause 1m
-  # Give open terminals and tunnels a minute, then end them
+  # Give open terminals and tunnels a minute, then close them
   dominion upgrade '*' --wait-idle 1m --end-streams
   # Send another version, from an unpacked tar.gz
   dominion upgrade '@web' --program dominion-1.2.0-linux-amd64/`,
@@ -75,14 +80,16 @@ func (a *app) upgradeCmd() *cobra.Command {
 		}
 		return err
 	})
-	flags.Register(cmd, "how long a machine may take, a `DURATION` (default: --wait-idle and 25m)")
+	flags.Register(cmd, "time limit for each machine, a `DURATION` (default: --wait-idle plus 25m)")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	fl := cmd.Flags()
-	fl.StringArrayVar(&files, "program", nil, "send this `FILE`, ARCHITECTURE=FILE, or folder of a package; may be repeated")
+	fl.StringArrayVar(&files, "program", nil,
+		"send this `FILE` instead; ARCHITECTURE=FILE and the folder of an unpacked package also work; may be repeated")
 	fl.DurationVar(&u.Patience.Wait, "wait-idle", 5*time.Minute,
-		"a machine fails if its other jobs still run after this `DURATION`")
-	fl.BoolVar(&u.Patience.EndStreams, "end-streams", false, "end terminals and tunnels that outlast --wait-idle")
+		"fail a machine if its other jobs are still running after this `DURATION`")
+	fl.BoolVar(&u.Patience.EndStreams, "end-streams", false,
+		"close terminals and tunnels that are still open after --wait-idle")
 	fl.StringVar(&u.UploadDir, "upload-dir", "/usr/local/lib", "agents of version 0.1.0 keep the upload below this `DIR`")
 	return cmd
 }

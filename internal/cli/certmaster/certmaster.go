@@ -37,11 +37,13 @@ glob.
 --sign grants a machine's request. A glob skips names that another key uses or
 has used.
 
---clean revokes a machine's certificates. To enrol it again, remove its state
-directory and sign it by name. If the machine has no certificate, --clean
-rejects its request; you can still sign it by name.
+--clean revokes a machine's certificates. To enrol the machine again, remove its
+state directory and sign its new request by name, not by glob. If the machine
+has no certificate, --clean rejects its request; you can still sign that request
+by name.
 
-The hashes are those for Func's access lists (acl_dir in minion.yaml).`,
+--list-cert-hash prints the machines' names with their hashes, as needed in
+Func's access lists (acl_dir in minion.yaml).`,
 		Example: `  # List the waiting machines
   certmaster-ca --list
   # Sign some
@@ -63,7 +65,7 @@ The hashes are those for Func's access lists (acl_dir in minion.yaml).`,
 		{name: "sign", short: "s", doc: "sign the requests of HOST...", run: c.sign, need: "Need hostnames to sign"},
 		{name: "clean", short: "c", doc: "revoke or reject HOST...", run: c.clean, need: "Need hostname(s) to clean up"},
 		{name: "list-signed", doc: "list the machines that have a certificate", run: c.listSigned},
-		{name: "list-cert-hash", doc: "list the machines as access lists name them", run: c.listHashes},
+		{name: "list-cert-hash", doc: "list the machines in the form that access lists use", run: c.listHashes},
 	}
 	for i := range actions {
 		cmd.Flags().BoolVarP(&actions[i].on, actions[i].name, actions[i].short, false, actions[i].doc)
@@ -152,7 +154,8 @@ func (c *certmaster) sign(ctx context.Context, hosts []string) error {
 			}
 		}
 		if held := resp.Msg.GetHeld(); len(held) > 0 {
-			return fmt.Errorf("left alone: %s; sign each by its name; why: dominion cert pending", strings.Join(held, ", "))
+			return fmt.Errorf("left alone: %s; sign each by its name; for the reason, see: dominion cert pending",
+				strings.Join(held, ", "))
 		}
 	}
 	return nil
@@ -207,7 +210,7 @@ func (c *certmaster) listHashes(ctx context.Context, hosts []string) error {
 		if h, ok := funcd.HashOf(n); ok {
 			hashes = append(hashes, h)
 		} else {
-			c.a.Note("%s has no hash, its name is too long; in access lists it is minion/%[1]s", n)
+			c.a.Note("%s has no hash, because its name is too long; in access lists, write minion/%[1]s", n)
 		}
 	}
 	slices.Sort(hashes)

@@ -24,10 +24,10 @@ func (a *app) requestRoot() *cobra.Command {
 		Short: "Ask for this machine's certificate",
 		Long: `Request the certificate of this machine's agent, as configured in
 /etc/dominion/minion.yaml, and wait until it is signed. Before you sign, compare
-the fingerprint with that in dominion cert pending.
+the fingerprint with the one in dominion cert pending.
 
-The agent does this by itself. Use this program in scripts that enrol a machine
-before its agent starts.`,
+The agent normally requests its certificate by itself. Use this program in
+scripts that enrol a machine before its agent starts.`,
 		Example: `  # Request a certificate
   certmaster-request
   # Request one for another name

@@ -16,10 +16,12 @@ func (a *app) clusterCmd() *cobra.Command {
 	return cli.ParentCommand("cluster", "Manage Ganeti cluster data for confd",
 		`Master candidates answer confd queries from the cluster data: nodes, roles,
 addresses, instances and disks. The nodes are the machines of this overlord.
-Each change creates a signed version with a higher serial. The candidates get
-it, and serve it even while no overlord runs.
+Each change creates a signed version of the data with a higher serial number.
+The candidates receive that version, and serve it even while the overlord is
+down.
 
-NODE is a node's name, or its beginning up to a dot.`,
+NODE is a node's full name, or the name shortened at a dot, such as web1 for
+web1.example.org.`,
 		`  # Create a cluster
   dominion cluster set-master web1
   # Choose three candidates
@@ -122,7 +124,8 @@ func (a *app) clusterNodeSetCmd() *cobra.Command {
 primary address is the one that the machine connects from, and the secondary
 address equals the primary. That is the default, except for imported nodes.
 
-Each role that you can set here ends the node's time as a candidate.`,
+If the node is a master candidate, setting any role with --role makes it stop
+being one.`,
 		Example: `  # Set both addresses
   dominion cluster node set web1 --primary 192.0.2.1 --secondary 198.51.100.1
   # Take a node out of use

@@ -24,14 +24,15 @@ func (a *app) clusterImportCmd() *cobra.Command {
 		Use: "import FILE", Short: "Import a Ganeti config.data",
 		Long: `Import reads the cluster data from a config.data of Ganeti 3.0; - is standard
 input. Its nodes keep their addresses and roles, whether or not they are
-enrolled. Enrolled machines without a node get one. The serial continues above
-that of the file.
+enrolled. Enrolled machines that are not in the file are added as nodes. Serial
+numbers continue from the file's serial.
 
 --key imports an HMAC key, such as Ganeti's hmac.key, so that existing clients
-keep working. Every byte of that file counts.
+keep working. The whole file is the key, including a final newline.
 
-An existing cluster needs --replace. Candidates that hold a cluster with another
-UUID refuse the new one, and name the file to remove.`,
+If the overlord already has a cluster, add --replace. A candidate that holds a
+cluster with a different UUID refuses the new data. Its error names the file
+that you must remove on that candidate.`,
 		Example: `  # Import a cluster with its key
   dominion cluster import config.data --key hmac.key
   # Restore an export
@@ -96,9 +97,10 @@ func readClusterKey(path string) ([]byte, error) {
 func (a *app) clusterExportCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "export", Short: "Print the cluster data as a Ganeti config.data",
-		Long: `Export prints the current version in a form that Ganeti's daemon can serve. It
-includes DRBD secrets and private OS parameters, so protect it like the key. It
-needs the right cluster.export, and the audit log records it.`,
+		Long: `Export prints the current version in a form that Ganeti's daemon can serve. The
+output includes DRBD secrets and private OS parameters, so protect it like the
+HMAC key. You need the right cluster.export, and the audit log records each
+export.`,
 		Example: `  # Save the cluster data
   dominion cluster export > config.data`,
 		Args: cli.Args(0, 0, "nothing"),
@@ -127,8 +129,8 @@ func (a *app) clusterKeyShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Print the key",
 		Long: `Show prints the exact bytes of the key, regardless of --output. dominion confd
-query and Ganeti's programs read such a file. It needs the right
-cluster.key.show, and the audit log records it.`,
+query and Ganeti's programs read the key from a file with these bytes. You need
+the right cluster.key.show, and the audit log records each use of this command.`,
 		Example: `  # Save the key in a private file
   (umask 077; dominion cluster key show > hmac.key)`,
 		Args: cli.Args(0, 0, "nothing"),
@@ -147,8 +149,8 @@ func (a *app) clusterKeyRotateCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rotate", Short: "Replace the key",
 		Long: `Rotate sends the candidates a new key, which all clients need from then on. A
-candidate that is away uses the old key until it returns. It needs the right
-cluster.key.rotate.`,
+candidate that is offline uses the old key until it reconnects. You need the
+right cluster.key.rotate.`,
 		Example: `  # Use a new random key
   dominion cluster key rotate
   # Use Ganeti's key

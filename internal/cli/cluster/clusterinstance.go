@@ -38,7 +38,8 @@ type nicDoc struct {
 func (a *app) clusterInstanceCmd() *cobra.Command {
 	return cli.ParentCommand("instance", "Manage the instances in the cluster data",
 		`Instances are virtual machines on the nodes. These commands record their nodes,
-addresses and disks for confd queries. They start and move nothing.`,
+addresses and disks for confd queries. They do not start or move any virtual
+machine.`,
 		`  # Record a mirrored instance
   dominion cluster instance add www --primary web1 --secondary web2 --disk 20G
   # List the instances
@@ -182,9 +183,10 @@ and ports are chosen for you.`,
 	}
 	if !add {
 		cmd.Use, cmd.Short = "set NAME [--primary NODE] [--ip IP]… [--disk SIZE]…", "Change an instance"
-		cmd.Long = `Set changes an instance. --ip and --disk replace all interfaces and all disks;
-unchanged disks keep their minors. If --primary names the secondary node, the
-two nodes swap. An empty --secondary makes the disks local.`
+		cmd.Long = `Set changes an instance. --ip replaces all its interfaces, and --disk replaces
+all its disks; unchanged disks keep their DRBD minors. If --primary names the
+secondary node, the two nodes swap roles. An empty --secondary makes the disks
+local.`
 		cmd.Example = `  # Record a move to web2
   dominion cluster instance set www --primary web2
   # Mark it as down
@@ -242,7 +244,7 @@ func (a *app) completeFlagNode(cmd *cobra.Command, _ []string, word string) ([]s
 func (f *instanceFlags) request(name string, given func(flag string) bool) (*apipb.ClusterInstanceRequest, error) {
 	r := &apipb.ClusterInstanceRequest{Name: name, Nics: f.nics, SetNics: len(f.nics) > 0 || f.noNICs, SetDisks: len(f.disks) > 0 || f.noDisks}
 	if f.noNICs && len(f.nics) > 0 || f.noDisks && len(f.disks) > 0 {
-		return nil, cli.Usagef("--no-ip excludes --ip, and --no-disk excludes --disk")
+		return nil, cli.Usagef("--no-ip cannot be combined with --ip, nor --no-disk with --disk")
 	}
 	if f.link != "" {
 		return nil, cli.Usagef("--link %q: give it with the --ip that is on that link", f.link)

@@ -83,11 +83,18 @@ func clusterDocOf(m *apipb.ClusterShowResponse) clusterDoc {
 func (a *app) clusterShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Show the cluster, its candidates and its nodes",
-		Long: `Show prints the master, the current serial, the candidates and the nodes. A
-candidate is current, behind (it has an older version), away (it has no session,
-but may still answer) or refuses. A node that is not enrolled was imported.
+		Long: `Show prints the master, the current serial, the candidates and the nodes. Each
+candidate has one of these states:
 
-The exit status is 3 if a candidate refuses, or the stored data cannot be used.`,
+  current  it has the current version of the data
+  behind   it has an older version
+  away     it is not connected to the overlord, but may still answer queries
+  refuses  it refuses the data
+
+A node that is shown as not enrolled comes from an imported file.
+
+The exit status is 3 if a candidate refuses the data, or if the stored data
+cannot be used.`,
 		Example: `  # Show the cluster
   dominion cluster show
   # Print it as JSON

@@ -48,7 +48,8 @@ func (a *app) confdServeCmd() *cobra.Command {
 when it changes. If the new version is broken, it logs that and keeps the old
 data. Without data, it answers each query with an error.
 
-The key is read once. Every byte counts, including a final newline.`,
+The key file is read once, at the start. The whole file is the key, including a
+final newline.`,
 		Example: `  # Serve Ganeti's own file
   dominion confd serve --config-data /var/lib/ganeti/config.data --key hmac.key
   # Listen on one address
@@ -77,7 +78,8 @@ The key is read once. Every byte counts, including a final newline.`,
 	fl.StringVar(&f.data, "config-data", "", "`FILE` with the cluster data")
 	fl.StringVar(&f.key, "key", "", "`FILE` with the HMAC key")
 	fl.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", confd.DefaultPort), "listen on the UDP address `ADDR`")
-	fl.IntVar(&f.limit, "rate", 0, "send a source at most `BYTES` per second more than it sends; -1: no limit (default 4 MiB; no limit for loopback)")
+	fl.IntVar(&f.limit, "rate", 0, "send each source address at most `BYTES` per second more than it sends to this "+
+		"server; -1: no limit (default 4 MiB; no limit for loopback)")
 	cli.OldFlagName(cmd, "limit", "rate")
 	fl.StringVar(&f.level, "log-level", "info", "log from this `LEVEL` up: debug, info, warn or error")
 	return cmd

@@ -43,12 +43,13 @@ func (f *queryFlags) onLink() *string {
 func (a *app) confdQueryCmd() *cobra.Command {
 	f := &queryFlags{}
 	cmd := cli.ParentCommand("query", "Ask the candidates for a fact about the cluster",
-		`Query asks candidates and shows the answer of a quorum. One or two must all
-agree. Of three or four, all but one must agree; of more, a majority. Silent
-candidates are asked again, and others in their place.
+		`Query asks master candidates, and shows the answer on which a quorum agrees. If
+one or two candidates are asked, all must agree. If three or four are asked, all
+but one must agree. If more are asked, a majority must agree. When a candidate
+does not answer, query asks it again, and also asks another in its place.
 
-The exit status is 0 if a quorum answered, and 3 if the answers have no quorum.
-It is 1 if nobody answered, or the answer is an error.`,
+The exit status is 0 if a quorum agreed, and 3 if there were answers but no
+quorum. It is 1 if no candidate answered, or if the answer is an error.`,
 		`  # Ask for a node's role
   dominion confd query node-role web1.example.org --peers mc1,mc2,mc3 --key key
   # Show what each peer answered

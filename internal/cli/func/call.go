@@ -54,14 +54,15 @@ machine that failed or did not answer gives ['REMOTE_ERROR', TYPE, MESSAGE,
 TRACE].
 
 -a prints each answer as it comes, as ('HOST', ANSWER); -a -d prints all at the
-end. -a -n prints only the job's id. -s ID prints (CODE, ANSWERS): 1 means done,
-3 still running, and 2 unknown. -a is implied for the methods that force_async
-lists in ` + funcForced + `.
+end. -a -n prints only the job's id. -s ID prints (CODE, ANSWERS), where CODE is
+1 if the job is done, 3 if it is still running, and 2 if it is unknown.
+
+-a is implied for the methods that force_async lists in ` + funcForced + `.
 
 --filter runs the method only where facts match. Separate terms by commas. A
 term is NAME=VALUE (also < > <= >=), 'TEXT in NAME', or 'TEXT ini NAME' to
-ignore case. All terms must match; with --filteror one is enough. Other machines
-are not in the answer.`,
+ignore case. All terms must match; with --filteror one is enough. Machines that
+do not match are not in the answer.`,
 		Example: `  # Run a command
   func '*' call command run 'df -h /'
   # Get JSON
@@ -88,18 +89,19 @@ are not in the answer.`,
 	fl.BoolVar(&c.raw, "raw", false, "print a Python literal on one line")
 	fl.BoolVarP(&c.basic, "basic", "b", false, "the same as --raw")
 	fl.BoolVarP(&c.json, "json", "j", false, "print JSON")
-	fl.BoolVarP(&c.pickle, "pickle", "p", false, "refused: reading a pickle can run code")
-	fl.IntVarP(&c.forks, "forks", "f", 1, "ignored, for any `N`: all machines are called at once")
+	fl.BoolVarP(&c.pickle, "pickle", "p", false, "not supported, because reading a pickle can run code")
+	fl.IntVarP(&c.forks, "forks", "f", 1, "ignored, whatever `N` is: all machines are called at once")
 	fl.BoolVarP(&c.async, "async", "a", false, "print each answer as it comes")
 	fl.BoolVarP(&c.noPoll, "nopoll", "n", false, "with -a: print the job's id and exit")
-	fl.BoolVar(&c.sort, "sort", false, "with -a: wait for all, and print them by name")
+	fl.BoolVar(&c.sort, "sort", false, "with -a: wait for all answers, and print them sorted by machine")
 	fl.BoolVarP(&c.status, "jobstatus", "s", false, "show the state of the job whose id is the only argument")
-	fl.BoolVarP(&c.delegate, "delegate", "d", false, "also reach machines below sub-overlords, by the map")
+	fl.BoolVarP(&c.delegate, "delegate", "d", false,
+		"also reach machines below sub-overlords, using the delegation map")
 	fl.BoolVarP(&c.logs, "logpoll", "l", false, "with -a: show the method's output while it runs, then the answers")
-	fl.StringVarP(&c.logOne, "logone", "o", "", "refused: to see the output on `HOST`, use -a -l")
+	fl.StringVarP(&c.logOne, "logone", "o", "", "not supported; to see the output on `HOST`, use -a -l")
 	fl.StringVarP(&c.progress, "progress", "r", "", "wait until `HOST` has finished the job whose id is the only argument")
-	fl.StringVar(&c.filter, "filter", "", "only where all facts of `EXPR` match")
-	fl.StringVar(&c.filterOr, "filteror", "", "only where one fact of `EXPR` matches")
+	fl.StringVar(&c.filter, "filter", "", "call only machines whose facts match all terms of `EXPR`")
+	fl.StringVar(&c.filterOr, "filteror", "", "call only machines whose facts match at least one term of `EXPR`")
 	MarkSelectors(fl, "filter", "filteror")
 	fl.StringVar(&c.forced, "async-methods", funcForced, "read force_async from `FILE`")
 	if err := fl.MarkHidden("async-methods"); err != nil {

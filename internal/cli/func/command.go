@@ -30,7 +30,8 @@ func (a *app) funcCommandRoot() *cobra.Command {
 		Short: "Run a command on machines",
 		Long: `Run a command with a shell on machines, and print its output by machine. Options
 may follow the command, so quote a command that has its own options.` + toolHelp + `
-It is also 3 if the command is not found. --returncodes shows other statuses.
+It is also 3 if the command is not found. To see the command's own exit status
+on each machine, add --returncodes.
 
 ` + funcGuardHelp,
 		Example: `  # Run a command on all machines

@@ -29,8 +29,8 @@ func (l *funcLine) copyfileCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "copyfile -f FILE --remotepath PATH", Short: "Copy a file to machines",
 		Long: `Copyfile writes FILE to PATH on all machines, with its permissions and owner. It
-reports only failures, on standard error. A file with the same size and time is
-skipped; --force compares its content.`,
+reports only failures, on standard error. A machine is skipped if its file has
+the same size and modification time; with --force, the content is compared too.`,
 		Example: `  # Copy a file to the web servers
   func 'web*' copyfile -f nginx.conf --remotepath /etc/nginx/nginx.conf`,
 		Args: cli.Args(0, 0, "options only"),

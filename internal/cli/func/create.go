@@ -35,10 +35,11 @@ func (a *app) funcCreateRoot() *cobra.Command {
 		Use:   funcCreateModule,
 		Short: "Write the skeleton of a custom module",
 		Long: `Ask for a module's name, description, author and methods, and write a program of
-that name into the current directory. Its methods do nothing yet. Put it into
-/etc/dominion/modules.d on a machine, or use dominion module push.
+that name into the current directory. Its methods do nothing yet. Put the
+program into /etc/dominion/modules.d on a machine, or use dominion module push.
 
-With --name, --description, --author, --email or --method, nothing is asked.`,
+If you give any of --name, --description, --author, --email or --method, the
+command asks no questions.`,
 		Example: "  # Answer questions\n  func-create-module\n" +
 			"  # Write a shell module without questions\n  func-create-module --lang sh --name raid --method status --method rebuild",
 		Args: cli.Args(0, 0, "flags only"),
@@ -172,7 +173,7 @@ func (m *newModule) program() (string, error) {
 	}
 	if m.email != "" {
 		if wrongEmail(m.email) != "" {
-			return "", cli.Usagef("--email %s: wants an address", m.email)
+			return "", cli.Usagef("--email %s: give a mail address", m.email)
 		}
 	}
 	if m.name == "" || len(m.methods) == 0 {

@@ -79,7 +79,7 @@ and prints only those with matches.`,
 	fl.StringArrayVarP(&modules, "modules", "m", nil, "search `MODULE`; may be repeated")
 	fl.BoolP("verbose", "v", false, "accepted")
 	fl.BoolP("async", "a", false, "ignored: all machines are asked at once")
-	fl.BoolVarP(&mapped, "delegate", "d", false, "by the map, to machines below sub-overlords too")
+	fl.BoolVarP(&mapped, "delegate", "d", false, "also reach machines below sub-overlords, using the delegation map")
 	return cmd
 }
 

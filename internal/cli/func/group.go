@@ -42,13 +42,13 @@ func (a *app) funcGroupCmd(use string) *cobra.Command {
 	g := &funcGroup{a: a}
 	cmd := &cobra.Command{
 		Use: use + " ACTION", Short: "Make, change and list groups",
-		Long: `Group lists or changes the overlord's groups, the same as dominion group does.
-Give one action.
+		Long: `Group lists or changes the overlord's groups, as dominion group does. Give one
+action.
 
 MEMBERS is @GROUP:MACHINES; separate several by semicolons, as in
-'@web:web1,web2;@db:db*'. Without MACHINES it means all. GROUPS is a pattern of
-names. The options also have short names: --ag --rg --lg --la --ah --rh --lh
---e.`,
+'@web:web1,web2;@db:db*'. Without MACHINES it means all machines. GROUPS is a
+pattern of group names. The options also have short names: --ag --rg --lg --la
+--ah --rh --lh --e.`,
 		Example: `  # Create a group
   func-group --ag web
   # Add machines

@@ -17,9 +17,9 @@ const funcUpTo = "DOMINION_FUNC_UP_TO"
 
 const funcGuardHelp = `You must confirm the number of machines for a destructive method, and for a
 change on more than 100 machines (guard in overlord.yaml). A target of plain
-names, such as 'web1;web2', needs no confirmation. Otherwise type the number, or
-give --yes-count N or --up-to N. For scripts that cannot be changed,
-set ` + funcUpTo + "=N in the environment."
+names, such as 'web1;web2', needs no confirmation. Otherwise type the number
+when asked, or give --yes-count N or --up-to N. For scripts that cannot be
+changed, set ` + funcUpTo + "=N in the environment."
 
 // funcConfirm confirms the number of machines of a guarded order. It accepts a target of plain names, or
 // at most upTo machines. Otherwise the user must type the number.

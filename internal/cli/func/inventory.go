@@ -49,11 +49,11 @@ func (a *app) inventoryRoot() *cobra.Command {
 		Long: `Call methods without arguments on all machines, write each answer to
 TREE/HOST/MODULE/METHOD, and commit the changes with git.
 
-Only methods that change nothing are called. The files of removed machines and
-methods are deleted. A machine that does not answer keeps its files and is named
-on standard error; the exit status is then 3.
+Only methods that change nothing are called. The files of machines and methods
+that no longer exist are deleted. If a machine does not answer, its files are
+kept and it is named on standard error; the exit status is then 3.
 
-TREE must be new, empty, or an inventory of Func.`,
+TREE must be new, empty, or an existing inventory of Func.`,
 		Example: `  # Update the whole inventory
   func-inventory
   # Save two modules of the web servers as JSON
@@ -73,7 +73,7 @@ TREE must be new, empty, or an inventory of Func.`,
 	})
 	fl := cmd.Flags()
 	fl.BoolVarP(&v.verbose, "verbose", "v", false, "show each step")
-	fl.StringVarP(&v.spec, "server-spec", "s", "*", "the machines of `TARGET`")
+	fl.StringVarP(&v.spec, "server-spec", "s", "*", "ask the machines of `TARGET`")
 	fl.StringVarP(&v.methods, "methods", "m", "inventory", "`METHODS` to call, separated by commas; all: every method that changes nothing")
 	fl.StringVarP(&v.modules, "modules", "M", "all", "only methods of `MODULES`, separated by commas")
 	fl.StringVarP(&v.tree, "tree", "t", "/var/lib/func/inventory/", "`DIR` of the files")
@@ -109,7 +109,7 @@ func (v *inventory) run(ctx context.Context) (err error) {
 		return err
 	}
 	if err := v.prune(ctx); err != nil {
-		return fmt.Errorf("remove what is gone: %w", err)
+		return fmt.Errorf("remove the files of machines and methods that no longer exist: %w", err)
 	}
 	if !v.noGit {
 		if err := v.step("- updating git"); err != nil {
@@ -246,7 +246,7 @@ func (v *inventory) save(method string, values map[string]any) error {
 		if !ok {
 			var err error
 			if text, err = v.format.Text(value); err != nil {
-				return fmt.Errorf("write what %s gave for %s: %w", machine, method, err)
+				return fmt.Errorf("write the answer of %s to %s: %w", machine, method, err)
 			}
 			text += "\n"
 		}

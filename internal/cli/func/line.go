@@ -45,8 +45,9 @@ func (a *app) funcLineRoot() *cobra.Command {
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcName + " [options] TARGET COMMAND",
 		Short: "The commands of Func",
-		Long: `Func has the arguments, options and output of Func's command line, and works on
-the machines of an overlord. Options come before the words that they apply to.
+		Long: `This command has the arguments, options and output of Func's func command, and
+acts on the machines of a Dominion overlord. Options come before the words that
+they apply to.
 
 TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'. Members of
 the group ` + HostsDownGroup + ` are not called.

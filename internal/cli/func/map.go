@@ -26,11 +26,14 @@ func (a *app) funcRoot() *cobra.Command {
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcBuildMap,
 		Short: "Build the delegation map",
-		Long: `Build the map as dominion map build does, and write a copy where Func keeps its
-own. With --append, the copy keeps the machines that only it has.
+		Long: `Build the delegation map as dominion map build does, and write a copy to the
+file in which Func keeps its map. With --append, machines that are only in the
+old copy stay in the new copy.
 
-Orders and Python scripts use the overlord's map. The copy is for programs that
-read the file themselves, and belongs to the first fleet that writes it.`,
+Orders and Python scripts use the overlord's map, not the copy. The copy is for
+programs that read the file themselves. If several fleets are used on this host,
+only the first fleet that writes the default file may update it; give the others
+--copy.`,
 		Example: `  # Rebuild the map, and keep its old entries
   func-build-map --append --verbose`,
 		Args: cli.Args(0, 0, "flags only"),

@@ -60,7 +60,8 @@ const ownTimeout = -1
 // toolHelp is appended to the help of these programs.
 const toolHelp = `
 
-Silent machines are named on standard error, and the exit status is then 3.`
+Machines that do not answer are named on standard error, and the exit status is
+then 3.`
 
 // funcToolRoot builds the root command of such a program, with the options that they all share and the
 // endpoint flags. timeout is the default of --timeout, in seconds.
@@ -73,9 +74,10 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask the machines listed in `FILE`, one TARGET on each line; - is standard input")
 	MarkSelectors(fl, "hosts-from-file")
 	fl.IntVar(&t.timeout, "timeout", timeout, "give up after `SECONDS`; 0: no limit")
-	fl.IntVar(&t.forks, "forks", 40, "ignored, for any `N`: all machines are asked at once")
+	fl.IntVar(&t.forks, "forks", 40, "ignored, whatever `N` is: all machines are asked at once")
 	fl.String("outputpath", "", "ignored: nothing is written to `DIR`")
-	fl.BoolVarP(&t.delegate, "delegate", "d", false, "also reach machines below sub-overlords, by the map (default: delegate in overlord.yaml)")
+	fl.BoolVarP(&t.delegate, "delegate", "d", false,
+		"also reach machines below sub-overlords, using the delegation map (default: delegate in overlord.yaml)")
 	fl.BoolVar(&t.no, "no-delegate", false, "only machines directly below the overlord")
 	cmd.MarkFlagsMutuallyExclusive("delegate", "no-delegate")
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
@@ -100,8 +102,9 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 
 // confirms adds the flags that confirm a guarded order.
 func (t *funcTool) confirms(cmd *cobra.Command) {
-	cmd.Flags().IntVar(&t.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
-	cmd.Flags().IntVar(&t.upTo, "up-to", 0, "go on without asking if at most `N` machines are meant (or "+funcUpTo+")")
+	cmd.Flags().IntVar(&t.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
+	cmd.Flags().IntVar(&t.upTo, "up-to", 0,
+		"do not ask for confirmation if at most `N` machines match (or "+funcUpTo+")")
 }
 
 // target joins --host and --hosts-from-file into one target. The default is "*".

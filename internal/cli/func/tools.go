@@ -27,7 +27,7 @@ func (a *app) downHostsRoot() *cobra.Command {
 		Short: "List machines that do not answer",
 		Long: `Call test.ping, and print each machine that does not answer on its own line. The
 exit status is 0 even if there are such machines.`,
-		Example: `  # List all silent machines
+		Example: `  # List all machines that do not answer
   func-down-hosts
   # Check the web servers for three seconds
   func-down-hosts --host 'web*' --timeout 3`,

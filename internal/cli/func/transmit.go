@@ -37,18 +37,18 @@ names. Write one document with the answer of each machine. The keys are:
   async       true: do not wait, and answer with the job's id
   nforks      ignored: all machines are called at once
 
-Any other key is refused, and so is an empty clients.
+Any other key is refused, and so is an empty value for clients.
 
-Without a module, the method is one of Func's client. job_status takes a job's
-id and returns [CODE, ANSWERS]: 1 means done, 3 still running, and 2 unknown.
-open_job_ids returns the codes of the last hour's jobs, and list_minions the
-names.
+Without module, method names a method of Func's client itself. job_status takes
+a job's id and returns [CODE, ANSWERS], where CODE is 1 if the job is done, 3 if
+it is still running, and 2 if it is unknown. open_job_ids returns these codes
+for the jobs of the last hour. list_minions returns the machines' names.
 
-A machine's error is its answer, also with async: ["REMOTE_ERROR", TYPE,
-MESSAGE, TRACE]. That covers unknown methods, wrong arguments and denials. If
-the call fails as a whole, the document is {"error": 1, "name": …,
-"message": …, "info": {}}. The exit statuses are those of dominion. 3 means that
-the answer contains errors of some machines.
+If the call fails on a machine, that machine's answer is ["REMOTE_ERROR", TYPE,
+MESSAGE, TRACE], also with async. Unknown methods, wrong arguments and denied
+calls are reported in this way. If the call fails as a whole, the document is
+{"error": 1, "name": …, "message": …, "info": {}}. The exit statuses are those
+of dominion; 3 means that the call failed on some machines.
 
 ` + funcGuardHelp,
 		Example: `  # Run a command
@@ -92,12 +92,13 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 	way.Register(cmd)
 	fl := cmd.Flags()
 	fl.Var(&t.exclude, "exclude", "leave out the machines of `TARGET`; may be repeated")
-	fl.Func("timeout", "how many `SECONDS` a machine may take (default: as the method has it)", func(text string) error {
-		var s mapping.Seconds
-		err := s.Set(text)
-		t.timeout = int(math.Ceil(time.Duration(s).Seconds()))
-		return err
-	})
+	fl.Func("timeout",
+		"how many `SECONDS` a machine may take (default: the method's own timeout)", func(text string) error {
+			var s mapping.Seconds
+			err := s.Set(text)
+			t.timeout = int(math.Ceil(time.Duration(s).Seconds()))
+			return err
+		})
 	fl.Func("facts", `only where facts match a query in JSON, such as ["AND", [["os__icontains", "debian"]]]`, func(text string) (err error) {
 		if t.facts, err = python.ReadJSON([]byte(text)); err == nil && t.facts == nil {
 			return errEmptySelector
@@ -187,7 +188,7 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	switch name {
 	case "job_status":
 		if len(r.args) == 0 {
-			return nil, cli.Usagef("parameters: job_status wants a job's id")
+			return nil, cli.Usagef("parameters: job_status needs a job's id")
 		}
 		code, values, err := funccall.Status(ctx, t.conn, textOf(r.args[0]))
 		if code == funccall.Lost {

@@ -63,16 +63,16 @@ func (a *app) importFuncCmd() *cobra.Command {
 	f := &funcImport{a: a}
 	cmd := &cobra.Command{
 		Use: "func DIR", Short: "Import the machines, groups, access lists and modules of Func",
-		Long: `This command imports an overlord of Func. DIR is a copy of its root directory.
-Nothing in DIR changes, and the old fleet keeps working.
+		Long: `This command imports the data of a Func overlord. DIR is a copy of that host's
+root directory. Nothing in DIR changes, and the old fleet keeps working.
 
 Machines: each name that certmaster signed must enrol again. --token writes one
 join token for the names that have not enrolled yet.
 
-Groups come from etc/func/groups. A glob means the machines that match now. The
-machines in hosts_down.lst become the group func-hosts-down, which Func's
-commands skip. Existing groups and an existing map stay, unless you give
---replace.
+Groups come from etc/func/groups. A glob in a group is expanded once, to the
+machines that match it now. The machines in hosts_down.lst become the group
+func-hosts-down, which Func's commands skip. Existing groups and an existing map
+are kept, unless you give --replace.
 
 Access lists: --acl-out writes them for func.acl_dir in minion.yaml, with the
 machines' new CN-HASH. Read them before you use them.
@@ -294,9 +294,10 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 	})
 	switch {
 	case err != nil && made != nil:
-		return fmt.Errorf("write the token %s, which nobody has now: %w", made.GetInfo().GetId(), err)
+		return fmt.Errorf("write the token %s (it was created, but nobody has received it): %w",
+			made.GetInfo().GetId(), err)
 	case call.CodeOf(err) == call.Invalid:
-		return fmt.Errorf("%w; for a part of the machines at a time: --only", err)
+		return fmt.Errorf("%w; to import a part of the machines at a time, use --only", err)
 	}
 	return err
 }

@@ -34,15 +34,16 @@ func (a *app) backupCmd() *cobra.Command {
 		Use: "backup FILE | --daily", Short: "Write the overlord's keys, store and files to one archive",
 		Long: `Backup writes one archive with everything that dominion restore needs: keys,
 store, policy, configuration, map, hooks, group programs, modules and node
-scripts. It names what it leaves out. Run it as root on the overlord's host. The
-overlord may be running or stopped, on SQLite or on PostgreSQL.
+scripts. It lists the files that it leaves out. Run it as root on the overlord's
+host. The overlord may be running or stopped, on SQLite or on PostgreSQL.
 
-The archive has the fleet's root key. Protect it like the host, or encrypt it.
+The archive contains the fleet's root key. Protect it as well as the overlord's
+host, or encrypt it with --to-key.
 
 --daily is what dominion-backup.timer runs. It writes to /var/backups/dominion
 and keeps seven archives; the key backup in overlord.yaml changes that.
 
-For the way back, see: dominion help backups`,
+To restore a backup (disaster recovery), see: dominion help backups`,
 		Example: `  # Back up the overlord
   sudo dominion backup /mnt/backup/dominion.tar.gz
   # Encrypt the archive for an ssh key
@@ -74,7 +75,7 @@ For the way back, see: dominion help backups`,
 	})
 	fl := cmd.Flags()
 	fl.StringArrayVar(&keys, "to-key", nil,
-		"encrypt for this public `KEY` of age or ssh, or for the keys in this file; may be repeated")
+		"encrypt for this age or ssh public `KEY`, or for the public keys in the file of that name; may be repeated")
 	fl.BoolVar(&opt.Capsules, "capsules", false, "include the capsules, and other large files for nodes")
 	fl.BoolVar(&daily, "daily", false, "write the next daily archive, and remove the oldest")
 	fl.StringVar(&opt.Config, "config", "",
@@ -194,7 +195,7 @@ func (a *app) backupVerifyCmd() *cobra.Command {
 		Use: "verify FILE", Short: "Check that an archive can be restored, and show what it holds",
 		Long: `Verify restores an archive into a scratch folder, verifies the audit log there,
 and checks that keys and store belong together. Then it removes the folder. It
-needs no overlord, and changes none.
+needs no overlord, and does not change a running one.
 
 The folder is in TMPDIR, or else in /var/tmp, and needs room for the store.`,
 		Example: `  # Check an archive
@@ -228,7 +229,7 @@ The folder is in TMPDIR, or else in /var/tmp, and needs room for the store.`,
 
 func identityFlag(cmd *cobra.Command, files *[]string) {
 	cmd.Flags().StringArrayVar(files, "identity", nil,
-		"decrypt with the private key of age or ssh in `FILE`; may be repeated")
+		"decrypt with the age or ssh private key in `FILE`; may be repeated")
 }
 
 // nameArchive reads the identities for an archive.
@@ -271,9 +272,10 @@ func (a *app) backupListCmd() *cobra.Command {
 	var opt backup.Options
 	cmd := &cobra.Command{
 		Use: "list [DIR]...", Aliases: []string{"ls"}, Short: "List the archives on this host",
-		Long: `List shows the archives in the directory of daily backups, and in that of the
-last backup, the oldest first. It takes every file that is encrypted with age
-for an archive. To check one, use dominion backup verify.`,
+		Long: `List shows the archives in two directories: that of the daily backups, and that
+of the most recent backup. The oldest archive comes first. Every file that is
+encrypted with age is assumed to be an archive. To check an archive, use
+dominion backup verify.`,
 		Example: `  # List the overlord's archives
   sudo dominion backup list
   # List those in another directory

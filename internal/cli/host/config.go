@@ -32,10 +32,11 @@ func (a *app) configCheckCmd() *cobra.Command {
 a mistake. It starts nothing. Without FILE it checks overlord.yaml and
 minion.yaml in /etc/dominion, if they exist.
 
-It also reads a daemon's policy. It warns of methods and actions that it does
-not know, and of lines that let an operator become root on the host of an
-overlord. It knows the custom modules on this host, and while the overlord runs,
-those of its machines.`,
+Check also reads each daemon's policy. It warns about unknown methods and
+actions, and about lines that let an operator become root on the host of an
+overlord. It recognises the methods of the custom modules on this host. While
+the overlord runs, it also recognises those of the custom modules on the
+overlord's machines.`,
 		Example: `  # Check this machine's files
   dominion config check
   # Check a draft

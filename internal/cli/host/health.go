@@ -27,11 +27,12 @@ func (a *app) overlordHealthCmd() *cobra.Command {
 It is the health check for a container without a shell or curl. A standby host
 is healthy, and so is an overlord that waits for its database.
 
-With --ready, these two fail. An overlord on hold after a restore is ready,
-because its machines must reach it.
+With --ready, the check fails on a standby host, and while the overlord waits
+for its database. An overlord that is on hold after a restore counts as ready,
+because its machines must be able to reach it.
 
-The overlord's port answers the same questions at /healthz and /readyz, without
-a login. For the reasons, and for all other problems, run: dominion status`,
+The overlord's port offers the same two checks at /healthz and /readyz, without
+a login. To see why a check fails, and all other problems, run: dominion status`,
 		Example: `  # Check that the overlord runs
   sudo dominion overlord health
   # Check that this host is the active one, and has its database
@@ -40,7 +41,8 @@ a login. For the reasons, and for all other problems, run: dominion status`,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if a.Overlord != "" || a.Context != "" {
-			return cli.Usagef("this asks the overlord on this host; from elsewhere, get https://HOST:51235/healthz")
+			return cli.Usagef("this command checks the overlord on this host; from elsewhere, " +
+				"request https://HOST:51235/healthz")
 		}
 
 		path := health.PathLive
@@ -56,6 +58,7 @@ a login. For the reasons, and for all other problems, run: dominion status`,
 		}
 		return a.Text("ok\n")
 	})
-	cmd.Flags().BoolVar(&wantsReady, "ready", false, "also fail on a standby host, and without the database")
+	cmd.Flags().BoolVar(&wantsReady, "ready", false,
+		"also fail on a standby host, and while the overlord waits for its database")
 	return cmd
 }

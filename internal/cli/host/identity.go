@@ -18,12 +18,14 @@ func (a *app) minionResetCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset",
 		Short: "Delete this machine's identity before you image it",
-		Long: `Reset deletes the key, certificates, journal and log of the stopped agent, and
-the logs of its earlier names, keys and roots. The agent then enrols again at
-its next start. The fleet's root, the roster, the machine's policy and
-recordings of terminals stay.
+		Long: `Reset deletes the agent's key, certificates, journal and log. It also deletes
+the logs that the agent kept under earlier names, keys and root keys. Stop the
+agent first. The agent then enrols again at its next start. The fleet's root
+certificate, the roster, the machine's policy and the recordings of terminals
+are kept.
 
-On a clone with systemd, one command does this and enrols the machine:
+On a cloned machine with systemd, this one command resets the identity and
+enrols the machine again:
   sudo dominion setup minion --new-identity --name NEW-NAME`,
 		Example: `  # Prepare a machine for an image
   sudo dominion minion reset`,
@@ -66,7 +68,7 @@ func (s *setupRun) resetIdentity(ctx context.Context, f *MinionFlags, file *setu
 	}
 	switch identity.EnrolledName(state) {
 	case s.doc.Name:
-		s.a.Note("this machine is %s already and keeps its identity; a clone needs another --name", s.doc.Name)
+		s.a.Note("this machine is %s already and keeps its identity; for a clone, give a different --name", s.doc.Name)
 		return nil
 	case "":
 		return nil

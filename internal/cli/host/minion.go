@@ -39,7 +39,7 @@ sign. Flags override /etc/dominion/minion.yaml.
 
 dominion reload or SIGHUP reloads the policy, Func's access lists and the log
 level, and retries disabled custom modules. SIGTERM gives running calls 30 s to
-finish; a second one exits at once.`,
+finish; a second SIGTERM stops the agent at once.`,
 		Example: `  # Enrol with a token
   dominion minion --overlord dc1 --pin sha256:… --token-file /run/token
   # Connect to two overlords
@@ -57,7 +57,8 @@ finish; a second one exits at once.`,
 func (f *MinionFlags) Register(a *cli.App, cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringArrayVar(&f.overlords, "overlord", nil, "`ADDR` of an overlord; may be repeated")
-	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root; dominion pin prints it on the overlord")
+	fl.StringVar(&f.pin, "pin", "",
+		"`PIN` (fingerprint) of the fleet's root key; dominion pin prints it on the overlord")
 	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
 	fl.StringVar(&f.tokenFile, "token-file", "", "read the join token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	f.proxy.Register(fl, "through which the agent connects")
@@ -156,7 +157,7 @@ func runMinion(ctx context.Context, a *cli.App, cfg minion.Config, reread func()
 	cfg.Load = reread
 	cfg.Status = func(text string) { setup.Notify(a.Getenv("NOTIFY_SOCKET"), text) }
 	if err := setup.ExemptRunningAgent(); err != nil {
-		log.Warn("needrestart may restart the agent, and end its jobs", "error", err)
+		log.Warn("needrestart may restart the agent, and kill its jobs", "error", err)
 	}
 	var background sync.WaitGroup
 	defer background.Wait()

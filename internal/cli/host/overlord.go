@@ -32,20 +32,22 @@ func (a *app) overlordCmd() *cobra.Command {
 grants certificates, and keeps results and the audit log. To run it as a
 service, see: dominion setup overlord
 
-The first start creates the state directory with the fleet's root key. Back it
-up. Flags override /etc/dominion/overlord.yaml.
+The first start creates the state directory with the fleet's root key. Back up
+that directory. Flags override /etc/dominion/overlord.yaml.
 
---parent makes it a sub-overlord, with which its own machines enrol. It gets its
-certificates with a token of role overlord, or waits for dominion cert sign
-overlord/NAME. Later starts do not need the flag.
+--parent makes this server a sub-overlord: an overlord below another one, with
+its own machines. To get its certificates, it needs a token of role overlord.
+Without a token, it waits for dominion cert sign overlord/NAME. Later starts do
+not need --parent.
 
---store keeps the state in PostgreSQL. Further hosts can then --join with a
-token for the overlord's own name. One host is active, and the others take over
-within seconds; see docs/operate/standby.md.
+--store keeps the state in PostgreSQL. For high availability, you can then add
+standby hosts with --join and a token that was made for the overlord's own name.
+One host is active. If it fails, a standby host takes over within seconds; see
+docs/operate/standby.md.
 
 dominion reload or SIGHUP reloads the policy, autosign, sso, provision.approve
-and the log level. SIGTERM gives running calls 30 s to finish; a second one exits
-at once.`,
+and the log level. SIGTERM gives running calls 30 s to finish; a second SIGTERM
+stops the overlord at once.`,
 		Example: `  # Enrol matching machines without a token
   dominion overlord --name dc1.example.org --autosign 'web*'
   # Run below another overlord
@@ -86,15 +88,17 @@ at once.`,
 		return a.runOverlord(ctx, cfg)
 	})
 	fl := cmd.Flags()
-	fl.StringVar(&f.name, "name", "", "`NAME` of this overlord (default: the host name; fixed by the first start)")
-	fl.StringVar(&f.listen, "listen", "", "listen for machines and operators on `ADDR`; with port 0, see STATE/address (default :51235)")
+	fl.StringVar(&f.name, "name", "",
+		"`NAME` of this overlord (default: the host name; it cannot change after the first start)")
+	fl.StringVar(&f.listen, "listen", "", "listen for machines and operators on `ADDR`; with port 0, "+
+		"a free port is chosen and written to STATE/address (default :51235)")
 	fl.StringVar(&f.address, "address", "",
 		"`HOST` or HOST:PORT by which machines reach this overlord (default: its IP address)")
 	fl.StringVar(&f.store, "store", "", "`URL` of a PostgreSQL database; put its password into PGPASSFILE (default: SQLite in STATE/store.db)")
 	fl.StringArrayVar(&f.autosign, "autosign", nil, "enrol machines whose names match `PATTERN` without a token; may be repeated")
 	fl.StringVar(&f.parent, "parent", "", "run below the overlord at `ADDR`, or ADDR,ADDR for several hosts; needs a new state directory")
 	fl.StringVar(&f.join, "join", "", "be a standby host of the overlord at `ADDR`; needs the same --store and a new state directory")
-	fl.StringVar(&f.pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root")
+	fl.StringVar(&f.pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root key")
 	fl.StringVar(&f.tokenFile, "token-file", "", "with --parent or --join: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	fl.StringVar(&f.config, "config", "", "configuration `FILE` (default /etc/dominion/overlord.yaml, if it exists)")
 	fl.StringVar(&f.logLevel, "log-level", "", "log from this `LEVEL` up: debug, info, warn or error (default info)")

@@ -34,24 +34,28 @@ func (a *app) recoverCmd() *cobra.Command {
 		listFiles []string
 	)
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Show and end the hold after a restore",
-		Long: `A restored store lacks the revocations and cancellations since its backup. So the
-overlord holds its open jobs and tokens, serves only root on its host, and takes
-the revocations back from its machines.
+		Use: "recover", Short: "Show and release the hold after a restore",
+		Long: `A restored store does not know what was revoked or cancelled after its backup
+was made. So after a restore the overlord goes on hold: it suspends its open
+jobs and tokens, and serves only root on its host. Meanwhile it collects the
+missing revocations from its machines, which keep a copy of the revocation list.
 
-Recover shows what is held, and the lost changes that machines remember. With
---confirm it cancels the held jobs, revokes the held tokens, stops all schedules and
-requests, explains the gap in the audit log, and lets operators in again. It
-first waits up to 35 seconds after the overlord's start for machines to connect.
-Only root on the overlord's host may run it.
+Recover shows the held jobs and tokens. It also shows changes that the store has
+lost but that machines remember.
+
+With --confirm, recover releases the hold. It cancels the held jobs, revokes the
+held tokens, stops all schedules and requests for approval, adds a statement
+about the lost records to the audit log, and lets operators in again. Before
+that it waits for machines to connect, until at most 35 seconds after the
+overlord's start. Only root on the overlord's host may run it.
 
 A sub-overlord also needs a token from the overlord that holds the root key:
   dominion token create --role overlord --name NAME`,
 		Example: `  # Show what is held
   dominion recover
-  # End the hold
+  # Release the hold
   dominion recover --confirm
-  # Let one of the held jobs go on
+  # Release the hold, and let one of the held jobs continue
   dominion recover --confirm --keep 3f9c1a`,
 		Args: cli.Args(0, 0, "flags only"),
 	}
@@ -75,9 +79,11 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 	})
 	f := cmd.Flags()
 	f.BoolVar(&req.Confirm, "confirm", false, "end the hold")
-	f.StringSliceVar(&req.Keep, "keep", nil, "let the held job or token with this `ID` go on; may be repeated")
+	f.StringSliceVar(&req.Keep, "keep", nil,
+		"keep the held job or token with this `ID` instead of cancelling or revoking it; may be repeated")
 	f.BoolVar(&req.Force, "force", false, "confirm at once, even if revocations may be missing")
-	f.StringArrayVar(&listFiles, "revocations", nil, "take revocations from `FILE`, a copy of an agent's file revoked")
+	f.StringArrayVar(&listFiles, "revocations", nil,
+		"read revocations from `FILE`, a copy of the file named revoked in an agent's state directory")
 	f.StringVar(&tokenFile, "token-file", "", "on a sub-overlord: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	return cmd
 }

@@ -43,14 +43,17 @@ func (a *app) reloadCmd() *cobra.Command {
 	var withoutPolicy bool
 	cmd := &cobra.Command{
 		Use: "reload [PID]", Short: "Make the daemons on this host read their files again",
-		Long: `Reload does what SIGHUP does, and waits for the outcome. systemctl reload runs
-it. Without PID it reloads the overlord and the agent on this host.
+		Long: `Reload makes a daemon read its files again, as SIGHUP does, and waits for the
+outcome. systemctl reload runs this command. Without PID it reloads the overlord
+and the agent on this host.
 
-The exit status is 1 if a daemon refuses its policy or its configuration. Keys
-that need a restart, and unknown methods in a policy, are warnings.
+The exit status is 1 if a daemon refuses its policy or its configuration. A
+changed key that needs a restart, or an unknown method in a policy, causes only
+a warning.
 
-An overlord that has had a policy denies all operators but root if the file is
-missing. --without-policy lets every operator do everything again.`,
+If an overlord has had a policy and the policy file is now missing, the overlord
+denies all operators except root. To run without a policy on purpose, give
+--without-policy. Every operator may then do everything again.`,
 		Example: `  # Put a changed policy in force
   sudo dominion reload
   # Go on without a policy, after removing its file
@@ -79,7 +82,7 @@ missing. --without-policy lets every operator do everything again.`,
 		return a.showReloads(docs)
 	})
 	cmd.Flags().BoolVar(&withoutPolicy, "without-policy", false,
-		"let the overlord run without a policy; its file must be gone")
+		"let the overlord run without a policy; remove the policy file first")
 	return cmd
 }
 
@@ -132,7 +135,7 @@ func reloadDaemon(ctx context.Context, pid int, withoutPolicy bool) (reloadDoc, 
 			return doc, fmt.Errorf("send SIGHUP to process %d: %w", pid, err)
 		}
 		doc.signalled = true
-		out.Warnings, err = []string{"it is an older release or is being upgraded, so only its log has the outcome"},
+		out.Warnings, err = []string{"it is an older release or is being upgraded, so see its log for the outcome"},
 			nil
 	}
 	doc.Refused, doc.Warnings = append(doc.Refused, out.Refused...), append(doc.Warnings, out.Warnings...)

@@ -44,17 +44,21 @@ func (a *app) restoreCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Bring an overlord back from an archive, and start it",
 		Long: `Restore puts back what dominion backup has saved, and starts the service and the
-daily backup. An empty host needs only the package, and the address at which the
-machines look for their overlord. The overlord keeps its name.
+daily backup. A new host needs only the Dominion package, and the address at
+which the machines look for their overlord. The overlord keeps its name.
 
-It checks the whole archive first. It replaces nothing unless a flag says so, and
-then moves the old files or tables aside. Run it again if it is interrupted.
+Restore checks the whole archive first. It replaces existing data only if you
+give --replace or --replace-store, and then it moves the old files or tables
+aside. If it is interrupted, run it again.
 
-The restored overlord holds its open jobs and tokens, and obeys only root on its
-host. Go on with: dominion recover
+The restored overlord is on hold: it suspends its open jobs and tokens, and
+obeys only root on its host. The next step is: dominion recover
 
-With another --state, the configuration goes into that directory, and no service
-is started. Restore only archives that you trust: their hooks run as root.`,
+If you choose another directory with --state, the configuration is written into
+that directory, and no service is started.
+
+Restore only archives that you trust, because the hooks in an archive run as
+root.`,
 		Example: `  # Restore on an empty host
   sudo dominion restore dominion.tar.gz
   # Go back to a backup on the same host
@@ -95,7 +99,7 @@ is started. Restore only archives that you trust: their hooks run as root.`,
 		"restore into the PostgreSQL database at `URL` (default: the store that was backed up)")
 	fl.BoolVar(&opt.SQLite, "sqlite", false, "restore into a SQLite file, even if the store was in PostgreSQL")
 	fl.BoolVar(&opt.KeepStore, "keep-store", false,
-		"leave the store in PostgreSQL as it is (default for the archive of a standby host)")
+		"do not change the PostgreSQL database (the default if the archive comes from a standby host)")
 	fl.BoolVar(&opt.ReplaceStore, "replace-store", false,
 		"restore over the store in PostgreSQL, and move its tables aside")
 	fl.StringVar(&opt.Config, "config", "", "write the configuration to `FILE` (default: where it was)")
@@ -134,7 +138,7 @@ func (a *app) restore(ctx context.Context, opt backup.RestoreOptions, bar *ui.Pr
 		err, doc.Started = startRestored(ctx, service, r.To.State), true
 	}
 	if err != nil {
-		return fmt.Errorf("the backup is restored, so go on with systemctl restart dominion-overlord, then %s: %w",
+		return fmt.Errorf("the backup is restored, so continue with systemctl restart dominion-overlord, then %s: %w",
 			doc.Next, err)
 	}
 	return a.showRestore(doc, managed)

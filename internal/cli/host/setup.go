@@ -75,7 +75,7 @@ func errNoSystemd(daemon, then string) error {
 		return err
 	}
 	return fmt.Errorf("systemd does not run here, so no service was started. The configuration is ready. "+
-		"Have your init system run this as root, and again when it ends:\n\n  %s %s\n\n%s", program, daemon, then)
+		"Have your init system run this as root, and restart it when it exits:\n\n  %s %s\n\n%s", program, daemon, then)
 }
 
 // absolute makes a path absolute, since the service runs in another directory. "" stays empty.

@@ -32,9 +32,9 @@ func (a *app) setupMinionCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "minion --overlord ADDR --pin PIN", Short: "Enrol this machine, and set up its agent",
 		Long: `Setup minion enrols this machine, writes /etc/dominion/minion.yaml, starts
-dominion-minion.service, and waits until the agent is connected. The install line
-runs it for you. Run again, it changes nothing. A token made with --replace gives
-a revoked machine a new key.
+dominion-minion.service, and waits until the agent is connected. The install
+line runs it for you. It is idempotent: a second run changes nothing. If the
+machine was revoked, a token made with --replace enrols it again with a new key.
 
 Without a token, or if the name is taken, the agent waits for dominion cert sign on
 the overlord, and the exit status is 3.`,
@@ -50,7 +50,8 @@ the overlord, and the exit status is 3.`,
 	}
 	fl := cmd.Flags()
 	fl.StringArrayVar(&f.overlords, "overlord", nil, "`ADDR` of the overlord; repeat it for each of its hosts")
-	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root; dominion pin prints it on the overlord")
+	fl.StringVar(&f.pin, "pin", "",
+		"`PIN` (fingerprint) of the fleet's root key; dominion pin prints it on the overlord")
 	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
 	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
 	f.proxy.Register(fl, "through which the agent connects (or "+cli.ProxyVariable+")")
@@ -84,7 +85,7 @@ func (s *setupRun) minionFile(f *MinionFlags, token string, proxy dial.Proxy) (*
 	isEnrolledName := f.Name != "" && f.Name == identity.EnrolledName(cmp.Or(s.a.State, minion.DefaultState))
 	file, err := setup.Configure[minion.Config](minion.DefaultConfig, append(keys, setup.Key{
 		Name: "name", Value: cmp.Or(f.Name, host), Yield: f.Name == "", Replace: f.newIdentity || isEnrolledName,
-		Advice: "to enrol this machine anew under that name, add --new-identity",
+		Advice: "to enrol this machine again under that name, add --new-identity",
 	})...)
 	if err != nil {
 		return nil, cli.BadConfig(err)
@@ -96,7 +97,7 @@ func (s *setupRun) minionFile(f *MinionFlags, token string, proxy dial.Proxy) (*
 	const otherName = "; give another with --name, in the install line as: | sudo sh -s -- --name web1"
 	s.doc.Name = strings.ToLower(file.Value.Name)
 	if first, _, _ := strings.Cut(s.doc.Name, "."); first == "localhost" && f.Name == "" {
-		return nil, cli.Usagef("the host name %s tells no machines apart%s", s.doc.Name, otherName)
+		return nil, cli.Usagef("the host name %s does not tell machines apart%s", s.doc.Name, otherName)
 	}
 	if _, err := input.Name(s.doc.Name); err != nil && s.doc.Name != "" {
 		return nil, cli.Usagef("%v%s", err, otherName)
@@ -180,7 +181,8 @@ func (s *setupRun) enrol(ctx context.Context, cfg minion.Config, token string) (
 	}
 	state := cmp.Or(cfg.State, minion.DefaultState)
 	if has := identity.EnrolledName(state); err != nil && has != "" && has != s.doc.Name {
-		return fmt.Errorf("%w; to enrol this machine anew under that name, add --new-identity --name %s", err, s.doc.Name)
+		return fmt.Errorf("%w; to enrol this machine again under that name, add --new-identity --name %s",
+			err, s.doc.Name)
 	}
 	if enrol.NeedsNewKey(err) { // That key is refused for good, so nothing of use is lost.
 		if err := minion.ResetRevoked(state); err != nil {

@@ -51,11 +51,13 @@ func (a *app) setupOverlordCmd() *cobra.Command {
 	var proxy cli.ProxyFlags
 	cmd := &cobra.Command{
 		Use: "overlord", Short: "Set up the server, and print the line that adds machines",
-		Long: `Setup overlord writes /etc/dominion/overlord.yaml, starts dominion-overlord.service,
-and prints the line that adds machines. Run again, it changes nothing. A new
-installation also gets dominion-backup.timer, which makes a backup each night.
+		Long: `Setup overlord writes /etc/dominion/overlord.yaml, starts
+dominion-overlord.service, and prints the line that adds machines. It is
+idempotent: a second run changes nothing. A new installation also gets
+dominion-backup.timer, which makes a backup each night.
 
-Each flag becomes a key of the file. Setup never replaces a key that the file has.`,
+Each flag is written to overlord.yaml as a key. If the file already has that
+key, setup keeps the value in the file.`,
 		Example: `  # Set up the server
   sudo dominion setup overlord
   # Choose the address that machines get
@@ -84,8 +86,8 @@ Each flag becomes a key of the file. Setup never replaces a key that the file ha
 	fl.StringVar(&want.Parent, "parent", "", "be a sub-overlord below the overlord at `ADDR`")
 	proxy.Register(fl, "through which a sub-overlord reaches its parent")
 	fl.StringVar(&want.Join, "join", "", "be a standby host of the overlord at `ADDR`; needs --store")
-	fl.StringVar(&want.Pin, "pin", "", "`PIN` of the fleet's root; with --parent and --join")
-	fl.StringVar(&want.TokenFile, "token-file", "", "`FILE` with a token of role overlord; with --parent and --join")
+	fl.StringVar(&want.Pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root key")
+	fl.StringVar(&want.TokenFile, "token-file", "", "with --parent or --join: `FILE` with a token of role overlord")
 	return cmd
 }
 

@@ -34,8 +34,8 @@ func (a *app) storeCopyCmd() *cobra.Command {
 Stop the overlord first. The old store is not changed. An interrupted copy
 leaves nothing behind, so you can repeat it.
 
-Afterwards set store: URL in overlord.yaml. If you copied back to SQLite, remove
-that key.`,
+Afterwards put the line "store: URL" into overlord.yaml. If you copied back to
+SQLite, remove that line instead.`,
 		Example: `  # Move from SQLite to PostgreSQL
   dominion store copy --to postgres://dominion@db1/dominion
   # Move back to SQLite

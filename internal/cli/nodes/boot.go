@@ -11,7 +11,8 @@ func (a *app) bootCmd() *cobra.Command {
 		`Nodes boot with iPXE. Your DHCP server points them at the overlord, which sends
 a kernel and an initramfs. The initramfs then runs the node scripts.
 
-These commands build the two files and the configuration of the DHCP server.`,
+These commands build that kernel and initramfs, and print the configuration that
+the DHCP server needs for PXE boot.`,
 		`  # Let all nodes boot the kernel that is unpacked in /srv/kernel
   dominion boot build-initramfs --root /srv/kernel
   # Print a configuration for dnsmasq

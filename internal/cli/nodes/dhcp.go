@@ -35,16 +35,19 @@ func (a *app) bootDHCPCmd() *cobra.Command {
 		Long: `Dhcp-config prints a configuration for dnsmasq, ISC dhcpd or Kea that makes
 machines boot from an overlord. Approved nodes get their names and fixed addresses.
 
-iPXE gets the overlord's script. Other firmware first loads iPXE: by TFTP from
---tftp-root (undionly.kpxe for BIOS, ipxe.efi for UEFI x64, ipxe-arm64.efi for UEFI
-ARM64), or by UEFI HTTP boot from the overlord's STATEDIR/boot. Unknown firmware gets
-no file. Network boot works over IPv4 only.
+A machine that already runs iPXE is sent straight to the overlord's boot script.
+Other firmware first loads iPXE, either by TFTP from --tftp-root (undionly.kpxe
+for BIOS, ipxe.efi for UEFI x64, ipxe-arm64.efi for UEFI ARM64), or by UEFI HTTP
+boot from the overlord's STATEDIR/boot. Firmware of an unknown type is offered
+no boot file. Network boot works over IPv4 only.
 
-For several subnets, repeat --network, --range and --router. Each value belongs to the
-network that contains it, as do repeated values of --files and --tftp.
+For several subnets, repeat --network, --range and --router. Each range and
+router is assigned to the network that contains its address. So are the values
+of --files and --tftp, if you repeat those flags.
 
---hosts replaces the overlord's nodes. Its file has lines of MAC[,MAC] NAME [ADDRESS],
-or any format of dominion node import.`,
+With --hosts, the machines come from a file instead of the overlord's list of
+nodes. The file has lines of MAC[,MAC] NAME [ADDRESS], or any format that
+dominion node import reads.`,
 		Example: `  # dnsmasq, for BIOS and UEFI machines
   dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 \
     --tftp-root /srv/tftp
@@ -69,7 +72,8 @@ func (f *dhcpFlags) on(cmd *cobra.Command) {
 	fl.StringArrayVar(&f.interfaces, "interface", nil, "`NAME` of a network interface to listen on; may be repeated")
 	fl.StringArrayVar(&f.routers, "router", nil, "`ADDR` of a network's router; may be repeated")
 	fl.StringSliceVar(&f.dns, "dns", nil, "`ADDR` of a name server; may be repeated")
-	fl.BoolVar(&f.serveDNS, "serve-dns", false, "let dnsmasq answer DNS too (default: if it does so on this host now, or --files needs it)")
+	fl.BoolVar(&f.serveDNS, "serve-dns", false,
+		"let dnsmasq answer DNS too (default: on if dnsmasq already answers DNS on this host, or if --files needs it)")
 	fl.StringVar(&f.domain, "domain", "", "the `DOMAIN` of the machines")
 	fl.StringVar(&f.tftpRoot, "tftp-root", "", "`DIR` with builds of iPXE, for PXE firmware")
 	fl.StringArrayVar(&f.tftp, "tftp", nil, "`ADDR` of the TFTP server (default: the DHCP server; for kea the host of --files)")
@@ -166,7 +170,7 @@ func (a *app) hostsOfOverlord(ctx context.Context, d *boot.DHCP) error {
 	defer conn.Close()
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 	if err != nil {
-		a.Note("without an overlord --hosts FILE names the machines")
+		a.Note("without an overlord, list the machines in a file and give it with --hosts FILE")
 		return err
 	}
 	if err := a.addNodeHosts(d, resp.Msg.GetNodes()); err != nil {

@@ -35,7 +35,8 @@ or a directory with unpacked packages. Drivers from DKMS and vendors are include
 It warns of every driver and firmware file that it cannot pack.
 
 Without FILE it replaces STATEDIR/boot/kernel and STATEDIR/boot/initramfs, which
-all nodes boot. It replaces both or neither, so nodes may boot meanwhile.`,
+all nodes boot. It replaces both files or neither, so it is safe to run while
+nodes boot.`,
 		Example: `  # Let all nodes boot the kernel of this host
   dominion boot build-initramfs --kernel-version "$(uname -r)"
   # Unpack packages without installing them
@@ -47,7 +48,7 @@ all nodes boot. It replaces both or neither, so nodes may boot meanwhile.`,
   # Write both files for one capsule, with the fleet's pin inside
   dominion boot build-initramfs initramfs --copy-kernel vmlinuz --root /srv/chroots/rocky9 \
     --pin "$(dominion pin)"`,
-		Args: cli.Args(0, 1, "the file to write, at most"),
+		Args: cli.Args(0, 1, "at most one file to write"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if len(words) == 1 {
@@ -64,7 +65,8 @@ all nodes boot. It replaces both or neither, so nodes may boot meanwhile.`,
 	fl.StringVar(&f.provisiond, "provisiond", "", "`FILE` with provisiond (default: the one beside this program, or this program)")
 	fl.StringArrayVar(&f.modules, "module", nil, "also pack the module `NAME`; may be a list, or repeated")
 	fl.StringArrayVar(&f.omit, "omit-module", nil, "leave out the module `NAME` and its firmware; may be a list, or repeated")
-	fl.StringVar(&f.pin, "pin", "", "store the fleet's `PIN` (sha256:…) inside; it overrides the kernel command line")
+	fl.StringVar(&f.pin, "pin", "",
+		"store the fleet's `PIN` (sha256:…) in the initramfs; it overrides the pin on the kernel command line")
 	fl.StringVar(&f.kernelCopy, "copy-kernel", "", "copy the kernel to `FILE`")
 	if err := errors.Join(cmd.RegisterFlagCompletionFunc("kernel-version", f.completeVersion), cmd.MarkFlagDirname("root")); err != nil {
 		panic(err) // a bug: the flag does not exist

@@ -59,8 +59,9 @@ func (a *app) nodeAddCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add MAC[,MAC...] [NAME]", Short: "Add and approve a node before its first boot",
 		Long: `Add creates an approved node. Without NAME, the node gets the next free name.
-List the MAC addresses of all network cards that may boot. MAC=ADDRESS gives a card
-a fixed IPv4 address; cards without one share that of the first.
+List the MAC addresses of all network cards that may boot. MAC=ADDRESS gives a
+card a fixed IPv4 address; cards without an address share the address of the
+first card.
 
 A MAC address may have colons, dashes, Cisco's dots, no separators, or PXE's 01- in
 front.`,
@@ -101,12 +102,13 @@ front.`,
 
 func (a *app) nodeApproveCmd() *cobra.Command {
 	return withForce(&cobra.Command{
-		Use: "approve TARGET", Short: "Approve nodes that wait",
+		Use: "approve TARGET", Short: "Approve nodes that are waiting to boot",
 		Long: `Approve admits new nodes. They then get their scripts and files, secrets included,
 and may enrol as minions.
 
-Approve also releases a node that is held because a second IP address asked for its
-boot. The running boot ends, and the next machine that asks gets the node. Check both
+The overlord also holds a node back if a second IP address claims to be that
+node while it boots. Approve releases such a node: the running boot is
+cancelled, and the next machine that asks is accepted as the node. Check both
 addresses with "dominion node status" first.`,
 		Example: "  # Let one node boot\n  dominion node approve n0007\n  # Let a range of nodes boot\n  dominion node approve 'n[0000-0015]'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
@@ -126,9 +128,10 @@ addresses with "dominion node status" first.`,
 func (a *app) nodeRemoveCmd() (cmd *cobra.Command) {
 	return withForce(&cobra.Command{
 		Use: "remove TARGET", Short: "Remove nodes",
-		Long: `Remove deletes nodes with their settings, and ends their boots. A machine that boots
-again becomes a new node. Its minion stays in the fleet; to remove both, run
-"dominion machines remove".`,
+		Long: `Remove deletes nodes with their settings, and cancels their running boots. If
+such a machine boots by network again, it becomes a new node. If the machine has
+enrolled an agent, that agent stays in the fleet; to remove both the node and
+the agent, run "dominion machines remove".`,
 		Example: "  # Remove one node\n  dominion node remove n0007",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -157,9 +160,9 @@ again becomes a new node. Its minion stays in the fleet; to remove both, run
 func (a *app) nodeReplaceCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "replace NODE NEW", Short: "Move a node to other hardware",
-		Long: `Replace moves NODE to a new machine. NODE keeps its name and settings. NEW is either
-a list of MAC addresses, or another node. In that case NODE takes over the MAC
-addresses and the BMC of that node, which is removed.
+		Long: `Replace moves NODE to a new machine. NODE keeps its name and settings. NEW is
+either a list of MAC addresses, or another node. If NEW is a node, NODE takes
+over its MAC addresses and its BMC, and NEW is removed.
 
 A node whose scripts installed it to disk is installed again at its next boot. After
 changing only a network card, use "dominion node set NODE mac=..." instead.`,
@@ -185,9 +188,10 @@ changing only a network card, use "dominion node set NODE mac=..." instead.`,
 func (a *app) nodeRetryCmd() *cobra.Command {
 	return withForce(&cobra.Command{
 		Use: "retry TARGET", Short: "Let stopped nodes boot again",
-		Long: `A node stops after three failed boots in a row; "dominion node status" shows why.
-Retry lets the stopped nodes of TARGET boot again, and leaves all others alone.
-A node that waits in iPXE continues within 15 seconds.`,
+		Long: `After three failed boots in a row, a node is stopped and may not boot again;
+"dominion node status" shows why. Retry lets the stopped nodes of TARGET boot
+again, and leaves all others alone. A node that waits in iPXE continues within
+15 seconds.`,
 		Example: "  # Let one node try again\n  dominion node retry n0007\n  # After you have fixed a script\n  dominion node retry '*'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {

@@ -31,9 +31,10 @@ func (a *app) nodeImportCmd() *cobra.Command {
 	var f importFlags
 	cmd := &cobra.Command{
 		Use: "import FILE...", Short: "Add or change many nodes from a file",
-		Long: `Import adds the nodes in the files as approved nodes, and updates those that exist.
-It changes all of them or none, and deletes none. It is safe to repeat. The file - is
-standard input. Import detects these formats:
+		Long: `Import adds the nodes in the files as approved nodes, and updates those that
+exist. It applies either all changes or none, and never deletes a node. It is
+idempotent, so it is safe to repeat. If FILE is -, it reads standard input.
+Import detects these formats:
 
   csv       a header with name, mac, ip, group, vnfs, enabled, debug, boot,
             description, bmc, bmc_user, bmc_password, card_ips, or some of them. An
@@ -45,12 +46,14 @@ standard input. Import detects these formats:
   xcat      lsdef -z, tabdump, or xcat-inventory export
   cobbler   cobbler system report, or the JSON files of its systems
 
-Name all files that belong together: included files, /etc/hosts, xCAT's tables,
-Cobbler's profiles. Notes name the settings that are not taken.
+Give all files that belong together in one command: included files, /etc/hosts,
+xCAT's tables, Cobbler's profiles. Import prints a note about settings that it
+does not import.
 
-A node without a name gets the next free one. The file's MAC addresses replace those
-that a named node had. New nodes are provisioned at their next network boot, unless
-the file or --boot says otherwise.`,
+A node without a name gets the next free name. If a node of that name exists,
+the MAC addresses in the file replace its current ones. New nodes are
+provisioned at their next network boot, unless the file or --boot says
+otherwise.`,
 		Example: `  # See what would happen
   dominion node import nodes.csv --dry-run
   # Take over installed machines without provisioning them again

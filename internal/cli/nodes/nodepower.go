@@ -33,11 +33,13 @@ Give each node its BMC first. These are the forms of the address:
   redfish://HOST[:PORT][/redfish/v1/Systems/ID][?cipher=rsa]
 
 A Redfish certificate must come from a CA that the overlord's host trusts, or be
-pinned with bmc_pin=. A BMC with several systems needs the path of the node's own.
-cipher=rsa is for firmware whose TLS has only RSA key exchange.
+pinned with bmc_pin=. If a BMC manages several systems, add the path of the
+node's system to the address. cipher=rsa is for firmware whose TLS has only RSA
+key exchange.
 
-Each node gets its own result. The exit status is 3 if a node failed or is unknown.
-After Ctrl-C the overlord finishes the nodes that it has begun with.`,
+Each node gets its own result. The exit status is 3 if the action failed on a
+node, or if TARGET names an unknown node. After Ctrl-C, the overlord still
+finishes the action on the nodes where it has begun.`,
 		`  # Store the address and login of a node's BMC
   dominion node set n0003 bmc=ipmi://10.2.0.3 bmc_user=admin bmc_password=@-
   # Show which nodes are on
@@ -49,8 +51,9 @@ After Ctrl-C the overlord finishes the nodes that it has begun with.`,
 		a.powerActionCmd("status", "Show whether nodes are on or off", "Status asks each node's BMC whether the machine is on."),
 		a.powerActionCmd("on", "Switch nodes on", "On switches nodes on, and waits until their BMCs confirm it. For many nodes, you must\nconfirm their number."),
 		a.powerActionCmd("off", "Cut the power of nodes", "Off cuts the power of nodes, and waits until their BMCs confirm it."+cuts),
-		a.powerActionCmd("cycle", "Switch nodes off and on again", "Cycle cuts the power of nodes and switches it on again. It also starts nodes that\nare off. "+
-			"A node that stays off gets the event left-off."+cuts))
+		a.powerActionCmd("cycle", "Switch nodes off and on again", "Cycle cuts the power of nodes and switches it on "+
+			"again. It also starts nodes that\nare off. If a node stays off, "+
+			"the overlord raises the event left-off for it."+cuts))
 }
 
 // powerRun is one run of a power command.
@@ -72,7 +75,8 @@ func (a *app) powerActionCmd(action, short, long string) *cobra.Command {
 	}
 	cli.ExcludeFlag(cmd.Flags(), &p.exclude, "nodes")
 	if action != "status" {
-		cmd.Flags().IntVar(&p.yesCount, "yes-count", 0, "do not ask if the target has exactly `N` nodes")
+		cmd.Flags().IntVar(&p.yesCount, "yes-count", 0,
+			"do not ask for confirmation if the target has exactly `N` nodes")
 		cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show the nodes")
 		cli.ForceFlag(cmd)
 	}

@@ -21,11 +21,13 @@ import (
 
 func (a *app) nodescriptCmd() *cobra.Command {
 	return cli.ParentCommand("nodescript", "Show and check the scripts that provision nodes",
-		`A node script is a program in STATEDIR/nodescripts. The overlord runs it, and the
-node runs its output as a shell script.
+		`A node script is a program in STATEDIR/nodescripts. The overlord runs the
+program and sends its output to the node, which runs that output as a shell
+script.
 
-These commands work without a running overlord. If one runs and you give no
---statedir, explain and show take the node's settings from it. Flags override them.`,
+These commands work without a running overlord. If an overlord is running and
+you give no --statedir, the commands explain and show ask it for the node's
+settings. Flags override those settings.`,
 		`  # Write the standard scripts
   dominion nodescript install
   # Check all scripts
@@ -249,7 +251,7 @@ the node would get, and exits with status 1.`,
 	fl.StringVar(&f.transfer.Method, "method", "http", "`METHOD` by which nodes get files: http or nfs")
 	fl.StringVar(&f.transfer.Master, "master", "", "`ADDRESS` of the file server")
 	fl.StringVar(&f.transfer.Prefix, "prefix", "", "`PREFIX` for the paths of files")
-	fl.DurationVarP(&f.time, "timeout", "t", nodescript.DefaultTime, "end each script after `DURATION`")
+	fl.DurationVarP(&f.time, "timeout", "t", nodescript.DefaultTime, "kill each script after `DURATION`")
 	cli.OldFlagName(cmd, "time", "timeout")
 	fl.BoolVar(&f.wire, "wire", false, "add the first and last line of Perceus's protocol")
 	return cmd

@@ -45,7 +45,7 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 		f.rules = f.overlord.GetRules()
 	}
 	if len(resp.Msg.GetNodes()) != 1 {
-		a.Note("%s: the overlord knows no node %s; only the flags describe it", cmd.CommandPath(), name)
+		a.Note("%s: the overlord knows no node %s; its settings come only from the flags", cmd.CommandPath(), name)
 		return nil
 	}
 	f.fill(cmd, resp.Msg.GetNodes()[0])

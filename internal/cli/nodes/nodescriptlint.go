@@ -33,7 +33,8 @@ func (a *app) nodescriptLintCmd() *cobra.Command {
   - syntax errors, DOS line ends, byte-order marks and missing interpreters
   - wrong names, modes and directories
 
-A comment with lint:ok silences a line. The exit status is 1 if lint finds anything.`,
+To suppress the findings for a line, add a comment with lint:ok to it. The exit
+status is 1 if lint finds anything.`,
 		Example: `  # Check all scripts
   dominion nodescript lint
   # Check the scripts of state init, with one JSON object for each finding
@@ -106,7 +107,8 @@ func (a *app) nodescriptInstallCmd() *cobra.Command {
 disabled node, mounts /proc, /sys and /dev, and defines helper functions.
 90-finish cleans up.
 
-If a file of that name has other content, install keeps it and exits with status 1.`,
+If one of these files exists with different content, install keeps it and exits
+with status 1, unless you give --replace.`,
 		Example: `  # Write the scripts for the overlord of this host
   dominion nodescript install
   # Overwrite older or edited versions

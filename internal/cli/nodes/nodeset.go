@@ -31,18 +31,19 @@ func (a *app) nodeSetCmd() *cobra.Command {
   enabled=true|false  with false, the standard node scripts refuse to provision it
   debug=0..9          the debug level of its scripts
   boot=MODE           provision, local (boot from disk) or hold (wait). A new mode
-                      ends the running boot
+                      cancels the running boot
   desc=TEXT           a description
   mac=MAC[,MAC...]    all of its MAC addresses. MAC=ADDRESS gives a card its own fixed
-                      address, MAC=none gives it none, and MAC= the node's again
+                      IP address, MAC=none gives it no fixed address, and MAC= makes it
+                      use the node's address again
   ip=ADDRESS          its fixed IPv4 address, for "dominion boot dhcp-config"
   bmc=URL             ipmi://HOST or redfish://HOST; {name} stands for the node's
-                      name. A new host removes the password and the pin
+                      name. Changing the host clears bmc_password and bmc_pin
   bmc_user=NAME       the user of the BMC
   bmc_password=@FILE  the file with the password; @- is standard input, or a prompt
   bmc_pin=SHA256      the fingerprint of a Redfish BMC's certificate
 
-A single key and its value may also be two words.`,
+If you set only one key, you may also write KEY VALUE instead of KEY=VALUE.`,
 		Example: `  # Choose a group's image
   dominion node set '@web' vnfs=debian13 debug=1
   # Install a node once more

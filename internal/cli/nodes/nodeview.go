@@ -215,8 +215,9 @@ func (a *app) nodeListCmd() *cobra.Command {
 
 func (a *app) nodeStatusCmd() *cobra.Command {
 	return a.nodeViewCmd("status", "Show each node's last contact, result and problems",
-		`Status shows the state that each node asked for last, its address, and the result of
-its last script. NOTE explains why a node is held or stopped, and what to run.`,
+		`Status shows, for each node, the state (such as init or ready) for which it last
+requested a script, its address, and the result of its last script. The column
+NOTE explains why a node is held or stopped, and which command to run.`,
 		func(docs []nodeInfo) error {
 			return cli.List(a.App, "nodes", docs, []string{"NAME", "STATUS", "ADDRESS", "LAST CONTACT", "RESULT", "NOTE"}, func(d nodeInfo) []string {
 				contact := "never"

@@ -38,8 +38,9 @@ a pipe and -o jsonl get one line for each change. These are the stages:
   running    the node runs the script
   download   the script downloads a file
 
-A boot ends as finished, installed, failed or stopped, and stays for ten minutes.
-Bytes count when the overlord has sent them.`,
+A boot ends as finished, installed, failed or stopped, and is then shown for ten
+more minutes. The byte counts show what the overlord has sent, not what the node
+has received.`,
 		Example: `  # Follow the boots
   dominion node watch
   # Log the boots of a rack

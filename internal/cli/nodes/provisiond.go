@@ -16,12 +16,14 @@ func (a *app) provisiondCmd() *cobra.Command {
 		Short: "Fetch and run this node's script",
 		Long: `Provisiond fetches this node's script for a state from an overlord, and runs it.
 It takes the options of Perceus's provisiond; dominion provisiond -h lists them.
-As a command of dominion it always reports failures, as with -v.
+When it is run as dominion provisiond, it always reports failures, as if -v were
+given.
 
-In the state init, the node identifies itself by dominion.nonce= of the kernel's
-command line. In other states it uses the certificate of its minion.
+In the state init, the node identifies itself by the value of dominion.nonce= on
+the kernel command line. In other states it uses the certificate of its minion.
 
-The exit status is the script's, 255 if no server sent one, or 1 for wrong usage.`,
+The exit status is that of the script. It is 255 if no server sent a script, and
+1 for wrong usage.`,
 		Example: `  # Run this node's ready script once
   dominion provisiond dc1 ready
   # Run it every 5 minutes, from either server

@@ -20,7 +20,8 @@ import (
 type StatedirFlag struct{ dir string }
 
 func (f *StatedirFlag) on(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.dir, "statedir", "", "`DIR` that holds nodescripts/ and vnfs/ (default: as the overlord of this host has it)")
+	cmd.Flags().StringVar(&f.dir, "statedir", "",
+		"`DIR` that holds nodescripts/ and vnfs/ (default: the directory that the overlord on this host uses)")
 }
 
 // Find returns the directory from the flag, else from the running overlord on this host, else from its

@@ -108,13 +108,17 @@ func (a *app) capsuleMade(c vnfs.Capsule, statedir string) error {
 	}
 	switch {
 	case c.Kernel == "" && c.Initramfs == "" && !all:
-		a.Note("nothing boots its nodes yet: dominion boot build-initramfs makes what all nodes boot; --kernel and --initramfs give it its own")
+		a.Note("the capsule's nodes have no kernel to boot yet: build the shared kernel and initramfs with dominion " +
+			"boot build-initramfs, or give the capsule its own with --kernel and --initramfs")
 	case c.Kernel == "" && c.Initramfs == "":
-		a.Note("its nodes boot the kernel and initramfs of all, STATEDIR/boot/; --kernel and --initramfs give it its own")
+		a.Note("its nodes boot the shared kernel and initramfs in STATEDIR/boot/; " +
+			"--kernel and --initramfs give the capsule its own")
 	case c.Initramfs == "":
-		a.Note("capsule %s has a kernel and no initramfs: that of all, STATEDIR/boot/initramfs, has to have the modules of this kernel", c.Name)
+		a.Note("capsule %s has a kernel and no initramfs: the shared initramfs, STATEDIR/boot/initramfs, "+
+			"must contain the modules of this kernel", c.Name)
 	case c.Kernel == "":
-		a.Note("capsule %s has an initramfs and no kernel: it has to have the modules of that of all, STATEDIR/boot/kernel", c.Name)
+		a.Note("capsule %s has an initramfs and no kernel: its initramfs must contain the modules of the shared "+
+			"kernel, STATEDIR/boot/kernel", c.Name)
 	}
 	if c.Image == "" {
 		a.Note("capsule %s has no image of a root file system", c.Name)
@@ -130,13 +134,14 @@ func (a *app) vnfsImportCmd() *cobra.Command {
 	var in vnfs.Import
 	cmd := &cobra.Command{
 		Use: "import SOURCE [NAME]", Short: "Make a capsule from a directory, a tar or a container image",
-		Long: `Import makes a capsule from SOURCE: a directory, a tar, or "-" for a tar on standard
-input. A tar may be compressed. NAME defaults to the name of SOURCE without its ending.
+		Long: `Import makes a capsule from SOURCE: a directory, a tar, or "-" for a tar on
+standard input. A tar may be compressed. NAME defaults to the name of SOURCE
+without its extension.
 
 SOURCE holds one of these, at its top or in its only folder:
 
   a root file system   etc/, and usr/ or bin/. Import keeps owners, hard links, devices,
-                       holes, capabilities, ACLs and extended attributes. It leaves out
+                       sparse files, capabilities, ACLs and extended attributes. It skips
                        file systems that are mounted below a directory.
   a container image    from podman save or docker save. Import merges its layers.
   a capsule            from vnfs export, or a .vnfs file of Perceus. Import copies it
@@ -169,7 +174,7 @@ Nodes boot the kernel and initramfs in STATEDIR/boot, unless the capsule has its
 	f.on(cmd)
 	cmd.Flags().StringVar(&in.Image, "image", "", "tag, platform or ID (`NAME`) of the container image, if SOURCE holds several")
 	cmd.Flags().StringVar(&in.Kernel, "kernel", "", "`FILE` with the kernel that provisions its nodes")
-	cmd.Flags().StringVar(&in.Initramfs, "initramfs", "", "`FILE` with the initramfs that belongs to it")
+	cmd.Flags().StringVar(&in.Initramfs, "initramfs", "", "`FILE` with the initramfs for that kernel")
 	return cmd
 }
 
@@ -205,9 +210,10 @@ func (a *app) vnfsExportCmd() *cobra.Command {
 	var f StatedirFlag
 	cmd := &cobra.Command{
 		Use: "export NAME [FILE]", Short: "Write a capsule to a tar",
-		Long: `Export writes a capsule to FILE, NAME.tar.zst when it is left out, "-" for standard
-output. It is compressed as its ending says: .tar, .tar.gz or .tgz, else zstd. A
-FILE that is there is not written over.`,
+		Long: `Export writes a capsule to FILE as a tar. FILE defaults to NAME.tar.zst, and "-"
+is standard output. The extension of FILE sets the compression: none for .tar,
+gzip for .tar.gz and .tgz, and zstd for anything else. Export never overwrites
+an existing file.`,
 		Example: "  # Write debian13.tar.zst\n  dominion vnfs export debian13\n  # Copy it to another overlord\n  dominion vnfs export debian13 - | ssh other dominion vnfs import - debian13",
 		Args:    cli.Args(1, 2, "a capsule and a file"),
 	}

@@ -21,11 +21,13 @@ func (a *app) vnfsRemoveCmd() *cobra.Command {
 		Long: `Remove deletes capsules and the links to their node scripts. It keeps and lists your
 own scripts in nodescripts/STATE/vnfs/NAME/.
 
-It refuses a capsule that nodes are set to, because they could no longer boot. Only
-the running overlord of this host is asked, so nodes of sub-overlords do not count.`,
+Remove refuses to delete a capsule that is assigned to nodes, because those
+nodes could no longer boot. For this check it asks only the overlord that is
+running on this host, so it does not notice nodes of sub-overlords that use the
+capsule.`,
 		Example: `  # Remove two capsules
   dominion vnfs remove debian12 debian12-test
-  # Remove one that nodes are still set to
+  # Remove one that is still assigned to nodes
   dominion vnfs remove debian12 --force`,
 		Args: cli.Args(1, 1000, "capsules"),
 	}
@@ -43,7 +45,7 @@ the running overlord of this host is asked, so nodes of sub-overlords do not cou
 		for _, name := range words {
 			stays, err := s.Delete(name)
 			for _, file := range stays {
-				a.Note("%s is not the capsule's, and stays", file)
+				a.Note("%s does not belong to the capsule, and is kept", file)
 			}
 			if err != nil {
 				return err
@@ -55,7 +57,7 @@ the running overlord of this host is asked, so nodes of sub-overlords do not cou
 		return nil
 	})
 	f.on(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "remove a capsule even if nodes are set to it")
+	cmd.Flags().BoolVar(&force, "force", false, "remove a capsule even if it is assigned to nodes")
 	cmd.ValidArgsFunction = a.completeCapsules(&f, 0)
 	return cmd
 }
@@ -76,7 +78,8 @@ func CheckUnused(ctx context.Context, a *cli.App, s *vnfs.Store, capsules []stri
 		}
 		if len(users) > 0 {
 			slices.Sort(users)
-			return fmt.Errorf("capsule %q is that of %s: %s", name, phrase.Plural(len(users), "node"), target.Fold(users))
+			return fmt.Errorf("capsule %q is assigned to %s: %s",
+				name, phrase.Plural(len(users), "node"), target.Fold(users))
 		}
 	}
 	return nil

@@ -62,16 +62,19 @@ func ImportCommand(a *cli.App) *cobra.Command {
 	s := &siteImport{a: a}
 	cmd := &cobra.Command{
 		Use: "perceus DIR NODES", Short: "Import the nodes, groups, capsules and scripts of Perceus",
-		Long: `Perceus copies a site to the overlord on this host. DIR is the old state directory,
-or a copy of the old master's /. NODES is a file with the output of "perceus node
-show", or - for standard input. DIR is not changed, and the import is safe to repeat.
+		Long: `This command copies a Perceus site to the overlord on this host. DIR is the old
+state directory, or a copy of the old master's /. NODES is a file with the
+output of "perceus node show", or - for standard input. DIR is not changed, and
+the import is safe to repeat.
 
-With "rules: perceus-1.9.3" each node gets the scripts that Perceus gave it. The
-import checks this, and ends with exit status 3 if it is not so.
+With the setting "rules: perceus-1.9.3", each node should get the same scripts
+that Perceus gave it. The import checks this, and exits with status 3 if a node
+would get different scripts.
 
-The report also names each node whose script differs under "rules: documented". For
-this it only reads the scripts. --run also runs them, twice for each node and state,
-and so finds those that fail. Some modules of Perceus change files when they run.`,
+The report also names each node whose script would differ under the other rule
+set, "rules: documented". For this comparison the import only reads the scripts.
+With --run it also runs them, twice for each node and state, and so finds
+scripts that fail. Note that some modules of Perceus change files when they run.`,
 		Example: `  # On the old master
   perceus node show >nodes.txt
 
@@ -91,7 +94,7 @@ and so finds those that fail. Some modules of Perceus change files when they run
 		return nil, cobra.ShellCompDirectiveDefault
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&s.dry, "dry-run", false, "only report; this works without an overlord too")
+	fl.BoolVar(&s.dry, "dry-run", false, "only report what would be imported; this also works without an overlord")
 	fl.BoolVar(&s.replace, "replace", false, "overwrite scripts and files that differ")
 	fl.BoolVar(&s.run, "run", false, "run the imported scripts under both rule sets, and compare their output")
 	return cmd
@@ -139,7 +142,8 @@ func (s *siteImport) do(ctx context.Context, dir, file string) error {
 		return []string{r.What, r.Name, r.Did, r.Note}
 	}))
 	if err == nil && s.differs {
-		return cli.ExitWith(cli.ExitIncomplete, "some nodes get other scripts than Perceus gave them; see the rows of scripts that differ")
+		return cli.ExitWith(cli.ExitIncomplete,
+			"some nodes get different scripts than Perceus gave them; see the rows of scripts that differ")
 	}
 	return err
 }
@@ -156,7 +160,7 @@ func (s *siteImport) findTarget(ctx context.Context, dialed error) error {
 	switch {
 	case err != nil && s.dry:
 		s.conn = nil
-		s.a.Note("the dry run does not know what the overlord has: %v", err)
+		s.a.Note("the dry run cannot compare with the overlord's data: %v", err)
 	case err != nil:
 		return err
 	case !s.conn.Local():

@@ -56,9 +56,9 @@ func (a *app) perceusCmd() *cobra.Command {
 	p := &perceus{a: a}
 	cmd := &cobra.Command{
 		Use: perceusName, Short: "The commands of Perceus", Hidden: true,
-		Long: `Perceus has the commands node, group, vnfs and info of Perceus, with their options
-and columns. They act on an overlord's nodes, and have the exit statuses of dominion.
-After dominion links, the program also answers to the name perceus.`,
+		Long: `This command offers the Perceus commands node, group, vnfs and info, with their
+options and columns. They act on an overlord's nodes, and have the exit statuses
+of dominion. After you run dominion links, you can also call it as perceus.`,
 		Example: "  perceus node status\n  perceus -y node set vnfs debian13 'n[0000-0015]'",
 		Args:    cobra.ArbitraryArgs,
 	}

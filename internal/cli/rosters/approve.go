@@ -31,10 +31,17 @@ type approveFlags struct {
 func (a *app) approveCmd() *cobra.Command {
 	f := approveFlags{a: a}
 	cmd := &cobra.Command{
-		Use: "approve [ID]", Short: "List requests for a second person, or approve one",
-		Long: `Approve shows all machines, arguments, scripts and files of a request, secrets
-included, and asks. It computes them from the bytes that you would sign. The list
-without ID is only the overlord's word.`,
+		Use: "approve [ID]", Short: "List the requests that need approval, or approve one",
+		Long: `Where the roster demands a second person (the two-person rule), an order waits
+as a request until somebody else approves it.
+
+With ID, approve shows all machines, arguments, scripts and files of that
+request, secrets included, and asks whether you approve. It computes this view
+on your computer from the bytes that you would sign, so the overlord cannot
+falsify it.
+
+Without ID, approve lists the open requests. That list comes from the overlord
+and is not verified.`,
 		Example: `  # List the open requests
   dominion approve
 
@@ -46,10 +53,10 @@ without ID is only the overlord's word.`,
 		Args: cli.Args(0, 1, "at most a request's id"), ValidArgsFunction: a.completeRequest, RunE: a.WithConn(f.run),
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&f.all, "all", false, "also list the requests of the last two days that are over")
+	fl.BoolVar(&f.all, "all", false, "also list the closed requests of the last two days")
 	fl.BoolVar(&f.show, "show", false, "only show the request")
-	fl.StringVar(&f.dir, "save", "", "only show it, and write its files and signatures into the new `DIR`")
-	fl.BoolVar(&f.yes, "yes", false, "do not ask; it needs the whole ID")
+	fl.StringVar(&f.dir, "save", "", "only show the request, and write its files and signatures into the new `DIR`")
+	fl.BoolVar(&f.yes, "yes", false, "do not ask for confirmation; needs the full ID")
 	cmd.MarkFlagsMutuallyExclusive("all", "show", "yes")
 	cmd.MarkFlagsMutuallyExclusive("all", "save", "yes")
 	return cmd
@@ -141,8 +148,8 @@ func ReportRequest(a *cli.App, r client.Request, err error) error {
 func (a *app) rejectCmd() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
-		Use: "reject ID", Short: "Reject or withdraw a request, or end a right early",
-		Example: `  # Say no, and why
+		Use: "reject ID", Short: "Reject or withdraw a request, or revoke a temporary right",
+		Example: `  # Reject a request, and give the reason
   dominion reject 3fa9c1 --reason 'not before the backup'`,
 		Args: cli.Args(1, 1, "a request's id"), ValidArgsFunction: a.completeRequest,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -178,10 +185,16 @@ func (a *app) requestCmd() *cobra.Command {
 	var length time.Duration
 	var async bool
 	cmd := &cobra.Command{
-		Use: "request TARGET METHODS", Short: "Ask a second person for a right for a time",
-		Long: `One approval then counts for all your calls of METHODS on TARGET, with any
-arguments. Terminals, tunnels and Ansible need this where the roster wants an
-approval. The time counts from now. TARGET has no groups.`,
+		Use: "request TARGET METHODS", Short: "Ask a second person for a temporary right",
+		Long: `Request asks for just-in-time access: the right to call METHODS on TARGET for a
+limited time. Once it is approved, your calls of those methods on those machines
+need no further approval, whatever their arguments.
+
+Terminals, tunnels and Ansible cannot wait for an approval. So where the roster
+demands an approval for them, you must request this right first.
+
+The time (--for) counts from now, not from the approval. TARGET may contain
+names and patterns, but no groups.`,
 		Example: `  # Open terminals on the databases for two hours
   dominion request 'db*' terminal.open --for 2h --comment 'ticket 123'`,
 		Args: cli.Args(2, 2, "a target, and methods such as terminal.open or 'service.*'"), ValidArgsFunction: a.CompleteTarget,
@@ -199,7 +212,7 @@ approval. The time counts from now. TARGET has no groups.`,
 	}
 	cmd.Flags().DurationVar(&length, "for", time.Hour, "the right lasts for `DURATION`, at most 24h")
 	cmd.Flags().StringVar(&opt.Comment, "comment", "", "`TEXT` for the approver, such as a ticket number")
-	cmd.Flags().BoolVar(&async, "async", false, "do not wait for the answer")
+	cmd.Flags().BoolVar(&async, "async", false, "do not wait for the approval")
 	return cmd
 }
 

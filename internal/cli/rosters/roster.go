@@ -20,11 +20,14 @@ var errNoRoster = errors.New("no roster is in force, or you may not see it; see:
 
 func (a *app) rosterCmd() *cobra.Command {
 	return cli.ParentCommand("roster", "Make machines obey only your people's ssh keys",
-		`A machine with a roster obeys only the people in it, and only a quorum of its
-keepers can change it. So root on the overlord's host commands nothing there.
+		`The roster is a signed list of people and their ssh keys. A machine that has a
+roster obeys only orders that one of these people has signed. Only a quorum of
+the roster's keepers (the people who sign the roster itself) can change it. So
+even root on the overlord's host cannot give orders to such a machine.
 
-Each person needs a login, and her ssh key in ssh-agent, in ~/.ssh, or in the
-file that DOMINION_SSH_KEY names. Orders are typed as before.`,
+Each person needs a login and an ssh key. The key must be in ssh-agent, in
+~/.ssh, or in the file that DOMINION_SSH_KEY names. You type orders as usual,
+and the command signs them with that key.`,
 		`  # Begin a roster
   dominion roster init --keeper alice=a.pub --keeper bob=b.pub --keeper safe=s.pub
 
@@ -42,14 +45,16 @@ func (a *app) rosterAdoptCmd() *cobra.Command {
 	var which cli.TargetFlags
 	cmd := &cobra.Command{
 		Use: "adopt TARGET", Short: "Give machines their first roster",
-		Long: `From then on these machines obey only the roster, and later versions reach them
-by themselves. Only root on a machine can undo it. A machine adopts nothing unless
-this very order passes the roster. Machines on which it does not are left out,
-and the exit status is 3.`,
+		Long: `Adopt installs the roster on the machines of TARGET. From then on they obey only
+the roster, and they receive its later versions automatically. Only root on a
+machine can remove that machine's roster.
+
+The roster must itself allow you to give this order (agent.adopt) on each
+machine. Machines where it does not are left out, and the exit status is then 3.`,
 		Example: `  # Try one machine first
   dominion roster adopt '*' --canary 1,100%
 
-  # Include the machines below sub-overlords, and wait for those that are away
+  # Include the machines below sub-overlords, and wait for those that are offline
   dominion roster adopt '*' --delegate --wait-for 7d --async`,
 		Args: cli.Args(1, 1, "a target"), ValidArgsFunction: a.CompleteTarget,
 	}
@@ -94,7 +99,8 @@ func prepareAdoption(ctx context.Context, o *jobview.Ordering) (barred string, _
 	case v == nil:
 		return "", errNoRoster
 	case !v.Has(conn.Login().Operator):
-		return "", errors.New("only one of the roster's people can give it to machines; use her login, on her computer")
+		return "", errors.New("only one of the roster's people can give it to machines; " +
+			"run this with such a person's login, on that person's computer")
 	}
 	unsigned, err := listUnsignedWork(ctx, conn)
 	if err != nil {
@@ -151,14 +157,15 @@ func (a *app) rosterShowCmd() *cobra.Command {
 	return cmd
 }
 
-const fleetFlagHelp = "take the roster with this `ID`, if you remember several"
+const fleetFlagHelp = "use the roster with this `ID`, if this computer has saved the rosters of several fleets"
 
 func (a *app) rosterPublishCmd() *cobra.Command {
 	var fleet string
 	cmd := &cobra.Command{
-		Use: "publish", Short: "Give an overlord the versions that you remember",
-		Long: `Your computer keeps each version that it has seen. Publish them after a restore
-from a backup that is older than the roster.`,
+		Use: "publish", Short: "Send the overlord the roster versions saved on this computer",
+		Long: `Your computer saves each version of the roster that it has seen. Publish sends
+these versions to the overlord. Use it after the overlord was restored from a
+backup that lacks the newest versions.`,
 		Example: `  # Bring the roster back
   dominion roster publish`,
 		Args: cli.Args(0, 0, "flags only"),
@@ -167,7 +174,8 @@ from a backup that is older than the roster.`,
 			if v == nil {
 				return cmp.Or(err, errNoRoster)
 			}
-			a.Note("that is the newest version that you have seen; roster status at another overlord learns a later one")
+			a.Note("this is the newest version that this computer has seen; if another overlord has a later one, " +
+				"run roster status there to fetch it")
 			return a.reportVersion(nil, v)
 		}),
 	}
@@ -179,10 +187,17 @@ func (a *app) rosterForgetCmd() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "forget", Short: "Remove the roster from your computer, or from the overlord",
-		Long: `With a login, you believe the next roster that the overlord shows. As root on the
-overlord's host, you remove the overlord's copy. Machines keep theirs. Yours is
-only renamed, to known_rosters/forgotten-ID beside the logins.`,
-		Example: `  # Begin anew after the quorum was lost
+		Long: `What forget removes depends on how you run it.
+
+With a login, it removes the roster that your computer has saved. Your computer
+then trusts the next roster that the overlord shows it. The saved copy is not
+deleted, but renamed to known_rosters/forgotten-ID in the directory of your
+logins.
+
+As root on the overlord's host, it removes the overlord's copy of the roster.
+
+In both cases the machines keep their roster.`,
+		Example: `  # Start over after too many keepers have lost their keys
   sudo dominion roster forget`,
 		Args: cli.Args(0, 0, "flags only"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) (err error) {

@@ -27,14 +27,18 @@ func (a *app) rosterEditCmd() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "edit", Short: "Draft the next version of the roster, and sign it",
-		Long: `Edit opens the roster in $VISUAL or $EDITOR, and signs the result. Before that it
-shows the difference, every way around the roster, and the schedules, rules and
-orders that the new version would stop. It sets serial, previous and fleet
-itself. The result replaces an earlier draft.`,
+		Long: `Edit opens the roster in $VISUAL or $EDITOR, and signs the result as the draft
+of the next version. This draft replaces any earlier draft.
+
+Before you sign, edit shows the difference, every way in which the roster could
+be bypassed, and the schedules, rules and orders that the new version would
+stop.
+
+Do not change the keys serial, previous and fleet; edit sets them itself.`,
 		Example: `  # Change the roster
   dominion roster edit
 
-  # Take a file that began as the output of roster show
+  # Use an edited copy of the output of roster show
   dominion roster edit --file roster.yaml
 
   # Only see what that file would stop
@@ -111,8 +115,8 @@ func (p *proposal) proposeFile(ctx context.Context, file string) error {
 	}
 	old := p.previous
 	if given.Previous != old.Digest && (given.Serial != old.Serial || given.Previous != old.Previous) {
-		return cli.Usagef("the text did not begin as version %d, and would undo its changes; start again from: "+
-			"dominion roster show", old.Serial)
+		return cli.Usagef("the text is not based on version %d, and would undo that version's changes; "+
+			"start again from: dominion roster show", old.Serial)
 	}
 	if bytes.Equal(old.Succeed(text), old.Succeed(old.Text)) {
 		if p.a.Output == cli.OutText {
@@ -132,7 +136,8 @@ func (p *proposal) proposeText(ctx context.Context, text []byte) error {
 	if err = cmp.Or(err, noRoot); err != nil {
 		return err
 	} else if !slices.Contains(v.Roots, pki.Pin(root)) {
-		return cli.Usagef("roots lacks this overlord's root key, so all machines would leave; see: dominion roster move --help")
+		return cli.Usagef("the list roots lacks this overlord's root key, so all machines would leave this overlord; " +
+			"see: dominion roster move --help")
 	}
 	if err := p.checkNoFork(ctx, v); err != nil {
 		return err
@@ -161,13 +166,15 @@ func (a *app) rosterMoveCmd() *cobra.Command {
 	p := proposal{a: a}
 	var address, stay, fleet string
 	cmd := &cobra.Command{
-		Use: "move", Short: "Move the fleet to a new root key, as after a theft",
-		Long: `Give it with a login at the new overlord. It publishes the roster that you
-remember there, and drafts a version that names only the new root key. Once the
-keepers have signed, machines fetch it and ask to enrol.
+		Use: "move", Short: "Move the fleet to a new root key, for example after a theft",
+		Long: `Set up a new overlord, log in to it, and run this command with that login. Move
+sends the new overlord the roster that your computer has saved. Then it drafts a
+version of the roster that names only the new root key. Once the keepers have
+signed that version, the machines fetch it and ask to enrol with the new
+overlord.
 
-Machines look for it at the address that they know, so give the new overlord that
-DNS name or IP address.`,
+The machines look for the new version at the address that they already know, so
+give the new overlord the old one's DNS name or IP address.`,
 		Example: `  # The new overlord has the old one's address
   dominion roster move
 
@@ -192,8 +199,9 @@ DNS name or IP address.`,
 	}
 	p.register(cmd)
 	p.registerForce(cmd)
-	cmd.Flags().StringVar(&address, "address", "", "machines enrol at `ADDR` (default: where they connect now)")
-	cmd.Flags().StringVar(&stay, "stay", "", "the machines of `TARGET` keep their addresses")
+	cmd.Flags().StringVar(&address, "address", "",
+		"tell machines to enrol at `ADDR` (default: the address to which they connect now)")
+	cmd.Flags().StringVar(&stay, "stay", "", "let the machines of `TARGET` keep their current overlord address")
 	cmd.Flags().StringVar(&fleet, "fleet", "", fleetFlagHelp)
 	return cmd
 }

@@ -30,19 +30,24 @@ func (a *app) rosterInitCmd() *cobra.Command {
 	r := rosterInit{proposal: proposal{a: a}}
 	cmd := &cobra.Command{
 		Use: "init --keeper NAME=FILE...", Short: "Draft the first roster, and sign it",
-		Long: `NAME is that of an operator, and FILE has her public ssh keys. In the first
-version everybody in it may do everything. No machine has it before roster adopt.
+		Long: `Init drafts the first version of the roster, and signs it. In NAME=FILE, NAME is
+an operator's name and FILE contains that person's public ssh keys. In the first
+version, everybody in the roster may do everything. Machines get the roster only
+when you run dominion roster adopt.
 
-Name more keepers than the quorum, such as one whose key lies in a safe. After the
-loss of the quorum, only root on each machine can help.`,
+Keepers are the people who sign the roster, and the quorum is the number of them
+that must sign each version. Name more keepers than the quorum, for example a
+spare one whose key is kept in a safe. If too few keys are left for a quorum,
+the roster can no longer be changed, and root must remove it on each machine.`,
 		Example: `  # Two keepers, and a spare key
   dominion roster init --keeper alice=a.pub --keeper bob=b.pub --keeper safe=s.pub`,
 		Args: cli.Args(0, 0, "flags only"), RunE: r.action(r.run),
 	}
 	fl := cmd.Flags()
-	fl.StringArrayVar(&r.keepers, "keeper", nil, "add a person who also signs the roster, as `NAME=FILE`; repeat it")
-	fl.StringArrayVar(&r.others, "person", nil, "add a person who only gives orders, as `NAME=FILE`; repeat it")
-	fl.IntVar(&r.quorum, "quorum", 2, "a version needs the signatures of `N` keepers")
+	fl.StringArrayVar(&r.keepers, "keeper", nil,
+		"add a person who also signs the roster, as `NAME=FILE`; may be repeated")
+	fl.StringArrayVar(&r.others, "person", nil, "add a person who only gives orders, as `NAME=FILE`; may be repeated")
+	fl.IntVar(&r.quorum, "quorum", 2, "require the signatures of `N` keepers for each version")
 	r.register(cmd)
 	return cmd
 }

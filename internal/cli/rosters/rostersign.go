@@ -20,7 +20,7 @@ import (
 	"dominion/internal/work/builtin"
 )
 
-var errNoDraft = errors.New("no version waits for signatures; see: dominion roster status")
+var errNoDraft = errors.New("no draft of the roster is waiting for signatures; see: dominion roster status")
 
 // proposal carries the next version of the roster to the overlord.
 type proposal struct {
@@ -38,7 +38,7 @@ func (p *proposal) register(cmd *cobra.Command) {
 
 // registerForce is for the commands that call checkNoFork.
 func (p *proposal) registerForce(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&p.isForced, "force", false, "sign although machines have a version that the overlord lacks")
+	cmd.Flags().BoolVar(&p.isForced, "force", false, "sign even if machines have a version that the overlord lacks")
 }
 
 // checkNoFork refuses a version that machines could never take. A machine may lie, so --force overrides it.
@@ -107,12 +107,13 @@ func describeKeyChanges(previous, v *client.Roster) (warnings []string) {
 		lost := slices.DeleteFunc(previous.KeysOf(name), func(k sshsig.Key) bool { return v.OwnerOf(k) == name })
 		if len(lost) > 0 {
 			warnings = append(warnings,
-				name+" loses a key; schedules, rules and waiting orders that it has signed or approved end")
+				name+" loses a key; schedules, rules and waiting orders that this key has signed or approved will stop")
 		}
 		for _, key := range lost {
 			if heir := v.OwnerOf(key); heir != "" {
 				warnings = append(warnings,
-					fmt.Sprintf("a key of %s STAYS VALID, and signs for %s; to end that, remove its line too", name, heir))
+					fmt.Sprintf("a key of %s STAYS VALID, and signs for %s; to prevent that, remove its line too",
+						name, heir))
 			}
 		}
 	}
@@ -166,9 +167,12 @@ func (a *app) rosterSignCmd() *cobra.Command {
 	var signature string
 	cmd := &cobra.Command{
 		Use: "sign [DIGEST]", Short: "Read the roster's draft, and sign it",
-		Long: `Sign shows what the draft changes, and asks. With the last signature that it
-needs, it is in force. Get DIGEST from its author, by a way that the overlord does
-not control: a key looks like any other.`,
+		Long: `Sign shows what the draft changes, and asks whether you want to sign it. The
+draft comes into force as soon as it has all the signatures that it needs.
+
+Get DIGEST from the draft's author, over a channel that the overlord does not
+control. Reading the draft is not enough, because you cannot tell an attacker's
+public key from a colleague's by looking at it.`,
 		Example: `  # Read and sign
   dominion roster sign
 
@@ -196,8 +200,9 @@ not control: a key looks like any other.`,
 	}
 	p.register(cmd)
 	p.registerForce(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask; it needs DIGEST")
-	cmd.Flags().StringVar(&signature, "signature", "", "add the signature in `FILE` instead")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation; needs DIGEST")
+	cmd.Flags().StringVar(&signature, "signature", "",
+		"do not sign, but add the signature in `FILE` that a keeper made offline")
 	cmd.MarkFlagsMutuallyExclusive("key", "signature")
 	return cmd
 }
@@ -206,7 +211,7 @@ func (p *proposal) signDraft(ctx context.Context, yes bool) error {
 	v, name := p.draft, p.conn.Login().Operator
 	isKeeper := func(r *roster.Roster) bool { return slices.Contains(r.Keepers, name) }
 	if p.key == "" && !slices.ContainsFunc(v.ListJudges(p.previous), isKeeper) {
-		return errors.New("you are no keeper; use a keeper's login, or her key with --key FILE")
+		return errors.New("you are not a keeper; use a keeper's login, or a keeper's key with --key FILE")
 	}
 	p.show(ctx, v)
 	signers := strings.Join(document.RosterOf(p.previous, v).SignedBy, ", ")
@@ -229,7 +234,7 @@ func (p *proposal) addSignature(ctx context.Context, file string) error {
 		v, err = v.With(signature)
 	}
 	if err == nil && len(v.Trim(p.previous).Signatures()) == 0 {
-		err = errors.New("its key is no keeper's")
+		err = errors.New("the key that made it does not belong to a keeper")
 	}
 	if err != nil {
 		return cli.Usagef("--signature %s: %v", file, err)

@@ -34,11 +34,14 @@ var rosterLimits = []string{
 func (a *app) rosterStatusCmd() *cobra.Command {
 	var strict bool
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show which machines the roster protects, and every way around it",
-		Long: `The versions of the machines are the overlord's word. Your own program verifies
-the roster, and finds the ways around it. A warning is a way that you can close.
-A limit is one that every roster has.`,
-		Example: `  # Check the whole tree
+		Use: "status", Short: "Show which machines the roster protects, and its weak points",
+		Long: `Status shows which version of the roster each machine has. That information
+comes from the overlord and is not verified. The roster itself is verified on
+your computer, which also looks for ways in which it could be bypassed.
+
+A line marked warning is a weakness that you can fix. A line marked limit is a
+weakness that every roster has.`,
+		Example: `  # Check all machines, including those below sub-overlords
   dominion roster status
 
   # Fail unless each machine has the newest version
@@ -58,7 +61,7 @@ A limit is one that every roster has.`,
 			return err
 		}),
 	}
-	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 3 unless a roster protects each machine")
+	cmd.Flags().BoolVar(&strict, "strict", false, "exit with status 3 unless a roster protects every machine")
 	return cmd
 }
 

@@ -70,7 +70,7 @@ func describeStop(w *apipb.StoppedWork) string {
 		advice = "; whoever the new version allows can take them over with: dominion rule sign " + shellword.Quote(w.Name)
 	case roster.Order:
 		what = "job " + w.Name
-		advice = "; a command that has started runs on"
+		advice = "; a command that has already started keeps running"
 	}
 
 	verb, where := "stops", ""
