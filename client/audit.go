@@ -80,7 +80,8 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 		return head, before, err
 	}
 	if memory.Checkpoint.LogID != logID {
-		return head, before, call.Errorf(call.AuditRefused, "the overlord shows a checkpoint of log %s and says that its log is %s", memory.Checkpoint.LogID, logID)
+		return head, before, call.Errorf(call.AuditRefused,
+			"the overlord shows a checkpoint of log %s but says that its log is %s", memory.Checkpoint.LogID, logID)
 	}
 	memories[logID] = memory
 	if err := d.WriteFile(checkpointsFile, memories.Marshal()); err != nil {
@@ -113,7 +114,8 @@ func auditTrust(root *x509.Certificate) audit.Trust {
 				return "", "", nil, err
 			}
 			if time.Now().After(k.NotAfter) {
-				return "", "", nil, fmt.Errorf("the log key of %s ended on %s", k.Overlord, k.NotAfter.UTC().Format(time.RFC3339))
+				return "", "", nil, fmt.Errorf("the log key of %s expired on %s",
+					k.Overlord, k.NotAfter.UTC().Format(time.RFC3339))
 			}
 			return k.LogID, k.Overlord, k.PublicKey, nil
 		},

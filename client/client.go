@@ -80,11 +80,11 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 			return nil, err
 		}
 		if opt.Wait > 0 {
-			return nil, call.Errorf(call.Invalid, "an order with stages cannot wait for machines that are away")
+			return nil, call.Errorf(call.Invalid, "an order with stages cannot wait for machines that are offline")
 		}
 	}
 	if opt.Confirmed < 0 {
-		return nil, call.Errorf(call.Invalid, "%d confirmed: give a number of machines", opt.Confirmed)
+		return nil, call.Errorf(call.Invalid, "confirmed count %d: give a number of machines", opt.Confirmed)
 	}
 	if opt.Limit < 0 {
 		return nil, call.Errorf(call.Invalid, "limit %d: give a number of machines", opt.Limit)
@@ -93,7 +93,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 		return nil, err
 	}
 	if opt.MapFile != "" && !opt.Delegate {
-		return nil, call.Errorf(call.Invalid, "map %s: a map needs a delegated order", opt.MapFile)
+		return nil, call.Errorf(call.Invalid, "map %s: a map file can be used only with a delegated order", opt.MapFile)
 	}
 	return cl, nil
 }
@@ -396,12 +396,13 @@ func checkCertLasts(cert []byte, until time.Time) error {
 		return fmt.Errorf("make the order: %w", err)
 	}
 	if until.After(leaf.NotAfter) && pki.IsSignOn(leaf) {
-		return call.Errorf(call.Invalid, "the order would wait until %s, but your login ends at %s; "+
+		return call.Errorf(call.Invalid, "the order would wait until %s, but your login expires at %s; "+
 			"log in for longer, if the policy allows it: dominion login --sso --for %dh",
 			until.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339), time.Until(until)/time.Hour+2)
 	}
 	if until.After(leaf.NotAfter) {
-		return call.Errorf(call.Invalid, "the order would wait until %s, but the operator's certificate ends on %s, and could not be renewed; choose a shorter wait",
+		return call.Errorf(call.Invalid, "the order would wait until %s, but the operator's certificate expires on "+
+			"%s, and could not be renewed; choose a shorter wait",
 			until.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
 	return nil

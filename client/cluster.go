@@ -33,7 +33,8 @@ type ClusterVersion struct {
 // not set, the error has the code Conflict.
 func (c *Conn) ImportCluster(ctx context.Context, config []byte, opt ImportOptions) (ClusterVersion, error) {
 	if len(config) > maxClusterFile {
-		return ClusterVersion{}, call.Errorf(call.Invalid, "a configuration of %d bytes; at most %d are taken", len(config), maxClusterFile)
+		return ClusterVersion{}, call.Errorf(call.Invalid,
+			"the configuration has %d bytes; at most %d are allowed", len(config), maxClusterFile)
 	}
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)

@@ -213,8 +213,8 @@ func socketError(path string, err error) error {
 		return call.Errorf(call.Unavailable, "there is no overlord's socket at %s; for a remote overlord, "+
 			"run dominion login first; start one with: %s, or name another with --state DIR", path, start)
 	case errors.Is(err, fs.ErrPermission):
-		return call.Errorf(call.Denied, "only root and the overlord's user may use %s; from another account use sudo, "+
-			"or --overlord ADDR after: dominion login", path)
+		return call.Errorf(call.Denied, "only root and the overlord's user may use %s; "+
+			"from another account use sudo, or run dominion login and give --overlord ADDR", path)
 	}
 	return call.Errorf(call.Unavailable, "no overlord answers at %s (%v); start it with: %s", path, err, start)
 }
@@ -415,7 +415,8 @@ func (c *Conn) localOperator() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 
 func localOperatorError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return call.Errorf(call.Denied, "no operator's key on this host (%v); give orders with --overlord ADDR after: dominion login", err)
+		return call.Errorf(call.Denied,
+			"no operator's key on this host (%v); run dominion login, then give orders with --overlord ADDR", err)
 	}
 	return fmt.Errorf("read the local operator's key: %w", err)
 }

@@ -107,7 +107,8 @@ func Address(s string) (string, error) {
 func address(s string) (string, error) {
 	addr, err := input.Dial(s, DefaultPort)
 	if err != nil {
-		return "", call.Errorf(call.Invalid, "%v; write HOST or HOST:PORT, and a comma before another host of the same overlord", err)
+		return "", call.Errorf(call.Invalid,
+			"%v; write HOST or HOST:PORT, and separate several hosts of one overlord by commas", err)
 	}
 	return addr, nil
 }
@@ -263,7 +264,7 @@ func contextProxy(url, dir string) (dial.Proxy, error) {
 // returned trust accepts only the context's root.
 func (c *Context) load() (*pki.Trust, error) {
 	wrap := func(err error) error {
-		return fmt.Errorf("read context %s: %w; dominion login makes it again", c.Name, err)
+		return fmt.Errorf("read context %s: %w; to recreate it, run dominion login", c.Name, err)
 	}
 	d, err := pki.OpenDir(c.dir)
 	if err != nil {

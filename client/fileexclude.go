@@ -70,7 +70,8 @@ func (s *Sent) SparePatterns() ([]string, error) {
 		patterns = append(patterns, filepattern.QuoteExclude(s.gaps.locate(name)))
 	}
 	if _, err := filepattern.ParseExcludes(patterns); err != nil {
-		return nil, call.Errorf(call.Invalid, "spare the devices, sockets and FIFOs of %s: %v", s.gaps.top, err)
+		return nil, call.Errorf(call.Invalid,
+			"protect the devices, sockets and FIFOs of %s from deletion: %v", s.gaps.top, err)
 	}
 	return patterns, nil
 }

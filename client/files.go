@@ -496,7 +496,8 @@ func (c *Conn) fileRequest(ctx context.Context, method, what string, query url.V
 	case err != nil:
 		return have, &brokenError{call.Errorf(call.Unavailable, "the overlord at %s closed the connection: %v", c.where, err)}
 	case resp.StatusCode == http.StatusNotFound:
-		return have, call.Errorf(call.Unavailable, "the overlord at %s takes no files: its program is too old", c.where)
+		return have, call.Errorf(call.Unavailable,
+			"the overlord at %s does not accept files: its program is too old", c.where)
 	case resp.StatusCode == http.StatusOK && json.Unmarshal(b, &have) == nil:
 		return have, nil
 	}

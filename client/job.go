@@ -217,7 +217,7 @@ func (j *Job) broken(err error) error {
 		return &JobError{ID: j.ID, What: Ordering, Err: refused.err}
 	}
 	if err == nil {
-		err = errors.New("the overlord ended the answer before the job was closed")
+		err = errors.New("the overlord stopped sending results before the job was closed")
 	}
 	return &JobError{ID: j.ID, What: j.lostSight(), Lost: true, Err: err}
 }
@@ -239,7 +239,8 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 	case *apipb.CallEvent_Output:
 		o := e.Output
 		if _, ours := slices.BinarySearch(j.Names, o.GetMachine()); !ours || o.GetStream() != "stdout" && o.GetStream() != "stderr" {
-			return nil, call.Errorf(call.Internal, "the overlord sent output %.80q of %.80q, which is not of this job", o.GetStream(), o.GetMachine())
+			return nil, call.Errorf(call.Internal, "the overlord sent output %.80q of %.80q, "+
+				"which does not belong to this job", o.GetStream(), o.GetMachine())
 		}
 		return &Output{Machine: o.GetMachine(), Stream: o.GetStream(), Data: o.GetData(), Dropped: o.GetDropped()}, nil
 	case *apipb.CallEvent_Results:
@@ -249,7 +250,8 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 		}
 		for _, n := range g.Names {
 			if _, ok := j.awaited[n]; !ok {
-				return nil, call.Errorf(call.Internal, "the overlord sent a result of %q, which is not of this job or had answered before", n)
+				return nil, call.Errorf(call.Internal,
+					"the overlord sent a result of %q, which is not a machine of this job or had answered before", n)
 			}
 			delete(j.awaited, n)
 		}

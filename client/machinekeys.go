@@ -85,7 +85,7 @@ func (c *Conn) checkMachineKey(ctx context.Context, k machineKey, opt StreamOpti
 		return refuse("you have pinned " + known)
 	}
 	if known != "" && c.mayHaveRoster() {
-		return refuse("it had " + known + ", and with a roster the overlord's word is not enough")
+		return refuse("it had " + known + ", and with a roster a new key is not accepted on the overlord's word alone")
 	}
 	memories, err := readMemories(d)
 	if err != nil {

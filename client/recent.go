@@ -35,7 +35,7 @@ func (j *Job) takeRecent(m *apipb.Recent) (Event, error) {
 	}
 	name, stream := m.GetMachines(), m.GetStream()
 	if _, ours := slices.BinarySearch(j.Names, name); !ours || stream != "stdout" && stream != "stderr" {
-		const text = "the overlord sent output %.80q of %.80q, which is not of this job"
+		const text = "the overlord sent output %.80q of %.80q, which does not belong to this job"
 		return nil, call.Errorf(call.Internal, text, stream, name)
 	}
 	if _, ok := j.awaited[name]; !ok {

@@ -106,7 +106,8 @@ func (c *Conn) renewIfDue(ctx context.Context) error {
 		return err
 	}
 	r.tried = now
-	c.warning.Store(fmt.Sprintf("the operator's certificate could not be renewed, it ends on %s: %v", leaf.NotAfter.UTC().Format(time.RFC3339), err))
+	c.warning.Store(fmt.Sprintf("the operator's certificate could not be renewed, and expires on %s: %v",
+		leaf.NotAfter.UTC().Format(time.RFC3339), err))
 	return nil
 }
 

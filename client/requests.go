@@ -143,7 +143,7 @@ func (c *Conn) obtainApproval(
 	case err != nil:
 		c.withdrawRequest(ctx, e.ID())
 	case r.State != roster.Approved && r.State != roster.Started:
-		err = call.Errorf(call.Denied, "the request %s is over: %s", e.ID(), r.Detail)
+		err = call.Errorf(call.Denied, "the request %s is closed: %s", e.ID(), r.Detail)
 	default:
 		c.notify("%s", r.Detail)
 	}
@@ -212,7 +212,8 @@ func (c *Client) RequestRight(ctx context.Context, methods string, length time.D
 	if _, err := target.Glob(methods); err != nil {
 		return none, call.Errorf(call.Invalid, "%v", err)
 	} else if c.expr.UsesGroups() || length < time.Second || length > roster.MaxWait {
-		return none, call.Errorf(call.Invalid, "a right is for names or patterns without a group, and lasts from 1s to 24h")
+		return none, call.Errorf(call.Invalid,
+			"a temporary right needs a target of names or patterns, without groups, and must last from 1s to 24h")
 	}
 	v, err := c.conn.findOwnRoster(ctx)
 	if v == nil || err != nil {

@@ -45,7 +45,7 @@ func (c *Conn) Review(ctx context.Context, word string) (*Review, error) {
 	if err != nil {
 		return nil, err
 	} else if !strings.HasPrefix(r.Digest, word) {
-		return nil, call.Errorf(call.Denied, "the overlord sent another request than %.64s", word)
+		return nil, call.Errorf(call.Denied, "the overlord sent a different request than %.64s", word)
 	}
 	out := &Review{Request: r, Rows: []ReviewRow{}, roster: v, reader: c.context.Operator}
 	out.ApprovedBy = append([]string{}, slices.Sorted(maps.Keys(v.ListApprovals(r.evidence)))...)
@@ -60,7 +60,7 @@ func (c *Conn) Review(ctx context.Context, word string) (*Review, error) {
 		return c.fetchRequestFile(ctx, r.ID, d, size, to)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the request cannot be shown, and so not be approved: %w", err)
+		return nil, fmt.Errorf("the request cannot be shown, so it cannot be approved: %w", err)
 	}
 	out.Rows = out.work.Rows
 	return out, nil
@@ -91,7 +91,7 @@ func (c *Conn) fetchRequestFile(ctx context.Context, id string, d blob.Digest, s
 func (r *Review) CheckOpen() error {
 	switch {
 	case r.State != roster.Waiting || r.work == nil:
-		return call.Errorf(call.Conflict, "the request %s no longer waits: %s", r.ID, r.Detail)
+		return call.Errorf(call.Conflict, "the request %s no longer waits for approval: %s", r.ID, r.Detail)
 	case r.Author == r.reader:
 		return call.Errorf(call.Denied, "the request is your own; ask one of: %s", strings.Join(r.Approvers, ", "))
 	case slices.Contains(r.ApprovedBy, r.reader):

@@ -119,8 +119,9 @@ func (c *Conn) mendShelf(ctx context.Context, v *Roster) {
 }
 
 func distrustRoster(why error) error {
-	return call.Errorf(call.Denied, "the overlord's roster contradicts the one that you know: %v. The overlord may be "+
-		"stolen; ask the keepers. If they have begun anew: dominion roster forget", why)
+	return call.Errorf(call.Denied, "the overlord's roster contradicts the one that this computer has saved: %v. "+
+		"The overlord may be stolen; ask the keepers. If they have started a new roster, run: dominion roster forget",
+		why)
 }
 
 func (c *Conn) publishAfter(ctx context.Context, newest *Roster, serial uint64) error {
@@ -242,7 +243,8 @@ func (c *Conn) checkBelievedSchemas() error {
 	for name, s := range c.schemas {
 		if own, ok := builtin.Find(name); ok && (c.versions[name] != nil || !builtin.HaveSameFields(own, s)) {
 			c.learnt = nil
-			return call.Errorf(call.Unavailable, "the overlord has described %s in its own way; give the order again", name)
+			return call.Errorf(call.Unavailable,
+				"the overlord's description of %s differs from the built-in one; give the order again", name)
 		}
 	}
 	return nil

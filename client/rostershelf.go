@@ -37,7 +37,7 @@ func (s rosterShelf) read(fleet string, serial uint64) (*Roster, error) {
 	encoded, unread := readFile(s.dir, name)
 	v, err := roster.OpenTrusted(encoded)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w; copy it from another person, or believe the overlord's after: "+
+		return nil, fmt.Errorf("read %s: %w; copy it from another person, or, to trust the overlord's copy, run: "+
 			"dominion roster forget",
 			filepath.Join(s.dir, name), cmp.Or(unread, err))
 	}
@@ -98,11 +98,13 @@ func (s rosterShelf) findFleet(word string) (*Roster, error) {
 	}
 	switch len(fleets) {
 	case 0:
-		return nil, call.Errorf(call.NotFound, "you remember no such roster; use a login on the computer of a keeper")
+		return nil, call.Errorf(call.NotFound,
+			"this computer has saved no such roster; use a login on the computer of a keeper")
 	case 1:
 		return s.read(fleets[0], s.findLast(fleets[0]))
 	}
-	return nil, call.Errorf(call.Invalid, "choose one of your rosters with --fleet: %s", strings.Join(fleets, ", "))
+	return nil, call.Errorf(call.Invalid,
+		"this computer has saved several rosters; choose one with --fleet: %s", strings.Join(fleets, ", "))
 }
 
 // forget only sets the versions aside, since they may be the last copy.

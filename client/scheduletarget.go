@@ -56,7 +56,7 @@ func (c *Client) resolveAgain(ctx context.Context, old Schedule) (*retargeting, 
 // reportRetargeting says how a new signature has changed the machines. change may be nil.
 func (c *Conn) reportRetargeting(old Schedule, change *retargeting) {
 	if old.RenamedOut != "" {
-		c.notify("%s stays without the renamed %s", old.Name, old.RenamedOut)
+		c.notify("%s continues without the renamed %s", old.Name, old.RenamedOut)
 	}
 	if change == nil {
 		return

@@ -60,7 +60,7 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 	alone := roster.Unsigned(roster.Order, c.conn.context.Operator)
 	verdict := cl.roster.Decide(alone, work)
 	if verdict.Denied == nil && verdict.IsEmergency {
-		c.conn.notify("this uses the roster's line for emergencies, and raises a critical event")
+		c.conn.notify("this order uses the roster's line for emergencies, and raises a critical event")
 	}
 	if verdict.Denied == nil {
 		return cl, nil
@@ -69,7 +69,8 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 		return cl, err
 	}
 	if cl.right, err = c.conn.findRight(ctx, cl.roster, work); cl.right != nil && !stream.Opens(method) {
-		c.conn.notify("under your right %s; no stage or step starts after %s", cl.right.ID(), phrase.Stamp(cl.right.UntilMs))
+		c.conn.notify("using your temporary right %s; no stage or step starts after %s",
+			cl.right.ID(), phrase.Stamp(cl.right.UntilMs))
 	}
 	if cl.needsApproval = cl.right == nil; err == nil && cl.needsApproval && c.opt.Approval == AskNobody {
 		err = call.Errorf(call.Denied, "%s; ask for it with: dominion request '%s' %s --for 1h", verdict.Why,

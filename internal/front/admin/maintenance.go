@@ -138,8 +138,8 @@ func (m *Maintainer) Begin(
 func findShortened(replaced maintenance.Table, next maintenance.Period) (texts []string) {
 	for _, p := range replaced.ListPeriods() {
 		if p.Until.After(next.Until) && p.Reason != "" && next.Reason != "" && p.Reason != next.Reason {
-			texts = append(texts, fmt.Sprintf("this shortens the maintenance of %s %s; "+
-				"if that work is done, end it first", phrase.ReadableNames(p.Machines), p.Period))
+			texts = append(texts, fmt.Sprintf("this shortens the maintenance of %s %s; if that work is done, "+
+				"remove that maintenance first", phrase.ReadableNames(p.Machines), p.Period))
 		}
 	}
 	return texts

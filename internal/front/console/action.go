@@ -64,7 +64,7 @@ func (c *Console) serveAction(do action) http.HandlerFunc {
 	}
 }
 
-var errReadOnly = errors.New("this console only shows; to act, start it without --read-only")
+var errReadOnly = errors.New("this console is read-only; to make changes, start it without --read-only")
 
 // confirm returns nil if an action may happen. Every change passes here.
 func (c *Console) confirm(ctx context.Context, q Question) error {

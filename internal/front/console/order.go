@@ -174,7 +174,7 @@ func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft) er
 	s := order.Sender{Conn: c.conn, Face: &d.Notes}
 	found, err := s.Resolve(ctx, &d.request)
 	if d.ByMap && call.CodeOf(err) == call.NotFound && !strings.Contains(d.request.Target, "@") {
-		return fmt.Errorf("%w. The page Map builds it; or choose the way \"Only direct machines\"", err)
+		return fmt.Errorf("%w. Build the map on the page Map, or choose \"Only direct machines\"", err)
 	} else if err != nil {
 		return err
 	}

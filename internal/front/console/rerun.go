@@ -99,19 +99,19 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	case len(names) == 0:
 		told.Tell("Every machine has answered that job.")
 	case len(lacking) > 0:
-		told.Tell("The console keeps no secret. Fill in again: %s.", strings.Join(lacking, ", "))
+		told.Tell("The console does not store secrets. Fill in again: %s.", strings.Join(lacking, ", "))
 	case !known && !earlier.IsComplete:
 		told.Tell("That job does not tell all its arguments, such as a user, nor whether it was a dry run. "+
 			"Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
 	case !known && len(earlier.Arguments) > 0:
-		told.Tell("A job keeps no arguments. Fill them in as in the earlier order: %s", info.Line)
+		told.Tell("A job does not store its arguments. Fill them in as in the earlier order: %s", info.Line)
 	}
 	if earlier.DryRun {
 		told.Tell("That job was a dry run. \"Dry run\" repeats it; \"Send the order\" makes the changes.")
 	}
 	running, err := order.MayStillRun(ctx, c.conn, &info)
 	if len(running) > 0 {
-		told.Tell("The first run may still go on on %s.", phrase.FoldedNames(running))
+		told.Tell("The first run may still be running on %s.", phrase.FoldedNames(running))
 	}
 	return form, told, err
 }

@@ -267,7 +267,8 @@ func (r *receiver) open(name string) (err error) {
 	}
 	r.file = f
 	if n, err := io.Copy(r.sum, io.LimitReader(f, r.at)); err != nil || n != r.at {
-		return fmt.Errorf("it goes on at %d of %s, of which %d bytes are here: %v", r.at, r.frame.Path, n, err)
+		return fmt.Errorf("the transfer resumes at byte %d of %s, but only %d bytes are here: %v",
+			r.at, r.frame.Path, n, err)
 	}
 	if err := f.Truncate(r.at); err != nil {
 		return err
@@ -298,7 +299,7 @@ func (r *receiver) finish(d blob.Digest) error {
 	}
 	if blob.Digest(r.sum.Sum(nil)) != d {
 		r.discard()
-		return fmt.Errorf("%s arrived with other bytes", r.frame.Path)
+		return fmt.Errorf("%s arrived with different content than was announced", r.frame.Path)
 	}
 	r.skip(r.frame.Path, r.addReady())
 	return nil

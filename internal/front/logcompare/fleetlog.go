@@ -162,7 +162,7 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 		}
 		l := byName[r.Machine]
 		if l == nil {
-			return call.Errorf(call.Internal, "%q answered and was not asked", r.Machine)
+			return call.Errorf(call.Internal, "%q answered although it was not asked", r.Machine)
 		}
 		delete(byName, r.Machine)
 		if err := l.take(r); err != nil {

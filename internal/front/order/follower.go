@@ -43,7 +43,7 @@ func (f *Follower) Follow(ctx context.Context, read func(context.Context) error)
 		}
 		if f.away != call.CodeOf(err) {
 			f.away = call.CodeOf(err)
-			f.Tell("the overlord is away, trying again: %v", err)
+			f.Tell("the overlord is offline, trying again: %v", err)
 		}
 		if err := await.Sleep(ctx, followAgain); err != nil {
 			return err

@@ -111,14 +111,14 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 		const text = "the stages of job %s cannot be read; give them again, or add --no-stages"
 		return call.Errorf(call.Invalid, text, p.job.ID)
 	case o.Wait > 0:
-		return call.Errorf(call.Invalid, "job %s had stages, which exclude --wait-for; leave that out, "+
-			"or add --no-stages to order all machines at once", p.job.ID)
+		return call.Errorf(call.Invalid, "job %s had stages, which cannot be combined with --wait-for; "+
+			"leave out --wait-for, or add --no-stages to order all machines at once", p.job.ID)
 	}
 
 	o.Rollout = rules
 	isPersonal, err := p.Conn.SignsPersonally(ctx)
 	if isPersonal {
-		const text = "signing for %s, with the stages of the overlord's record: %s"
+		const text = "signing an order that is valid for %s, with the stages of the overlord's record: %s"
 		p.Face.Tell(text, phrase.Duration(rollout.Life), rules.String())
 	} else {
 		p.Face.Tell("keeping the job's stages: %s", rules.String())

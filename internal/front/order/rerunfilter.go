@@ -38,8 +38,9 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 
 	e, lacksSome := errors.AsType[*MissingError](CheckRepeats(&job, schema, args, true))
 	if lacksSome && !r.DryRun && deletesSpared(e) {
-		return call.Errorf(call.Invalid, "job %s had --exclude-files, or may have had, so this copy would delete what "+
-			"that one spared; give the patterns again, or name the machines without --rerun", job.ID)
+		return call.Errorf(call.Invalid, "job %s had --exclude-files, or may have had, "+
+			"so this copy would delete the files that the earlier copy excluded; give the patterns again, "+
+			"or name the machines without --rerun", job.ID)
 	}
 	if lacksSome && len(e.Missing) > 0 {
 		tell(ctx, fmt.Sprintf("%v, and --rerun only selects machines; "+
@@ -49,12 +50,12 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		return nil
 	}
 	if job.Rollout != nil && !r.Options.Rollout.On() && job.Counts.Targeted-job.Counts.Answered > 1 {
-		tell(ctx, fmt.Sprintf("job %s had stages, and this goes to all its remaining machines at once; "+
+		tell(ctx, fmt.Sprintf("job %s had stages, and this order goes to all its remaining machines at once; "+
 			"give the stages again, or else --batch 100%%", job.ID))
 	}
 	tell(ctx, findEarlyStart(&job, r)...)
 	if earlier.DryRun {
-		mistake.Note(ctx, fmt.Sprintf("job %s was a dry run, and this is none", job.ID))
+		mistake.Note(ctx, fmt.Sprintf("job %s was a dry run, and this order is not", job.ID))
 	}
 	return nil
 }

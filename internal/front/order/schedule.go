@@ -37,7 +37,8 @@ func (s *Sender) RunSchedule(ctx context.Context, name string, r Request, mayOve
 		}
 		outdated := unfoldSorted(strings.Join(slices.Collect(maps.Values(schedule.Unprotected)), ","))
 		if !r.DryRun && len(nameset.Subtract(names, outdated)) < len(names) && !schedule.Next.IsZero() {
-			s.Face.Tell("an agent of version 0.3.0 starts the run of %s even if this one has not ended, and the reverse",
+			s.Face.Tell("an agent of version 0.3.0 starts the scheduled run at %s even if this run has not finished, "+
+				"and starts this run even during a scheduled one",
 				phrase.LocalStamp(schedule.Next))
 		}
 

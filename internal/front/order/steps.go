@@ -56,7 +56,8 @@ func (s *Sender) findProgress(
 		mayHaveRun := g.Code.Unheard() || g.Code == call.Unknown || g.Code == call.Timeout || g.Cut > 0 || isForgotten
 		switch {
 		case len(g.Output) == 0 && mayHaveRun:
-			return nil, call.Errorf(call.Invalid, "the job does not say how far %s came; leave out --from-failed",
+			return nil, call.Errorf(call.Invalid,
+				"the job does not record which step %s reached; leave out --from-failed",
 				phrase.ReadableNames(g.Names))
 		case len(g.Output) == 0 && continued != "":
 			for _, name := range g.Names {

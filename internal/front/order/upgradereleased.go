@@ -40,7 +40,7 @@ func (u *Upgrade) copyToReleased(ctx context.Context) (any, error) {
 	own, _ := OwnPrograms(u.Version)
 	for _, arch := range slices.Sorted(maps.Keys(machines)) {
 		if u.Programs[arch] == "" {
-			u.Sender.Face.Tell("no program for the %s of %s; name one with --program",
+			u.Sender.Face.Tell("no program for the architecture %s of %s; name one with --program",
 				arch, phrase.FoldedNames(machines[arch]))
 			continue
 		}
