@@ -11,6 +11,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 )
@@ -376,7 +377,7 @@ func millis(ms uint64) time.Duration {
 }
 
 // StatusConnected is the prefix of the status of an agent that has a session.
-const StatusConnected = "connected to "
+const StatusConnected = errtext.Connected
 
 func (l *Link) tellStatus() {
 	switch a := l.agent; {

@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -56,7 +57,9 @@ func (f renameFacts) chooseStep() renameStep {
 }
 
 // describeRenamed returns the reason with which a rename revokes the old name.
-func describeRenamed(r storage.Rename) string { return fmt.Sprintf("renamed to %.100s", r.New) }
+func describeRenamed(r storage.Rename) string {
+	return fmt.Sprintf("%s%.100s", errtext.RenamedTo, r.New)
+}
 
 func (cm *Manager) gatherRenameFacts(ctx context.Context, r storage.Rename) (f renameFacts, err error) {
 	restore := cm.Storage.Restore()

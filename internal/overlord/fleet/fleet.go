@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -72,7 +73,7 @@ func (f *Fleet) AllowRequest(name string, kind session.Allowance, now time.Time)
 }
 
 // NotBackYet is the reason for a machine that may be reconnecting after a restart. Released sub-overlords send it too.
-const NotBackYet = "not connected since the overlord started"
+const NotBackYet = errtext.NotBackYet
 
 // Load replaces the known minions with names. dial holds their dial addresses.
 func (f *Fleet) Load(names []string, dial map[string]string) {

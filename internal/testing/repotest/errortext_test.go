@@ -137,3 +137,42 @@ func TestMatchingOnErrorTextsIsFound(t *testing.T) {
 		}
 	}
 }
+
+// Python clients search the program's messages for these words, and Go code searches notices and stored audit records.
+// Most are parts of format strings, so package errtext does not list them. Readers and records outlive a version.
+func TestSearchedWordsAreStillWritten(t *testing.T) {
+	written := make(map[string]string) // by package
+	for path, file := range parse(t, top, 0) {
+		if !testOnly.MatchString(path) {
+			dir := path[:strings.LastIndexByte(path, '/')+1]
+			written[dir] += "|" + literals(file)
+		}
+	}
+	for dir, texts := range map[string][]string{ // A bar stands for the start or the end of a literal.
+		"internal/cli/":              {": likely mistake: "},
+		"internal/front/admin/":      {"|not enrolled: "},
+		"internal/front/document/":   {"|unknown: "},
+		"internal/front/order/":      {"|left out %s"},
+		"internal/machine/where/":    {"|no machine is known ", "|version %s lacks "},
+		"internal/overlord/access/":  {" may not call "},
+		"internal/overlord/routes/":  {"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate"},
+		"internal/overlord/rules/":   {"|serial %d; %s|"},
+		"internal/overlord/targets/": {"|no machine has the label ", "|left out, "},
+		"internal/store/":            {"|(removed by audit redact)|"},
+		"internal/store/auditindex/": {"|policy, for |", "| refusals before this one are not recorded)|", "|by |"},
+		"internal/work/maintenance/": {"|until %s, by %s|", "|from |", "|2006-01-02 15:04:05 UTC|"},
+		"internal/work/mistake/":     {"|no machine matches "},
+		"internal/work/steps/":       {"|(dry run) |"},
+		"internal/trust/roster/": {
+			"|was removed, but that person's ssh key still counts|",
+			"|the roster may still deny it, or want an approval; see: dominion roster show|",
+			"|the roster does not let %s call %s%s|",
+		},
+	} {
+		for _, text := range texts {
+			if !strings.Contains(written[dir], text) {
+				t.Errorf("%s no longer writes %q, which other programs search for", dir, text)
+			}
+		}
+	}
+}

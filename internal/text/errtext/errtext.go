@@ -53,6 +53,16 @@ const (
 	InMaintenance = "the machine is in maintenance (see: dominion minions --delegate)"
 )
 
+// One program writes these words, and another, which may be of another version, compares them.
+const (
+	Connected        = "connected to "                            // since 0.1.0: an agent's status in systemd
+	NotBackYet       = "not connected since the overlord started" // since 0.1.0: why a machine is offline
+	WasInMaintenance = "the machine was in maintenance"           // since 0.3.0: why a run was skipped
+	RenamedTo        = "renamed to "                              // since 0.3.0: why an old name was revoked
+	RunByHand        = ", run by hand"                            // after 0.3.0: in the comment of schedule run
+	WithOverlap      = " with --overlap"                          // after 0.3.0: follows RunByHand
+)
+
 // These find a Python exception in a result.
 var (
 	// FuncException matches the "TYPE: " that begins the failure of a Func method, since 0.1.0.

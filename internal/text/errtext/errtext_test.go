@@ -31,6 +31,13 @@ func TestWordsStayAsReleased(t *testing.T) {
 		{InMaintenance, "the machine is in maintenance (see: dominion minions --delegate)"},
 		{Unreachable, "unreachable behind "},
 		{WouldNotRestart, "the agent would not come back after a restart: "},
+		{MapAdvice, "; mend it, or write a fresh one: dominion map build"},
+		{Connected, "connected to "},
+		{NotBackYet, "not connected since the overlord started"},
+		{WasInMaintenance, "the machine was in maintenance"},
+		{RenamedTo, "renamed to "},
+		{RunByHand, ", run by hand"},
+		{WithOverlap, " with --overlap"},
 		{BeforeField, `field "`},
 	} {
 		if tt[0] != tt[1] {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/module"
 )
@@ -138,7 +139,7 @@ type Report struct {
 }
 
 // InMaintenance is the detail of a run that was skipped for a maintenance.
-const InMaintenance = "the machine was in maintenance"
+const InMaintenance = errtext.WasInMaintenance
 
 // Run is the result of one slot on one machine. The code call.Stopped means that it was skipped for a maintenance.
 // Slots are whole seconds. A sub-overlord adds n milliseconds to mark the nth repetition of a run.

@@ -3,6 +3,8 @@ package schedules
 import (
 	"encoding/json"
 	"strings"
+
+	"dominion/internal/text/errtext"
 )
 
 // FindName returns the name of the schedule in the statement of an audit record, or "". It verifies no signature.
@@ -17,10 +19,10 @@ func FindName(statement []byte) string {
 }
 
 // DescribeManualRun returns how the comment of an order from dominion schedule run begins.
-func DescribeManualRun(name string) string { return "schedule " + name + ", run by hand" }
+func DescribeManualRun(name string) string { return "schedule " + name + errtext.RunByHand }
 
 // MayOverlap follows DescribeManualRun if the operator accepts that another run is under way.
-const MayOverlap = " with --overlap"
+const MayOverlap = errtext.WithOverlap
 
 // ParseManualRun returns the schedule in the comment of an order from dominion schedule run, or "".
 func ParseManualRun(comment string) (name string, mayOverlap bool) {
