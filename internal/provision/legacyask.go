@@ -72,7 +72,7 @@ func (s *Service) legacyID(v View, id string, init bool) (string, error) {
 	}
 	_, known, err := v.NodeOf(hwaddr)
 	if err == nil && known {
-		err = fmt.Errorf("%w: %.40q is 01: before one that is known", mac.ErrAddress, id)
+		err = fmt.Errorf("%w: %.40q is the MAC address of a known node with 01: before it", mac.ErrAddress, id)
 	}
 	return hwaddr, err
 }

@@ -66,7 +66,8 @@ func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, 
 		return
 	}
 	if ctx.Err() != nil { // see Leave
-		text := fmt.Sprintf("the database %s is away: it did not answer before the overlord stopped, and this write may be lost", w.db.place)
+		text := fmt.Sprintf("the database %s is unreachable: it did not answer before the overlord stopped, and this "+
+			"write may be lost", w.db.place)
 		w.reportWriteProblem(text, err)
 		w.finish(ctx, ops, nil, nil, unavailable(text))
 		return
@@ -89,7 +90,8 @@ func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, 
 
 // reportOutage records and reports the reason for an absence.
 func (w *writer) reportOutage(err error) {
-	w.away.text = fmt.Sprintf("the database %s is away (%v): start it, or fix the connection; nothing is written until it is back", w.db.place, err)
+	w.away.text = fmt.Sprintf("the database %s is unreachable (%v): start it, or fix the connection; "+
+		"nothing is written until it is back", w.db.place, err)
 	w.reportWriteProblem(w.away.text, err)
 }
 
@@ -122,7 +124,7 @@ func reconnectLoop(ctx context.Context, e reconnector, out chan<- reconnectResul
 
 // again reconnects with a timeout, because writes wait for the first attempt.
 func again(ctx context.Context, e reconnector) (engine.Link, bool, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("it has not ended a write for %s", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("it has not finished a write for %s", patience))
 	defer cancel()
 	l, kept, err := e.Reconnect(ctx)
 	if err != nil && ctx.Err() != nil {

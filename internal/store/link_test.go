@@ -107,7 +107,7 @@ func TestPostgresIdleHangs(t *testing.T) {
 	if err := <-written; call.CodeOf(err) != call.Unavailable {
 		t.Errorf("Update = %v; want unavailable", err)
 	}
-	if p := db.Problem(); !strings.Contains(p, "is away") {
+	if p := db.Problem(); !strings.Contains(p, "is unreachable") {
 		t.Errorf("Problem = %q; want it to say that the database is away", p)
 	}
 }

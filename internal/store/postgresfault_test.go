@@ -84,7 +84,7 @@ func TestPostgresCrash(t *testing.T) {
 	for range 3 {
 		w.more(t, 50)
 		server.Stop("immediate")
-		wait.Until(t, "writes are refused", func() bool { return strings.Contains(db.Problem(), "is away") })
+		wait.Until(t, "writes are refused", func() bool { return strings.Contains(db.Problem(), "is unreachable") })
 		for _, want := range []string{server.Port, "start it"} {
 			if err := db.Update(t.Context(), note); call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), want) {
 				t.Errorf("Update without a server = %v; want unavailable, and %q", err, want)

@@ -50,7 +50,7 @@ func (db *DB) loadLog(ctx context.Context) error {
 		if !errors.Is(err, audit.ErrTree) && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		w.tree, problem = new(audit.Tree), fmt.Sprintf("the tree over its %d records is not whole (%v)", size, err)
+		w.tree, problem = new(audit.Tree), fmt.Sprintf("the tree over its %d records is incomplete (%v)", size, err)
 	}
 	c := audit.Checkpoint{LogID: db.LogID(), Epoch: w.epoch, Size: w.tree.Size(), Root: w.tree.Root()}
 	if problem == "" {

@@ -315,8 +315,8 @@ func TestOpenReportsTheLog(t *testing.T) {
 		{"newest record forged", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 309", leaf, hash[:])
 		}, nil, "it was changed", call.OK},
-		{"tree with a hole", func(t *testing.T, path file) { exec(t, path, "DELETE FROM nodes") }, nil, "not whole", call.OK},
-		{"record of the edge gone", func(t *testing.T, path file) { exec(t, path, "DELETE FROM records WHERE idx = 300") }, nil, "not whole", call.Failed},
+		{"tree with a hole", func(t *testing.T, path file) { exec(t, path, "DELETE FROM nodes") }, nil, "is incomplete", call.OK},
+		{"record of the edge gone", func(t *testing.T, path file) { exec(t, path, "DELETE FROM records WHERE idx = 300") }, nil, "is incomplete", call.Failed},
 		{"outside missing", func(*testing.T, file) {}, func([]byte) []byte { return nil }, "outside the database is missing", call.OK},
 		{"outside malformed", func(*testing.T, file) {}, func([]byte) []byte { return []byte("x") }, "outside the database is refused", call.OK},
 		{"outside not in the log", func(t *testing.T, path file) {

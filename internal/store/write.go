@@ -223,7 +223,8 @@ const patience = 20 * time.Second
 func (w *writer) watch() (ended func()) {
 	db, over := w.db, false // db.mu guards over
 	t := time.AfterFunc(patience, func() {
-		text := fmt.Sprintf("the store %s has not ended a write for %s: its disk hangs, or a synchronous standby is away", db.place, patience)
+		text := fmt.Sprintf("the store %s has not finished a write for %s: its disk hangs, or a synchronous standby "+
+			"is offline", db.place, patience)
 		late := false
 		db.report(func(p *problems) {
 			if late = !over; late {

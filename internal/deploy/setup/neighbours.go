@@ -27,7 +27,7 @@ func (s Service) FitIn(ctx context.Context, note func(format string, args ...any
 		return err
 	}
 	if wrote, err := exemptFromNeedrestart(); err != nil {
-		note("needrestart may restart %s, and end its jobs: %v", s.Unit, err)
+		note("needrestart may restart %s, which would kill its jobs: %v", s.Unit, err)
 	} else if wrote {
 		s.Did("wrote %s", needrestartFile)
 	}

@@ -161,11 +161,11 @@ func TestWatchdogInstallsOnlyAProgramThatConnected(t *testing.T) {
 		{name: "a session after a released agent", trial: reportsSession, released: true, runs: 1},
 		{
 			name: "no session", trial: "echo bye >&2", released: true,
-			runs: maxCrashes, failure: "ended 3 times: exit status 0: bye", installed: oldProgram,
+			runs: maxCrashes, failure: "exited 3 times: exit status 0: bye", installed: oldProgram,
 		},
 		{
 			name: "a crash after the session", trial: reportsSession + "; exit 7",
-			runs: maxCrashes, failure: "ended 3 times: exit status 7", installed: oldProgram,
+			runs: maxCrashes, failure: "exited 3 times: exit status 7", installed: oldProgram,
 		},
 		{
 			name: "a failure before a reboot", trial: reportsSession, before: func(w *watchdog) { w.plan.Failure = "earlier" },

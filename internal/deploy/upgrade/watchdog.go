@@ -154,7 +154,7 @@ func (w *watchdog) tryNew(ctx context.Context) error {
 		}
 		w.log.Warn("upgrade: the new program ended", "error", err)
 		if crashes++; crashes == maxCrashes {
-			return fmt.Errorf("the new program ended %d times: %w", crashes, err)
+			return fmt.Errorf("the new program exited %d times: %w", crashes, err)
 		}
 		if err := await.Sleep(ctx, crashPause); err != nil {
 			return err

@@ -35,7 +35,7 @@ func CheckKey(key string) error {
 	case len(key) > MaxKey:
 		return fmt.Errorf("the key %.20q… has %d bytes; at most %d are allowed", key, len(key), MaxKey)
 	case slices.Contains([]string{"in", "true", "false", "null"}, key):
-		return fmt.Errorf("%q is a word of conditions, so it cannot be a key", key)
+		return fmt.Errorf("%q is a reserved word in conditions, so it cannot be a key", key)
 	case keyShape().MatchString(key):
 		return nil
 	}

@@ -15,7 +15,7 @@ func TestBadLabelsAreRefusedWithTheirReason(t *testing.T) {
 	}
 	longest := strings.Repeat("k", label.MaxKey) + "=" + strings.Repeat("v", label.MaxValue)
 	for words, want := range map[string]string{
-		"rack": "write KEY=VALUE", "=a": "cannot be a key", "1st=a": "begin with a letter", "in=a": "word of conditions",
+		"rack": "write KEY=VALUE", "=a": "cannot be a key", "1st=a": "begin with a letter", "in=a": "reserved word in conditions",
 		"a=1|a=2": "two values", "a= b": "a blank", "a=b\nc": "invisible", "a=\u202eb": "invisible", "a=\xff": "UTF-8",
 		"k" + longest: "64 bytes", longest + "v": "256 bytes", strings.Join(many, "|"): "65 labels",
 	} {

@@ -233,7 +233,7 @@ func (r *tableReader) readLabels() (map[string]Set, error) {
 	}
 	maps.DeleteFunc(labels, func(_ string, set Set) bool { return len(set) == 0 })
 	if len(labels) == 0 {
-		return nil, errors.New("it gives no machine a label")
+		return nil, errors.New("it does not set a label on any machine")
 	}
 	return labels, nil
 }

@@ -50,7 +50,7 @@ var tables = map[string]string{
 
 	"web1,a3":                      "the first line must name the columns",
 	"server,role\nw1,host\nw2,vm":  "the first line must name the columns",
-	"name,rack\n":                  "gives no machine a label",
+	"name,rack\n":                  "does not set a label on any machine",
 	"name,rack,Rack\nweb1,a,b":     "two columns have the key rack",
 	"name,gr\xf6\xdfe\nweb1,a":     "save the file as UTF-8",
 	"sep=,\nname,rack\n\nweb1,a,b": `line 4: the column of "b" has no heading`,

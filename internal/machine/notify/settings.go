@@ -104,7 +104,7 @@ func (h Hook) Change(with Hook, fields []string) (out Hook, dropped []string, er
 		}
 	}
 	if err = out.Check(); err != nil && len(dropped) > 0 {
-		err = fmt.Errorf("another address, proxy or CA does not get the old secrets; give them again: %s",
+		err = fmt.Errorf("the stored secrets are not sent to a changed address, proxy or CA; give them again: %s",
 			strings.Join(dropped, ", "))
 	}
 	return out, dropped, err

@@ -56,7 +56,7 @@ func (l *Language) explain(p *provider, text string, parsed *cel.Ast, issues *ce
 		what, _, _ = strings.Cut(what, "'")
 		msg = fmt.Sprintf("there is no %q; there are %s, and a text needs quotes", what, l.words.all)
 		if l.words.noun == "fact" && (what == "state" || what == "connected") {
-			msg += "; for machines that are away: dominion machines --offline, or --state lost"
+			msg += "; for offline machines: dominion machines --offline, or --state lost"
 		}
 	}
 	return msg + at

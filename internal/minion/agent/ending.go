@@ -69,7 +69,7 @@ func (a *Agent) begin(ctx context.Context, w *Work) error {
 	}
 	o := w.verdict.order
 	if late := a.now().Sub(o.Expiry); late > call.Tolerance {
-		return call.Errorf(call.Expired, "it waited here until the order expired at %s", stamp(o.Expiry))
+		return call.Errorf(call.Expired, "the order expired at %s while it waited on this machine", stamp(o.Expiry))
 	}
 	if err := a.mayStart(w); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (a *Agent) finish(w *Work, r *fleetpb.Result) {
 	}
 }
 
-var errNoSession = errors.New("the session that brought the call is over")
+var errNoSession = errors.New("the connection that delivered the call has closed")
 
 // logOrder writes an order's operator, line and job to the agent's log.
 func (a *Agent) logOrder(what string, w *Work, more ...any) {

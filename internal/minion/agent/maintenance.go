@@ -31,7 +31,7 @@ func OpenMaintenance(state string) (OwnMaintenance, error) {
 func (m OwnMaintenance) Read(now time.Time) (p maintenance.Period, inForce bool, err error) {
 	if p, err = fileMaintenance.Read(m); err != nil {
 		return p, false, fmt.Errorf("the machine's own maintenance cannot be read (%w); "+
-			"end it there: dominion maintenance remove --here", err)
+			"on that machine, run: dominion maintenance remove --here", err)
 	}
 	return p, p.Until.After(now), nil
 }

@@ -74,7 +74,7 @@ func (r *RosterView) whyUnusable(root string) string {
 	case r.Version == nil:
 		return r.Problem
 	case !slices.Contains(r.Version.Roots, root):
-		return "the roster no longer names this root key; a sub-overlord has to be set up anew"
+		return "the roster no longer names this root key; a sub-overlord has to be set up again"
 	}
 	return ""
 }
@@ -181,7 +181,7 @@ func (a *Agent) saveRoster(v *roster.Version) error {
 func (a *Agent) useRosterLocked(v *roster.Version, unsaved error) {
 	next := &RosterView{Version: v}
 	if unsaved != nil {
-		next.Problem = fmt.Sprintf("its roster is not on the disk, so a restart brings the older one back: %v",
+		next.Problem = fmt.Sprintf("its roster could not be saved to disk, so a restart brings the older one back: %v",
 			fileop.Cause(unsaved))
 	}
 	a.verifier.roster.now.Store(next)

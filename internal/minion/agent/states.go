@@ -257,7 +257,8 @@ func (b *memoryStates) check(job call.JobID, expiry time.Time) error {
 	if !b.floor.IsZero() && !expiry.After(b.floor) {
 		// Only a clock that was set back leads here: forgotten jobs, and all older ones, had expired by
 		// more than the tolerance.
-		return call.Errorf(call.Expired, "the order expired at %s, and later ones have been forgotten here; was this clock set back?",
+		return call.Errorf(call.Expired, "the order expired at %s, and this machine has already forgotten jobs that "+
+			"expired later; was this clock set back?",
 			expiry.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -389,7 +390,7 @@ func (b *memoryStates) Find(job call.JobID) (call.State, *fleetpb.Result, error)
 	defer b.mu.Unlock()
 	j, r := b.jobs[job], b.results[job]
 	if j.state == call.Finished && r == nil {
-		r = Failure(call.Errorf(call.Unknown, "it has ended, and its result is not kept here any more"))
+		r = Failure(call.Errorf(call.Unknown, "it has finished, and this machine no longer keeps its result"))
 	}
 	return j.state, r, nil
 }

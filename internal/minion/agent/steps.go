@@ -129,7 +129,7 @@ func (a *Agent) limitSteps(w *Work) (release func() bool) {
 		return func() bool { return false }
 	}
 	end := func() {
-		a.StopSteps(w, call.Errorf(call.Timeout, "the job's timeout is over"), false)
+		a.StopSteps(w, call.Errorf(call.Timeout, "the job's timeout has expired"), false)
 		if w.link != nil {
 			_ = w.link.session.Ack(w.id, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // It fails only if the session is over.
 		}

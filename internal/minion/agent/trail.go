@@ -191,7 +191,7 @@ func (a *Agent) resumeSteps(ctx context.Context) {
 }
 
 // detailLostSteps ends the result of a list whose trail cannot be used.
-const detailLostSteps = "its progress cannot be read, so any cleanup is missing: no step with always follows"
+const detailLostSteps = "its progress cannot be read, so any cleanup is missing: the steps with always will not run"
 
 // reportLostSteps tells the parts of a trail that cannot be used. The journal concludes an order itself.
 func (a *Agent) reportLostSteps(job string) {
@@ -223,7 +223,8 @@ func (a *Agent) resumeTrail(ctx context.Context, t *trail) error {
 	s.trail, s.began, s.resumed = t, h.Began, true
 	a.attachSteps(w, marks)
 	if t.hadZeros { // A disk that ignores syncs may have lost the start of any further step.
-		a.StopSteps(w, call.Errorf(call.Unknown, "the machine went down, and lost the end of its progress"), false)
+		a.StopSteps(w, call.Errorf(call.Unknown, "the machine went down, and lost the latest records of its "+
+			"progress"), false)
 	}
 	a.workers.resume(ctx, w)
 	return nil

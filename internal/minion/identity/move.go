@@ -147,7 +147,8 @@ func (k *Keeper) move(ctx context.Context, env *module.Env, in moveIn) (out move
 	defer k.mu.Unlock()
 	// A machine that was away gets its waiting orders in any sequence.
 	if newer := k.cfg.moves[in.Overlord].Job; newer > env.Job.String() {
-		return moveOut{}, fmt.Errorf("the later job %s has given this machine an address, which stays", newer)
+		return moveOut{}, fmt.Errorf("a later job, %s, has already given this machine an address, which it keeps",
+			newer)
 	}
 	m, changed := k.planMoveLocked(in.Overlord, in.Addresses)
 	if m.Job, out.Changed, out.Fallback = env.Job.String(), changed, m.Fallback; in.DryRun {

@@ -10,7 +10,7 @@ import (
 	"dominion/internal/work/schedules"
 )
 
-var errOverlap = call.Errorf(call.Expired, "the run before had not ended")
+var errOverlap = call.Errorf(call.Expired, "the previous run had not finished")
 
 // mayBegin decides about a run just before its first step. A scheduled one may have waited for a worker, and one by
 // hand for its stage or its time.
@@ -28,7 +28,8 @@ func (t *timetable) mayBegin(w *agent.Work) error {
 
 	name, mayOverlap := schedules.ParseManualRun(w.Comment())
 	if name != "" && !mayOverlap && !w.IsDryRunOfSteps() && t.isOtherRunBegun(w, name) {
-		return call.Errorf(call.Conflict, "another run of %s has not ended here; wait for it, or add --overlap", name)
+		return call.Errorf(call.Conflict, "another run of %s has not finished on this machine; "+
+			"wait for it, or add --overlap", name)
 	}
 	return nil
 }
@@ -58,7 +59,8 @@ func (t *timetable) checkStillDue(w *agent.Work) error {
 			return h.checkDue(slot.Slot.Add(h.doc.DelayOf(t.agent.Name())), now)
 		}
 	}
-	return call.Errorf(call.Stopped, "the schedule was paused, changed or over before this run had its turn")
+	return call.Errorf(call.Stopped, "the schedule was paused, changed or removed, or had expired, before this run "+
+		"could start")
 }
 
 func (t *timetable) hasStepsOf(id string, w *agent.Work) bool {

@@ -112,7 +112,7 @@ func (t *timetable) startLocked(ctx context.Context, h *heldSchedule, slot, now 
 	w, err := t.prepareLocked(h, slot)
 	switch late := h.checkDue(due, now); {
 	case !h.Lease.Covers(now):
-		return call.Errorf(call.Expired, "the schedule's lease has ended")
+		return call.Errorf(call.Expired, "the schedule's lease has expired")
 	case err != nil:
 		return err
 	case a.CheckMaintenance(now) != nil:

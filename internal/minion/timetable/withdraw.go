@@ -62,7 +62,8 @@ func chooseStop(offer schedules.Offer, run *agent.SlotRun, isGranted, yields boo
 	case yields && slices.ContainsFunc(offer.Used, isMissedMaintenance):
 		return withCleanup, call.Errorf(call.Denied, "the machine was in maintenance during this run")
 	case slices.ContainsFunc(offer.Used, isReported):
-		return withCleanup, call.Errorf(call.Denied, "the overlord has a result of this run; the machine was reverted")
+		return withCleanup, call.Errorf(call.Denied, "the overlord already has a result of this run; "+
+			"the machine was reverted to an earlier state")
 	}
 	return noStop, nil
 }

@@ -107,7 +107,7 @@ func (ac *Control) LimitNotices() (out []*apipb.Notice) {
 	}
 	if older := ac.limits.sender.ListTooOld(); older != nil {
 		out = append(out, &apipb.Notice{Subject: "policy", Level: apipb.NoticeWarning, Text: "teams, conditions and " +
-			"rights to read do not hold for operators who connect to " + target.Fold(older) + "; upgrade it"})
+			"rights to read are not enforced for operators who connect to " + target.Fold(older) + "; upgrade it"})
 	}
 	return out
 }

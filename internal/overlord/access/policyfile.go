@@ -154,7 +154,7 @@ func (ac *Control) refusePolicy(why error) error {
 	then := "the policy was refused, and the old one stays in use"
 	if ac.Policy().Digest() == "" {
 		then = "no policy is in force, so " + onlyRoot
-		ac.policy.Store(policy.DenyAll(onlyRoot+" until its policy is mended; see: dominion status",
+		ac.policy.Store(policy.DenyAll(onlyRoot+" until its policy is fixed; see: dominion status",
 			ac.policyState.record.LimitsReading))
 	}
 	ac.policyState.refused = fmt.Errorf("%s: %w", then, why)

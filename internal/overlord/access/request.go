@@ -57,7 +57,8 @@ func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Req
 	req.Carrier = strings.HasPrefix(r.URL.Path, stream.Path)
 	if !ac.Shares.begin(req) {
 		w.Header().Set("Connection", "close")
-		return call.Errorf(call.Busy, "this connection is not among the %d that operator %q may have open; try again when a command has ended", operatorConns, c.Name)
+		return call.Errorf(call.Busy, "too many connections: at most %d are allowed for operator %q; "+
+			"try again when a command has finished", operatorConns, c.Name)
 	}
 	defer func() {
 		req.ended.Store(true)
@@ -68,7 +69,7 @@ func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Req
 		return ErrRevoked(c.Name, reason)
 	}
 	if pki.IsSignOn(c.Cert) { // The provider has vouched for no more than this time.
-		ended := call.Errorf(call.Denied, "the login of %s has ended; run: dominion login --sso", c.Name)
+		ended := call.Errorf(call.Denied, "the login of %s has expired; run: dominion login --sso", c.Name)
 		defer time.AfterFunc(time.Until(c.Cert.NotAfter), func() { req.cut(ended) }).Stop()
 	}
 	pace := func(l *rate.Limiter, n int) error {
@@ -109,7 +110,8 @@ func (r *request) hold(n int64) error {
 	mine, all := r.held.Add(n), r.share.bytes.Add(n)
 	if all > operatorBytes && all > mine {
 		r.Release()
-		return call.Errorf(call.Busy, "the open requests of operator %q have more than %d MiB together; try again when one has ended", r.operator, operatorBytes>>20)
+		return call.Errorf(call.Busy, "the open requests of operator %q have more than %d MiB together; "+
+			"try again when one has finished", r.operator, operatorBytes>>20)
 	}
 	return nil
 }
@@ -221,7 +223,8 @@ func (r *request) BeginVerify() (done func(), err error) {
 		return func() {}, nil
 	}
 	if !r.share.verifies.CompareAndSwap(false, true) {
-		return nil, call.Errorf(call.Busy, "operator %q is already verifying the audit log; try again when that has ended", r.operator)
+		return nil, call.Errorf(call.Busy, "operator %q is already verifying the audit log; "+
+			"try again when that has finished", r.operator)
 	}
 	return func() { r.share.verifies.Store(false) }, nil
 }

@@ -107,7 +107,8 @@ func (ac *Control) UnlistedWarning() string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("revoked certificates that only this overlord refuses: %d; the others learn of them when the host of the root's key answers", n)
+	return fmt.Sprintf("revoked certificates that only this overlord refuses: %d; the other overlords learn of them "+
+		"when the host with the root key answers", n)
 }
 
 // CutRevokedRequests ends the open requests of revoked operators.

@@ -223,7 +223,7 @@ func TestRefusedAlertDoesNotBlockItsQueue(t *testing.T) {
 	}
 	s.route()
 	s.start()
-	s.awaitNotice(apipb.NoticeWarning, "1 dropped, since the destination refused them")
+	s.awaitNotice(apipb.NoticeWarning, "1 dropped, because the destination refused them")
 	if got := told(web); got != "critical db1 first, critical db1 last" {
 		t.Errorf("it got %s", got)
 	}
@@ -274,7 +274,7 @@ func TestAlertsWaitForADay(t *testing.T) {
 	}
 	l.since = l.since.Add(-expireAfter)
 	s.deliverNext(t.Context(), l)
-	s.awaitNotice(apipb.NoticeWarning, "1 dropped, since they waited for a day")
+	s.awaitNotice(apipb.NoticeWarning, "1 dropped, because they waited for a day")
 	down.Store(false)
 	if s.deliverNext(t.Context(), l); told(web) != "ok db1 young" {
 		t.Errorf("it got %s", told(web))
@@ -295,14 +295,14 @@ func TestAlertsOfAMissingFileAreKeptAndShown(t *testing.T) {
 	s.must(os.Remove(file))
 	s.load()
 	s.start()
-	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting, but this host has no usable hook")
+	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting, but this host has no usable destination")
 	write()
 	s.awaitNotice(apipb.NoticeWarning, "403 Forbidden")
 	if err := s.trySet(true, "chat", notify.Hook{URL: web.URL}); call.CodeOf(err) != call.Conflict {
 		t.Errorf("a stored destination takes the name of a file: %v", err)
 	}
 	s.must(os.Rename(file, file+"~"))
-	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting, but this host has no usable hook")
+	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting, but this host has no usable destination")
 	_, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "chat"}))
 	s.must(err)
 	s.awaitNotice(apipb.NoticeAdvice, "go to nobody")

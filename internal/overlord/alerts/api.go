@@ -84,12 +84,12 @@ func (s *Service) fileOf(name string) string {
 }
 
 func errNoDestination(name string) error {
-	return call.Errorf(call.NotFound, "there is no hook %.80q; see: dominion alert list", name)
+	return call.Errorf(call.NotFound, "there is no alert destination %.80q; see: dominion alert list", name)
 }
 
 func errIsFile(name string) error {
-	return call.Errorf(call.Conflict, "%s is a file on the overlord's host; choose another name, or as root there "+
-		"run hook set or hook remove, without --stored", name)
+	return call.Errorf(call.Conflict, "%s is a file on the overlord's host; choose another name, or as root on that "+
+		"host run dominion alert set or dominion alert remove, without --stored", name)
 }
 
 // SetDestination implements AlertServiceHandler.

@@ -175,7 +175,7 @@ func TestPassedTestEndsThePauseOfItsQueue(t *testing.T) {
 		t.Errorf("the answer is %v, %v, and the lane is woken %d times", d, err, len(l.retry))
 	}
 	s.must(os.Symlink("/bin/false", s.hooksDir()+"/page"))
-	for name, want := range map[string]string{"page": "exit", "nosuch": "there is no hook"} {
+	for name, want := range map[string]string{"page": "exit", "nosuch": "there is no alert destination"} {
 		if _, err := s.tryTest(s.as(true), name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the test of %s ends with %v; want %q", name, err, want)
 		}

@@ -114,7 +114,7 @@ func (s *Service) deliverRows(ctx context.Context, l *lane, d *destination, rows
 		s.deleteDelivered(ctx, l)
 		return p.succeed(d.Hook.Kind(), len(alerts)-n)
 	case f.Content && rows[0].ID < p.passed:
-		s.noteLoss(d.name, 1, "the destination refused them, and took later ones")
+		s.noteLoss(d.name, 1, "the destination refused them, but accepted later alerts")
 		s.mu.Lock()
 		l.done, l.failure = rows[0].ID, nil
 		s.mu.Unlock()

@@ -60,7 +60,7 @@ func (s *Service) problemLocked(name string) (text string, passing bool) {
 	case d == nil && stored != nil && stored.unread:
 		return "its stored settings cannot be read; add it again", false
 	case d == nil && waiting > 0 && !s.gone[name]:
-		return fmt.Sprintf("%d waiting, but this host has no usable hook of that name; "+
+		return fmt.Sprintf("%d waiting, but this host has no usable destination of that name; "+
 			"add it, or run: dominion alert remove %s", waiting, name), false
 	case d == nil:
 		return "", false
@@ -81,7 +81,7 @@ func (s *Service) problemLocked(name string) (text string, passing bool) {
 		}
 		return text, passing
 	case lost.count > 0:
-		return fmt.Sprintf("%d dropped, since %s; read dominion events, then run: dominion alert test %s",
+		return fmt.Sprintf("%d dropped, because %s; read dominion events, then run: dominion alert test %s",
 			lost.count, lost.why, name), false
 	case len(missing) > 0:
 		return fmt.Sprintf("there is no group %s, so it gets the alerts of all machines", missing[0]), false

@@ -171,7 +171,7 @@ func TestFullQueueLosesItsOldestAlertAndSaysSo(t *testing.T) {
 	s.queue("web", full...)
 	s.raise(event.Critical, "db1", "disk")
 	s.route()
-	s.wantNotice(apipb.NoticeWarning, "1 dropped, since the queue was full")
+	s.wantNotice(apipb.NoticeWarning, "1 dropped, because the queue was full")
 	s.set("web", notify.Hook{URL: neverSent.URL + "/other"})
 	s.wantNotice(apipb.NoticeInfo, "go to web")
 }

@@ -112,7 +112,7 @@ func (r *Restore) carryRevocations(ctx context.Context) {
 		case err != nil:
 			r.To.Note("the revocations of the replaced store cannot be read, so only the machines can bring them back: %v", err)
 		case n > 0:
-			r.To.Note("certificates and names that were revoked after the backup, and stay so: %d", n)
+			r.To.Note("certificates and names that were revoked after the backup, and stay revoked: %d", n)
 		}
 	}
 }

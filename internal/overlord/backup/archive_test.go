@@ -126,7 +126,7 @@ func TestHostileArchivesAreRefused(t *testing.T) {
 		{"setuid", "kind", forge(t, nil, setuid)},
 		{"twice", "twice", forge(t, nil, file("state/map", "a"), file("state/map", "b"))},
 		{"bomb", "larger than", forge(t, func(m *Manifest) { m.Bytes = 1 }, bomb)},
-		{"bomb after the end", "goes on", append(bytes.Clone(sound), make([]byte, 1<<20)...)},
+		{"bomb after the end", "extra data after its digest", append(bytes.Clone(sound), make([]byte, 1<<20)...)},
 		{"many folders", "more folders", forge(t, nil, file("state/perceus/"+strings.Repeat("a/", 1010)+"x", ""))},
 		{"more entries", "digest", forge(t, func(m *Manifest) { m.Entries = 1 }, soundEntries()...)},
 		{"edited", "digest", bytes.Replace(sound, []byte("web1"), []byte("web2"), 1)},

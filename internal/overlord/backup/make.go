@@ -120,7 +120,7 @@ func checkDestination(file, state string) error {
 	}
 	defer f.Close()
 	if _, err := openArchive(f, nil); errors.Is(err, ErrArchive) {
-		return fmt.Errorf("%s exists and is no backup, so it is not replaced; choose another name", file)
+		return fmt.Errorf("%s exists and is not a backup, so it is not replaced; choose another name", file)
 	}
 	return nil
 }

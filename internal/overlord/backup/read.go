@@ -198,7 +198,7 @@ func (a *archiveReader) readEnd() error {
 		return readError(err)
 	}
 	if a.stream.N == 0 || len(bytes.Trim(rest, "\x00")) > 0 {
-		return damaged("it goes on after its digest")
+		return damaged("it has extra data after its digest")
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func (u *unpacked) checkContent(ctx context.Context, progress snapshot.Progress)
 		return damaged("its keys are incomplete or do not belong together: %v", err)
 	}
 	if k.Identity != u.Identity {
-		return damaged("its manifest is about another overlord than its keys")
+		return damaged("its manifest and its keys belong to different overlords")
 	}
 	if u.Config != "" {
 		if u.config, err = settings.LoadConfig(filepath.Join(u.dir, entryConfig)); err != nil {
@@ -125,7 +125,7 @@ func (u *unpacked) checkContent(ctx context.Context, progress snapshot.Progress)
 	case c.Log.Problem != nil && u.AuditProblem == "":
 		return damaged("its audit log does not verify with its keys: %s", c.Log.Problem.What)
 	case !c.Restored:
-		return damaged("its store is not marked as a backup's")
+		return damaged("its store is not marked as a backup")
 	}
 	u.count(c)
 	u.logID = c.LogID

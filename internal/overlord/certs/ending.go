@@ -39,7 +39,7 @@ func endKinds() map[string]endKind {
 		"root":           {"the root", "without it no certificate of this fleet is trusted"},
 		"issuing-ca":     {"the issuing CA", "without it this overlord's machines are refused"},
 		"overlord":       {"the overlord's certificate", "without it machines and operators refuse this overlord"},
-		"local-operator": {"root's operator certificate", "without it root gives no orders on this host"},
+		"local-operator": {"root's operator certificate", "without it root cannot give orders on this host"},
 		"log-key":        {"the root's statement about the log key", "without it machines refuse this overlord's orders"},
 		"sub-overlords":  {"sub-overlord", "without one a sub-overlord and the machines below it are out of reach"},
 		"machines":       {"machine", "without one a machine must enrol again"},
@@ -264,7 +264,8 @@ func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.T
 		}
 	}
 	for name := range open {
-		news = append(news, store.Event{Name: name, Level: int(event.OK), Text: "the certificate is renewed, or does not count any more", Since: now})
+		news = append(news, store.Event{Name: name, Level: int(event.OK), Text: "the certificate was renewed, or no " +
+			"longer matters", Since: now})
 	}
 	return cm.Events.RaiseOwn(ctx, news, now)
 }

@@ -41,7 +41,8 @@ func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) 
 	}
 	for _, other := range cm.Storage.Renames() {
 		if other.Job == r.Job && other.Stage != storage.RenameAllowed {
-			return out, call.Errorf(call.Conflict, "this order has had its certificate; give the command again")
+			return out, call.Errorf(call.Conflict, "a certificate was already issued for this order; "+
+				"run the command again")
 		}
 	}
 	if err := cm.abandonRenamesOf(ctx, s); err != nil {
@@ -112,7 +113,8 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked poli
 		}
 	}
 	if len(others) > 0 {
-		return call.Errorf(call.Conflict, "other orders are bound to the name %s; let them end, or cancel them: %s",
+		return call.Errorf(call.Conflict, "other orders are bound to the name %s; wait for them to finish, or cancel "+
+			"them: %s",
 			r.Old, strings.Join(others[:min(len(others), 5)], ", "))
 	}
 	if err := cm.Schedules.CheckRename(ctx, r.Old, r.New); err != nil || !r.Above {

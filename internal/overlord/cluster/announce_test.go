@@ -204,7 +204,7 @@ func TestOnlyOwnHeadersRaiseTheSerial(t *testing.T) {
 		"it has data of cluster other": reasonFor(l.current(), foreign),
 		"our own header does not":      reasonFor(&damaged, ahead),
 		"no version above it could be": reasonFor(l.current(), ahead),
-		"no version is made above":     reasonFor(l.current(), func(h *cluster.Header) { h.Serial = maxRaise + 1 }),
+		"too high for this overlord":   reasonFor(l.current(), func(h *cluster.Header) { h.Serial = maxRaise + 1 }),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the reason is %q; want %q", got, want)

@@ -314,7 +314,9 @@ func (v *version) sameOrigin(h *cluster.Signed, overlord string) bool {
 // raiseAboveCandidate makes a version above the one that a machine has. It returns the reason for a failure, or "".
 func (c *candidates) raiseAboveCandidate(name string, seen *cluster.Signed, how string) string {
 	if seen.Serial > maxRaise {
-		return fmt.Sprintf("it holds serial %d, signed by overlord/%s: no version is made above that; stop its agent, remove cluster/header from its state directory and start it again", seen.Serial, seen.Signer)
+		return fmt.Sprintf("it holds serial %d, signed by overlord/%s, which is too high for this overlord to make a "+
+			"newer version; stop its agent, remove cluster/header from its state directory and start it again",
+			seen.Serial, seen.Signer)
 	}
 	c.raising.Lock()
 	defer c.raising.Unlock()

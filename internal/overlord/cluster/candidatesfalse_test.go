@@ -176,7 +176,7 @@ func TestLyingCandidate(t *testing.T) {
 		}, "refuses", "no", 0},
 		{"a serial at the end of all", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, far, func(h cluster.Header) ([]byte, error) { return cluster.Sign(h, key, cert) })
-		}, "refuses", "no version is made above that", 0},
+		}, "refuses", "too high for this overlord to make a newer version", 0},
 		{"a higher serial that this overlord signed", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 5000, func(h cluster.Header) ([]byte, error) { return cluster.Sign(h, key, cert) })
 		}, "refuses", "no", 5000},

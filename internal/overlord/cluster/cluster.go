@@ -124,7 +124,7 @@ func (k *Keeper) open(row store.ClusterVersion, key []byte) (*version, *x509.Cer
 		return nil, nil, fmt.Errorf("%w: version %d of %s in the place of version %d", cluster.ErrSnapshot, h.Serial, h.Signer, row.Serial)
 	}
 	if h.KeyDigest != cluster.KeyDigest(key) {
-		return nil, nil, fmt.Errorf("%w: the stored key is another", cluster.ErrSnapshot)
+		return nil, nil, fmt.Errorf("%w: the stored key does not match", cluster.ErrSnapshot)
 	}
 	doc, err := h.Unpack(row.Data)
 	if err != nil {

@@ -127,7 +127,8 @@ func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 func (sv *Service) buildPack(ctx context.Context, owner string, d blob.Digest, outline io.Reader) (haveFile, error) {
 	defer sv.repacks.Add(-1)
 	if sv.repacks.Add(1) > maxRepacks {
-		return haveFile{}, call.Errorf(call.Busy, "%d packs are being built; upload this one whole", maxRepacks)
+		return haveFile{}, call.Errorf(call.Busy, "%d packs are already being built; upload this pack in full",
+			maxRepacks)
 	}
 	pack, lacks, err := fillOutline(bufio.NewReader(outline), sv.readSmall)
 	if err != nil || len(lacks) > 0 {

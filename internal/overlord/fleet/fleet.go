@@ -328,7 +328,8 @@ func (f *Fleet) State(name string) (State, bool) {
 	if m := f.known[name]; m != nil {
 		st := *m
 		if st.Session == nil && !st.ends.IsZero() && time.Now().After(st.ends) {
-			st.Reason = fmt.Sprintf("its certificate ended on %s; when it is back, it gets another, or waits in: dominion cert pending", st.ends.UTC().Format(time.DateOnly))
+			st.Reason = fmt.Sprintf("its certificate expired on %s; when it connects again, it gets a new one, or "+
+				"its request waits in: dominion cert pending", st.ends.UTC().Format(time.DateOnly))
 		}
 		return st, true
 	}

@@ -128,7 +128,7 @@ func TestWhyAwayGivesTheBestReason(t *testing.T) {
 	f.SetUnreached("unreached", "connection refused")
 	f.SetUnreached("up", "connection refused")
 	for name, want := range map[string]string{
-		"expired": "its certificate ended on 2001-02-03", "valid": "not connected since the overlord started",
+		"expired": "its certificate expired on 2001-02-03", "valid": "not connected since the overlord started",
 		"unreached": "connection refused", "up": "its connection just ended", "nobody": "it is not enrolled any more",
 	} {
 		if got := f.WhyAway(name); !strings.HasPrefix(got, want) {

@@ -145,7 +145,7 @@ func (m *State) Problem(now time.Time, list uint64) string {
 		return why
 	}
 	if theirs := m.Session.PeerHello().GetRevocationNumber(); theirs > list {
-		return fmt.Sprintf("learns no revocation: it has list %d, and this overlord has list %d", theirs, list)
+		return fmt.Sprintf("does not get new revocations: it has list %d, and this overlord has list %d", theirs, list)
 	}
 	return ""
 }

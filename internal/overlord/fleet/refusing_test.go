@@ -48,7 +48,7 @@ func TestProblemOfAMachine(t *testing.T) {
 	(&agent{name: "fine", hello: &fleetpb.Hello{RevocationNumber: 7}}).join(t, f)
 	for name, want := range map[string]string{
 		"away": "not connected since the overlord started", "fine": "",
-		"ahead": "learns no revocation: it has list 8, and this overlord has list 7",
+		"ahead": "does not get new revocations: it has list 8, and this overlord has list 7",
 	} {
 		if got := stateOf(f, name).Problem(time.Now(), 7); got != want {
 			t.Errorf("%s: %q; want %q", name, got, want)

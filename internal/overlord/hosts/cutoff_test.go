@@ -54,7 +54,7 @@ func TestCutOffHostEnds(t *testing.T) {
 	} {
 		wait.Until(t, what, news)
 	}
-	if err := <-over; err == nil || !strings.Contains(err.Error(), "may have taken over; this one ends") {
+	if err := <-over; err == nil || !strings.Contains(err.Error(), "may have taken over; this host exits") {
 		t.Errorf("Run = %v", err)
 	}
 }

@@ -95,7 +95,8 @@ func (hs *Host) mayJoin(r *http.Request) error {
 	me := pki.Identity{Role: pki.Overlord, Name: hs.Config.Name}
 	switch {
 	case hs.Config.Store == "" || hs.Parent != nil:
-		return call.Errorf(call.Invalid, "overlord/%s has its store to itself; several hosts need one in a PostgreSQL database, and no parent", hs.Config.Name)
+		return call.Errorf(call.Invalid, "overlord/%s cannot share its store; "+
+			"several hosts need a store in a PostgreSQL database, and an overlord without a parent", hs.Config.Name)
 	case r.Method != http.MethodPost || r.TLS == nil:
 		return call.Errorf(call.Denied, "it needs a token")
 	case len(r.TLS.PeerCertificates) > 0:
@@ -174,7 +175,8 @@ func (j joined) fetchWithToken(ctx context.Context, o *Host) error {
 		return err
 	}
 	if token == "" {
-		return fmt.Errorf("join: it needs a token; on the other host: dominion token create --role overlord --name NAME, with its own NAME")
+		return fmt.Errorf("join: it needs a token; on the other host, run: dominion token create --role overlord " +
+			"--name NAME, where NAME is that overlord's name")
 	}
 	for said := ""; ; {
 		err := j.fetch(ctx, o.Dir, token)
@@ -238,7 +240,8 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 	case http.StatusForbidden:
 		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(truncate.Bytes(string(b), 1000)))
 	case http.StatusServiceUnavailable:
-		return nil, fmt.Errorf("it answers %q; if its program is older than this one's, install this one there, or stop this host so that it takes over", strings.TrimSpace(truncate.Bytes(string(b), 200)))
+		return nil, fmt.Errorf("it answers %q; if that host runs an older program, install this version there, or "+
+			"stop this host so that the other takes over", strings.TrimSpace(truncate.Bytes(string(b), 200)))
 	}
 	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(truncate.Bytes(string(b), 200)))
 }
@@ -289,7 +292,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	}
 	root, err := pki.ParseCerts(files[statedir.RootCert])
 	if err != nil || pki.Pin(root[0]) != pin {
-		return fmt.Errorf("%w: the other host gives another root than the pin's", pki.ErrUntrusted)
+		return fmt.Errorf("%w: the other host has a root that does not match the pin", pki.ErrUntrusted)
 	}
 	for key, cert := range map[string]string{statedir.IssuingKey: statedir.IssuingCert, statedir.TLSKey: statedir.TLSCert} {
 		if _, err := tls.X509KeyPair(files[cert], files[key]); err != nil { // as in the middle of a renewal
@@ -342,7 +345,8 @@ func (hs *Host) RootAway() string {
 	if hs.joinedTo == nil {
 		return ""
 	}
-	return "the host that this one joined (" + hs.joinedTo.Address + "): when that stands by, stop this one and it takes over"
+	return "the host that this one joined (" + hs.joinedTo.Address + "): if that host stands by, stop this host, and " +
+		"it takes over"
 }
 
 // LoadKeys sets Keys as a sub-overlord, a joined host or the host of the root's key needs them.

@@ -180,7 +180,7 @@ func TestFaultyKeysFromAHostAreNotSaved(t *testing.T) {
 	noise := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("noise")})
 	for want, answer := range map[string][]byte{
 		"read the other host's answer": []byte("{"),
-		"another root":                 with(statedir.RootCert, rootHost(t).shared()[statedir.RootCert]),
+		"does not match the pin":       with(statedir.RootCert, rootHost(t).shared()[statedir.RootCert]),
 		"CA that cannot be read":       with(statedir.IssuingCert, slices.Concat(good[statedir.IssuingCert], noise)),
 		"is its clock wrong?":          with(statedir.IssuingCert, pki.MarshalCerts(old)),
 	} {

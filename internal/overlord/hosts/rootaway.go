@@ -111,11 +111,13 @@ func (hs *Host) Overdue(now time.Time) string {
 	if hs.joinedTo == nil || c == nil || c.err == "" || now.Sub(c.heard) < awayFor {
 		return ""
 	}
-	what := fmt.Sprintf("operators are locked out when their certificates end, %d days after they were made", pki.OperatorLife/(24*time.Hour))
+	what := fmt.Sprintf("operators are locked out when their certificates expire, %d days after they were issued",
+		pki.OperatorLife/(24*time.Hour))
 	if due := hs.Keys.RenewAt(); now.After(due) {
 		what += ", and all machines on " + hs.Keys.SharedExpiry().UTC().Format(time.DateOnly)
 	}
-	return fmt.Sprintf("renewals are overdue: the host of the root's key has not answered since %s; start dominion overlord on %s, where it may stand by: otherwise %s (%s)",
+	return fmt.Sprintf("renewals are overdue: the host with the root key has not answered since %s; "+
+		"start dominion overlord on %s (it may run as a standby), or else %s (%s)",
 		c.heard.UTC().Format(time.RFC3339), hs.joinedTo.Address, what, c.err)
 }
 
@@ -153,7 +155,8 @@ func (j joined) renew(ctx context.Context, dir *pki.Dir, r renewal) ([]byte, err
 	if _, refused := errors.AsType[*call.Error](err); refused {
 		return nil, err
 	}
-	return nil, call.Errorf(call.Unavailable, "the root's key is on the host that this one joined, and that does not renew; start dominion overlord on %s, where it may stand by (%v)", j.Address, err)
+	return nil, call.Errorf(call.Unavailable, "the root's key is on the host that this one joined, and that host "+
+		"does not renew certificates; start dominion overlord on %s (it may run as a standby): %v", j.Address, err)
 }
 
 // fromHost reports whether a request comes from another host of this overlord.

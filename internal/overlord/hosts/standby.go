@@ -49,7 +49,8 @@ const yieldAfter = 10 * time.Second
 var ErrTakenOver = errors.New("another host of this overlord has taken over")
 
 // ErrCutOff ends a daemon that cannot reach its store and may have been taken over.
-var ErrCutOff = fmt.Errorf("the database has been away for %s, and another host of this overlord may have taken over; this one ends, so that machines and operators go there", yieldAfter)
+var ErrCutOff = fmt.Errorf("the database has been unreachable for %s, and another host of this overlord may have "+
+	"taken over; this host exits, so that machines and operators connect to that one", yieldAfter)
 
 // WatchTakeover returns an error once another host has taken over, or may have. A host without its store
 // must stop, or it would hold on to machines and operators that another host could serve.

@@ -52,7 +52,7 @@ func tokenFor(t *testing.T, f *fleettest.Fleet, role, name string) string {
 func TestKeysOfASingleHost(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, settings.Config{Name: "dc1"})
-	if status, body := keysOf(t, f, http.MethodPost, tokenFor(t, f, "overlord", "dc1"), nil); status != 403 || !strings.Contains(body, "has its store to itself") {
+	if status, body := keysOf(t, f, http.MethodPost, tokenFor(t, f, "overlord", "dc1"), nil); status != 403 || !strings.Contains(body, "cannot share its store") {
 		t.Errorf("status %d, %q", status, body)
 	}
 }

@@ -438,8 +438,8 @@ func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 // noJob returns the error for a job that is not in the store.
 func (jm *Manager) noJob(id call.JobID) error {
 	if schedules.IsRun(id) && time.Since(id.Time()) < call.MaxLife {
-		return call.Errorf(call.NotFound, "no job %s yet; a run gets its job when its machines have reported, "+
-			"or their time is over; until then only stopping the whole schedule cancels it; see: dominion schedule list", id)
+		return call.Errorf(call.NotFound, "no job %s yet; a run becomes a job when its machines have reported "+
+			"or timed out; until then only removing the schedule cancels it; see: dominion schedule list", id)
 	}
 	if kept := jm.Config.Retention.ResultsFor(); kept > 0 && time.Since(id.Time()) > kept {
 		return call.Errorf(call.NotFound, "no job %s; jobs and their results are kept for %s (retention in overlord.yaml)", id, kept)

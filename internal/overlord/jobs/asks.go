@@ -172,7 +172,7 @@ func (a *question) Lost(_ *session.Session, _ uint64, err error) { a.tell(nil, e
 func (a *question) awaitOutput(stream uint64) {
 	out, err := a.r.jm.outputs.wait(a.session, a.id, stream)
 	if err != nil && !errors.Is(err, errTooLong) {
-		err = call.Errorf(call.SessionLost, "its answer did not arrive whole: %v", err)
+		err = call.Errorf(call.SessionLost, "its answer arrived incomplete: %v", err)
 	}
 	a.tell(out, err)
 }

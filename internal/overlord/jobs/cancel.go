@@ -116,7 +116,7 @@ func errNotStored(err error, id call.JobID, state string) error {
 	if err == nil {
 		return nil
 	}
-	const text = "job %s is %s, but only until the overlord restarts: %s; repeat the command when that is mended"
+	const text = "job %s is %s, but only until the overlord restarts: %s; repeat the command when that is fixed"
 	return call.Errorf(call.Unavailable, text, id, state, call.DetailOf(err))
 }
 

@@ -369,5 +369,5 @@ func streamError(err error) error {
 	case errors.Is(err, errEvent) && call.CodeOf(err) != call.SessionLost:
 		return call.Errorf(call.NoAnswer, "its answer cannot be read: %v", err)
 	}
-	return call.Errorf(call.SessionLost, "what it answered did not arrive whole: %v", err)
+	return call.Errorf(call.SessionLost, "its answer arrived incomplete: %v", err)
 }

@@ -105,7 +105,7 @@ func TestOlderAgentIsToldToStopOnlyIfItsCallWaits(t *testing.T) {
 		id := g.start(order{to: "m1"}).Run.Plan.ID
 		g.restrict("other")
 		old.want("call")
-		g.wantNotices("a call that waits; to end running calls too: dominion job cancel " + id.String())
+		g.wantNotices("only waiting calls; to stop running calls too: dominion job cancel " + id.String())
 		old.announce(id)
 		old.want("withdraw")
 		g.wantNotices()

@@ -166,7 +166,7 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 	defer run.steering.Unlock()
 	now := run.Run.Watch(0).Rolling
 	if now == nil {
-		return nil, call.Errorf(call.Invalid, "job %s has no stages; end it with: dominion job cancel %[1]s", id)
+		return nil, call.Errorf(call.Invalid, "job %s has no stages; stop it with: dominion job cancel %[1]s", id)
 	}
 	if r.Msg.Pause {
 		err = jm.pause(c, run, now)
@@ -183,7 +183,7 @@ func (jm *Manager) pause(c caller.Caller, run *Running, now *rollout.Progress) e
 	id := run.Run.Plan.ID
 	switch {
 	case now.Stage == now.Stages:
-		return call.Errorf(call.Conflict, "the last stage of job %s has begun; end it with: dominion job cancel %[1]s", id)
+		return call.Errorf(call.Conflict, "the last stage of job %s has begun; to stop: dominion job cancel %[1]s", id)
 	case now.PausedBy != "" && !run.pauseUnstored:
 		return call.Errorf(call.Conflict, "job %s is paused already, by %s", id, now.PausedBy)
 	}

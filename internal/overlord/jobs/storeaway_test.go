@@ -84,7 +84,7 @@ func TestOpenJobWhileStoreIsAway(t *testing.T) {
 	cfg.Listen = "127.0.0.1:0"
 	limit, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()
-	if err := overlord.Run(limit, cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "is away") {
+	if err := overlord.Run(limit, cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "is unreachable") {
 		t.Errorf("Run = %v; want that the store is away", err)
 	}
 	server.SQL(name, "DROP VIEW rollouts; ALTER TABLE hidden RENAME TO rollouts")

@@ -136,8 +136,8 @@ func (jm *Manager) findCause(r *Running, peer string) int {
 func adviceFor(cause int, u *apipb.Unreached) string {
 	switch cause {
 	case peerTooOld:
-		return "its agent or sub-overlord is too old to drop only a call that waits; " +
-			"to end running calls too: dominion job cancel " + u.Job
+		return "its agent or sub-overlord is too old to cancel only waiting calls; " +
+			"to stop running calls too: dominion job cancel " + u.Job
 	case peerReplaced:
 		return "the machine that was replaced has the order; reconnect or shut down that one before " + deadlineOf(u)
 	}

@@ -125,5 +125,5 @@ func (r *Running) awaitClaim(ctx context.Context, name string) error {
 
 // errUnclaimed returns the error for a call whose claim is not stored yet.
 func errUnclaimed() error {
-	return call.Errorf(call.Unavailable, "the store has to know first that it is sent the call")
+	return call.Errorf(call.Unavailable, "the store has not yet recorded that this machine gets the call")
 }

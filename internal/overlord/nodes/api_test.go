@@ -227,7 +227,7 @@ func TestLiveOrDamagedGroupIsNotOverwritten(t *testing.T) {
 	t.Parallel()
 	s := newScene(t)
 	s.putGroup(store.Group{Name: "new", Live: "web*"})
-	s.wantError("joining a live group", s.request("AddNode", ""), call.Invalid, "is live")
+	s.wantError("joining a live group", s.request("AddNode", ""), call.Invalid, "is dynamic")
 	s.putGroup(store.Group{Name: "new", Members: "n["})
 	for _, p := range []string{"AddNode", "DeleteNodes"} {
 		if err := s.request(p, "n1"); err == nil || !slices.Equal(s.nodeNames(), []string{"n1"}) {

@@ -218,7 +218,7 @@ func (ns *Service) ReportBrokenCycles(ctx context.Context) error {
 	for _, m := range marks {
 		if m.mark == markCycling {
 			broken = append(broken, provision.PowerResult{Node: m.node, LeftOff: true, Err: fmt.Errorf(
-				"the power may be off: the overlord ended during the cycle; run: dominion node power on %s", m.node)})
+				"the power may be off: the overlord stopped during the cycle; run: dominion node power on %s", m.node)})
 		}
 	}
 	if len(broken) > 0 {

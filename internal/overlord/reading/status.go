@@ -7,7 +7,7 @@ import (
 	"dominion/target"
 )
 
-const withheld = "there is a problem; its text needs the right read: facts on all machines"
+const withheld = "there is a problem; to see it, you need the right read: facts on all machines"
 
 // NarrowStatus returns the status for a limited view. It copies field by field, so that a new field shows nothing.
 func NarrowStatus(co *core.Core, v *policy.View, all *apipb.StatusResponse) *apipb.StatusResponse {

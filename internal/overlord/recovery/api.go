@@ -78,7 +78,8 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 	}
 	sv.awaitLists(ctx)
 	if sv.MustRestart() {
-		return nil, call.Errorf(call.Unavailable, "the overlord has just learnt of a restore, and starts again to hold its jobs; ask again")
+		return nil, call.Errorf(call.Unavailable, "the overlord has just detected a restore, and restarts to put its "+
+			"jobs on hold; try again")
 	}
 	out, err := sv.describe(ctx, req.Keep)
 	if err != nil {

@@ -191,7 +191,7 @@ func TestLateWitnessIsCoveredByAnotherConfirmation(t *testing.T) {
 			t.Errorf("RecoverLog = %v, %v", out, err)
 		}
 		o.showLostLog("web2", 200)
-		o.wantNotices("as remembered by web2")
+		o.wantNotices("according to web2")
 		a := o.connect(o.enrol("minion/web2"))
 		o.wantFault("AmendRecoveries", &request{Confirm: true})
 		for _, confirm := range []bool{false, true} {

@@ -136,11 +136,13 @@ func (sv *Service) Notices() (out []*apipb.Notice) {
 	r := sv.Storage.Restore()
 	lost, revoked := sv.Access.LostSubs()
 	if len(revoked) > 0 && (r.Held() || time.Since(r.Ended) < call.MaxLife) {
-		add(apipb.NoticeWarning, "revoked sub-overlords that were admitted after the backup cannot be told, and their "+
-			"machines may still run orders: %s; shut them down", truncate.Line(target.Fold(revoked), maxNames))
+		add(apipb.NoticeWarning, "revoked sub-overlords that were admitted after the backup cannot be told of their "+
+			"revocation, and their machines may still run orders: %s; shut them down",
+			truncate.Line(target.Fold(revoked), maxNames))
 	}
 	if len(lost) > 0 {
-		add(apipb.NoticeWarning, "sub-overlords that were admitted after the backup are turned away: %s; their waiting orders go on; they ask again within minutes: dominion cert pending",
+		add(apipb.NoticeWarning, "sub-overlords that were admitted after the backup are turned away: %s; "+
+			"their waiting orders still run; within minutes they ask for a new certificate, see: dominion cert pending",
 			truncate.Line(target.Fold(lost), maxNames))
 	}
 	if r.Held() {
@@ -148,15 +150,18 @@ func (sv *Service) Notices() (out []*apipb.Notice) {
 		return out
 	}
 	if len(r.Ahead) > 0 {
-		add(apipb.NoticeWarning, "older agents have a revocation list that this overlord lacks, and learn no revocation: %s; next: dominion recover",
+		add(apipb.NoticeWarning, "older agents have a revocation list that this overlord lacks, and get no new "+
+			"revocations: %s; next: dominion recover",
 			truncate.Line(target.Fold(slices.Collect(maps.Keys(r.Ahead))), maxNames))
 	}
 	if late := sv.Storage.LateWitnesses(); len(late) > 0 {
-		add(apipb.NoticeWarning, "more audit records were lost than the recovery gave up, as remembered by %s; next: dominion recover",
+		add(apipb.NoticeWarning, "more audit records were lost than the recovery gave up, according to %s; "+
+			"next: dominion recover",
 			truncate.Line(strings.Join(late, ", "), maxNames))
 	}
 	if n := len(sv.Access.Returned()); n > 0 {
-		add(apipb.NoticeWarning, "revocations that machines brought back and no signed list has yet: %d; the host of the root key adds them while it is active", n)
+		add(apipb.NoticeWarning, "revocations that machines brought back are not yet in a signed list: %d; "+
+			"the host with the root key adds them when it is the active host", n)
 	}
 	return out
 }

@@ -40,7 +40,7 @@ func TestRestoreFoundWithAJobOpenRestartsOnceTheHoldIsStored(t *testing.T) {
 		o.faults.FailAll("SaveRestore")
 		done := o.run()
 		o.Storage.Hold(t.Context(), "a test")
-		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Unavailable, "starts again to hold its jobs")
+		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Unavailable, "restarts to put its jobs on hold")
 		if len(done) > 0 {
 			t.Fatalf("Run = %v, and the next start would know of no hold", <-done)
 		}
@@ -97,7 +97,7 @@ func TestReturnedRevocationsAreEnforcedUntilTheyCanBeStored(t *testing.T) {
 		if o.arrive(o.enrol("minion/web1"), signed); !o.isRevoked(eve) {
 			t.Error("the operator is admitted")
 		}
-		o.wantNotices("no signed list has yet: 1")
+		o.wantNotices("not yet in a signed list: 1")
 		o.wantLogged("returned revocations are not stored yet")
 		o.faults.Mend()
 		if settle(); o.Access.Revocations().Number() != 4 || len(done) > 0 {
@@ -117,7 +117,7 @@ func TestStatusNamesPeersThatARestoreHasCutOff(t *testing.T) {
 		}
 		must(t, o.Access.Ban(t.Context(), o.identity("overlord/dc2"), "stolen"))
 		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"old1": 7} })
-		o.wantNotices("may still run orders: dc2", "turned away: dc1", "learn no revocation: old1")
+		o.wantNotices("may still run orders: dc2", "turned away: dc1", "get no new revocations: old1")
 	})
 }
 

@@ -217,7 +217,7 @@ func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string)
 		return !isHere
 	}
 	if p != nil || len(a.Fleet.Subs()) > 0 && slices.ContainsFunc(machines, isElsewhere) {
-		notes = append(notes, "the own policy of a machine or a sub-overlord may deny more")
+		notes = append(notes, "a machine or a sub-overlord may deny more by its own policy")
 	}
 	if p == nil {
 		return notes

@@ -131,7 +131,7 @@ func (k *Keeper) selectLocked(ctx context.Context, word string) (found []*reques
 func (k *Keeper) findLocked(ctx context.Context, word string) (*request, error) {
 	found := k.selectLocked(ctx, word)
 	if len(found) > 1 || word == "" {
-		return nil, call.Errorf(call.Invalid, "%.40q is too short for one request; see: dominion approve", word)
+		return nil, call.Errorf(call.Invalid, "%.40q is too short to identify one request; see: dominion approve", word)
 	} else if len(found) == 0 && (k.Parent != nil || len(k.Fleet.Subs()) > 0) {
 		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you at the overlord %s; "+
 			"if it was made at another, add --overlord with that one's address; "+
@@ -200,7 +200,8 @@ func (k *Keeper) approveLocked(ctx context.Context, r *request, signature []byte
 	case err != nil:
 		return call.Errorf(call.Invalid, "%v", err)
 	case v == nil || v.ListApprovals(e)[c.Name] == nil:
-		return call.Errorf(call.Denied, "an approval needs your own key of the roster, and another author")
+		return call.Errorf(call.Denied, "an approval must be signed with your own key from the roster, and you "+
+			"cannot approve your own request")
 	case v.ListApprovals(r.evidence)[c.Name] != nil:
 		return nil
 	}

@@ -257,7 +257,7 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 		err = errors.New(whyRestored)
 	case r.stored.Schedule != nil && r.stored.State == roster.Waiting &&
 		min(time.Since(r.awaited), time.Since(r.changed)) > time.Minute:
-		err = errors.New("its author has left, and only her command can set the schedule")
+		err = errors.New("its author's command is no longer waiting, and only that command can set the schedule")
 	case r.judgedBy != v || v == nil:
 		err = k.reassessLocked(r, v)
 	case r.stored.Call != nil && v.Policy.ReadsTime() && time.Since(r.planned) >= headStart:

@@ -47,7 +47,7 @@ func TestScheduleRequestWaitsOnlyWhileItsAuthorDoes(t *testing.T) {
 		s.pass(50 * time.Second)
 		s.wantState("while she asks", id, roster.Waiting, "")
 		s.pass(11 * time.Second)
-		s.wantState("a minute after her last question", id, roster.Ended, "its author has left")
+		s.wantState("a minute after her last question", id, roster.Ended, "its author's command is no longer waiting")
 	})
 }
 
@@ -110,7 +110,7 @@ func TestOnlyAnotherPersonsOwnKeyApproves(t *testing.T) {
 	onSite(t, func(_ *testing.T, s *site) {
 		s.begin("{operators: '*', methods: '*', targets: '*', approvals: 2, approvers: ops}")
 		id := s.ask(s.newOrder("carol"))
-		s.wantError("the author", s.approve("carol", id), call.Denied, "another author")
+		s.wantError("the author", s.approve("carol", id), call.Denied, "cannot approve your own request")
 		s.wantError("another person's key", s.approveWith("bob", "alice", id), call.Denied, "your own key")
 		s.wantError("a key outside the roster", s.approveWith("bob", "thief", id), call.Denied, "your own key")
 		s.wantError("a person outside the team", s.approve("safe", id), call.NotFound, "no request")

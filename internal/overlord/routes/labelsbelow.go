@@ -38,7 +38,7 @@ func (rt *Router) foldLabels(cond *where.Expr, above map[string]label.Set) (sess
 		key, value, folded := pair[0], pair[1], target.Fold(names)
 		if size += len(key) + len(value) + len(folded) + 6; size > maxLabelBytes {
 			return nil, call.Errorf(call.TooMany, "--where: its labels take more than %d KiB on the way to the "+
-				"sub-overlords; use a live group with this condition instead", maxLabelBytes>>10)
+				"sub-overlords; use a dynamic group with this condition instead", maxLabelBytes>>10)
 		}
 		if out[key] == nil {
 			out[key] = make(map[string]string)

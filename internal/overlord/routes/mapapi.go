@@ -189,7 +189,7 @@ func (b *mapBuild) merge(fresh delegation.Map) delegation.Map {
 	old, _, err := b.rt.currentMap()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		if names, merr := b.rt.ReadMap(); merr == nil { // the names matter more than the findings
-			b.say(true, "of the old map only the names are merged: %v", err)
+			b.say(true, "only the names from the old map are merged: %v", err)
 			old, err = names, nil
 		}
 	}

@@ -210,7 +210,7 @@ func TestMapOfAnotherHand(t *testing.T) {
 	}
 	m, said := build(t, f, client.MapOptions{Append: true})
 	wantPlaces(t, "merged by name", m, "dc1 unasked", "dc1/web1 unasked", "m01")
-	if len(said.warnings) != 1 || !strings.Contains(said.warnings[0], "only the names are merged") {
+	if len(said.warnings) != 1 || !strings.Contains(said.warnings[0], "only the names from the old map are merged") {
 		t.Errorf("it warns %q", said.warnings)
 	}
 

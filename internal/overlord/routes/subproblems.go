@@ -118,7 +118,7 @@ func describeProblems(problems []session.MapProblem, seesAll bool) (texts []stri
 			texts = append(texts, strings.ReplaceAll(p.Text, ": dominion ", " there: dominion "))
 		}
 	} else if slices.ContainsFunc(problems, func(p session.MapProblem) bool { return p.IsFailure }) {
-		texts = []string{"there is a problem; its text needs the right read: facts on all machines"}
+		texts = []string{"there is a problem; to see it, you need the right read: facts on all machines"}
 	}
 	return texts
 }

@@ -65,7 +65,7 @@ func TestListHasTheMachinesOfEveryLevel(t *testing.T) {
 			`mid/b1 true [rack site] {"os":"debian"}: it is cloned`,
 			"mid/low/c1 true [rack] : ",
 			"dead/d1 false [] : sub-overlord dead does not answer ("+neverSeen+")",
-			"/old true [] : the agent on its host is away",
+			"/old true [] : the agent on its host is offline",
 			"mid/twin true [] : "+detailClash,
 			"old/twin true [] : "+detailClash)
 		rows = nil

@@ -179,7 +179,7 @@ func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion 
 		note("it does not list its machines: " + p.node.Problem)
 	}
 	if own := s.reports[append(slices.Clone(p.at.path), m.Name).String()].find(m.Name); own != nil && !own.Alive {
-		note("the agent on its host is away")
+		note("the agent on its host is offline")
 	}
 	if clashes {
 		note(detailClash)

@@ -143,7 +143,7 @@ func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, roo
 	case m == nil:
 		return fmt.Errorf("%w: it does not know conditions; its version is older", errGroups)
 	case m.Problem != "":
-		return fmt.Errorf("it did not judge by the condition: %.300s", m.Problem)
+		return fmt.Errorf("it did not evaluate the condition: %.300s", m.Problem)
 	}
 	v := verdicts{ignoresRelease: m.IgnoresRelease}
 	for _, l := range []struct {

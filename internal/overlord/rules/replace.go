@@ -26,7 +26,7 @@ func (k *Keeper) checkReplacement(ctx context.Context, doc rules.Opened, members
 	if doc.Group == rules.Everybody {
 		members = protected // They include the machines of sub-overlords.
 	}
-	const fix = "a person of the roster who may call " + rules.Right + " there alone can make this change"
+	const fix = "a person of the roster who may call " + rules.Right + " there without an approval can make this change"
 	return k.judge.CheckReplacement(ctx, judge.Replacement{
 		Old: workOf(docs[at]), New: workOf(doc), Machines: members,
 		ListProtected: func(context.Context) []string { return protected },

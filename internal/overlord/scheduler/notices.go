@@ -52,12 +52,13 @@ func (k *Keeper) publishNoticesLocked() {
 			warn("%s %s", e.Name, text)
 		}
 		if k.isUnreachedLocked(e) {
-			warn("%s may still run on %s, not reached, until %s", e.Name, truncate.Marked(e.MayRun, 200),
+			warn("%s may still run on %s, which the overlord has not reached, until %s",
+				e.Name, truncate.Marked(e.MayRun, 200),
 				e.MayRunUntil.Format(time.DateOnly))
 		}
 		if r := k.Access.Roster.Load(); r != nil && e.State == active && r.CheckAuthor(e.Claim) != nil {
 			list = append(list, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
-				"machines with the roster refuse the schedule %s; repeat its dominion schedule set", e.Name)})
+				"machines with the roster refuse the schedule %s; set it again with dominion schedule set", e.Name)})
 		}
 		unable := len(k.findClosedWindowLocked(e).machines)
 		for _, machines := range e.unable {

@@ -104,7 +104,8 @@ func (k *Keeper) sortOut(from pki.Identity, report schedules.Report) (*intake, e
 		}
 	}
 	if len(in.strange) > 0 && k.awaitsHoldingsLocked(from.Name) {
-		return nil, call.Errorf(call.Busy, "the overlord has yet to take back the schedules of these results")
+		return nil, call.Errorf(call.Busy, "the overlord has not yet recovered the schedules of these results from "+
+			"the machines")
 	}
 	return in, nil
 }

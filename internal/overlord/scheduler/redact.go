@@ -58,7 +58,8 @@ func (k *Keeper) RedactSchedule(
 		if run.Arguments {
 			sum.Open = true
 			sum.NotReached = append(sum.NotReached,
-				fmt.Sprintf("the coming results of an open job; when it has ended: dominion audit redact %s", run.Job))
+				fmt.Sprintf("the coming results of an open job; when it has finished: dominion audit redact %s",
+					run.Job))
 		}
 	}
 	if err := k.Storage.DB.Scrub(ctx); err != nil {

@@ -14,7 +14,8 @@ func (k *Keeper) checkReplacement(ctx context.Context, e *entry) error {
 		return nil
 	}
 	return k.judge.CheckReplacement(ctx, x, "the schedule "+e.Name,
-		"a person of the roster who has the right can make this change; to end it: dominion schedule remove "+e.Name)
+		"a person of the roster who has the right can make this change; "+
+			"to remove the schedule: dominion schedule remove "+e.Name)
 }
 
 func (k *Keeper) findReplacement(e *entry) (x judge.Replacement, isRunning bool) {

@@ -32,7 +32,7 @@ func (k *Keeper) StopSchedule(
 	err = k.endLocked(ctx, e, stopped, caller.From(ctx).Actor())
 	if k.awaitPeersLocked(ctx, confirmTime); err != nil {
 		return nil, call.Errorf(call.Unavailable, "%s is stopped, but only until the overlord restarts: %s; "+
-			"repeat the command when that is mended", e.Name, call.DetailOf(err))
+			"repeat the command when that is fixed", e.Name, call.DetailOf(err))
 	}
 	return connect.NewResponse(k.describeForCallerLocked(ctx, e)), nil
 }

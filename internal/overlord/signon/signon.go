@@ -224,7 +224,7 @@ func (s *Service) checkFresh(token openid.Token, csr []byte) error {
 func chooseLife(p *policy.Policy, login *enrol.Login, askedMs uint64) error {
 	longest := p.LongestLogin(policy.Subject{Name: login.Name, Teams: login.Teams, SignedOn: true}, login.Life)
 	if askedMs > uint64(longest.Milliseconds()) {
-		return call.Errorf(call.Denied, "%s may log in for %s; a longer time needs a line with login in the policy",
+		return call.Errorf(call.Denied, "%s may log in for %s; for longer, the policy needs a line with the key login",
 			login.Name, phrase.Duration(longest))
 	}
 	login.Life = cmp.Or(time.Duration(askedMs)*time.Millisecond, min(login.Life, longest))

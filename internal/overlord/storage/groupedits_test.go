@@ -71,7 +71,7 @@ func TestLiveGroupCanBeReplacedButNotEdited(t *testing.T) {
 	s, names := newSite(t), []string{"web1"}
 	must(t, s.putGroup(store.Group{Name: "web", Live: "web*"}))
 	_, err := s.SetGroup(t.Context(), operator("alice"), "web", names, apipb.SetGroupRequest_ADD)
-	wantError(t, err, "group web is live")
+	wantError(t, err, "group web is dynamic")
 	_, err = s.SetGroup(t.Context(), operator("alice"), "web", names, apipb.SetGroupRequest_REPLACE)
 	must(t, err)
 }

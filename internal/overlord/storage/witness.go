@@ -46,7 +46,8 @@ func (k *Storage) AuditProblem() string {
 	if len(k.seen) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s remember a newer checkpoint than this log holds: it was rolled back; dominion recover explains a restore",
+	return fmt.Sprintf("%s remember a newer checkpoint than this log holds: it was rolled back; "+
+		"if the store was restored, run: dominion recover",
 		target.Fold(slices.Collect(maps.Keys(k.seen))))
 }
 

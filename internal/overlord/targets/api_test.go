@@ -120,7 +120,7 @@ func TestRefusedGroupChangesNothing(t *testing.T) {
 		"at most 2000 bytes":    {Name: "web", Members: strings.Repeat("web1,", 400) + "db1", Live: true},
 		"there is no fact":      {Name: "web", Members: "*", Live: true, Where: "facts.memry_gb > 1"},
 		"cannot ask for groups": {Name: "web", Members: "*", Live: true, Where: "size(groups) > 0"},
-		"group big is live":     {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
+		"group big is dynamic":  {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
 	} {
 		wantError(t, s.set(in), call.Invalid, text)
 	}

@@ -71,7 +71,7 @@ func (tr *Resolver) admitGroupChanges(
 			return nil, nil, call.Errorf(call.Invalid, "the request has the group %s twice", name)
 		}
 		if r.Live || r.Where != "" {
-			return nil, nil, call.Errorf(call.Invalid, "the live group %s needs a request of its own", name)
+			return nil, nil, call.Errorf(call.Invalid, "the dynamic group %s needs a request of its own", name)
 		}
 
 		found, err := e.Resolve(target.Env{Known: known})

@@ -88,11 +88,11 @@ func TestOneBadGroupChangesNone(t *testing.T) {
 	t.Parallel()
 	s, good := newSite(t), &apipb.SetGroupRequest{Name: "web", Members: "db1"}
 	for want, bad := range map[string]*apipb.SetGroupRequest{
-		"twice":              {Name: "WEB", Members: "db1"},
-		"a b":                {Name: "a b", Members: "db1"},
-		"names a group":      {Name: "g", Members: "@web"},
-		"request of its own": {Name: "g", Members: "*", Live: true},
-		"group big is live":  {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
+		"twice":                {Name: "WEB", Members: "db1"},
+		"a b":                  {Name: "a b", Members: "db1"},
+		"names a group":        {Name: "g", Members: "@web"},
+		"request of its own":   {Name: "g", Members: "*", Live: true},
+		"group big is dynamic": {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
 	} {
 		_, err := s.setAll(good, bad)
 		wantError(t, err, call.Invalid, want)

@@ -33,7 +33,7 @@ func (u Undecided) Advise(e *target.Expr, env target.Env, matched []string) (adv
 
 		why := fmt.Sprintf("this overlord lacks the facts or packages for the condition of @%s", group)
 		if kept := nameset.Subtract(matched, other.Names); len(kept) > 0 {
-			advice.Mistakes = append(advice.Mistakes, fmt.Sprintf("%s, so that does not exclude %s; "+
+			advice.Mistakes = append(advice.Mistakes, fmt.Sprintf("%s, so the group does not exclude %s; "+
 				"exclude by name instead, or by the opposite condition in --where", why, phrase.ReadableNames(kept)))
 		}
 		if missed := nameset.Subtract(other.Names, matched); len(missed) > 0 {

@@ -64,7 +64,8 @@ func (l *Link) askRecover(ctx context.Context, args session.RecoverArgs) (out se
 	defer cancel()
 	err = l.Parent.Agent.Ask(ctx, session.MethodRecover, args, &out)
 	if call.CodeOf(err) == call.NoSession {
-		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, and the root's key, which explains a restored log, is above it", l.Config.Name, l.Parent.Name)
+		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, "+
+			"and recovering a restored log needs the root's key, which is above it", l.Config.Name, l.Parent.Name)
 	}
 	return out, err
 }

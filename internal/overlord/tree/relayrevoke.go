@@ -49,7 +49,8 @@ func (l *Link) AskRevoke(ctx context.Context, args session.RevokeArgs) (out sess
 	defer cancel()
 	err = l.Parent.Agent.Ask(ctx, session.MethodRevoke, args, &out)
 	if call.CodeOf(err) == call.NoSession {
-		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, and the root's key, which revokes, is above it", l.Config.Name, l.Parent.Name)
+		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, "+
+			"and revoking needs the root's key, which is above it", l.Config.Name, l.Parent.Name)
 	}
 	return out, err
 }

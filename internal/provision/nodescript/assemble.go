@@ -234,7 +234,8 @@ func (w *work) one(ctx context.Context, c Candidate, room int) (Ran, []byte) {
 	ran.Stderr, ran.Cut = o.stderr, o.cut
 	switch {
 	case errors.Is(o.err, errOutput):
-		ran.Problem = fmt.Sprintf("the script of the node would have more than %d bytes; nothing of this one is in it", w.Output)
+		ran.Problem = fmt.Sprintf("the script of the node would have more than %d bytes; "+
+			"the output of this script is left out", w.Output)
 		return ran, nil // truncated output could do anything
 	case errors.Is(o.err, errTime), errors.Is(o.err, errHeld):
 		ran.Problem = fmt.Sprintf("after %v %v", w.Time, o.err)

@@ -222,7 +222,7 @@ var suite = []struct {
 		name:       "endless output",
 		files:      []file{sh("ready/all/10-a", "echo a"), sh("ready/all/20-b", "exec cat /dev/zero"), sh("ready/all/30-c", "echo c")},
 		documented: "a\nc\n",
-		failure:    "ready/all/20-b: the script of the node would have more than 12582912 bytes; nothing of this one is in it",
+		failure:    "ready/all/20-b: the script of the node would have more than 12582912 bytes; the output of this script is left out",
 		perceus:    "a\nc\n",
 		problems:   1,
 	},

@@ -216,7 +216,8 @@ func (l *linter) mode(path string, info fs.FileInfo, text []byte) {
 		case l.rules == Documented:
 			l.add(path, TrapMode, "it is not executable, so it does not run")
 		case sent == nil:
-			l.add(path, TrapMode, "it is not executable and has no line #!/bin/sh, so it gives nothing")
+			l.add(path, TrapMode, "it is not executable and has no line #!/bin/sh, so it adds nothing to the "+
+				"node's script")
 		default:
 			l.add(path, TrapMode, "it is not executable, so it is sent to the node as it is")
 		}
@@ -238,7 +239,7 @@ func (l *linter) number(path, kind, name string) {
 		l.ranges(path, kind, int(name[0]-'0')*10+int(name[1]-'0'))
 	}
 	if l.rules == Perceus193 && strings.ContainsAny(name, shellBytes+blanks) {
-		l.add(path, TrapName, "Perceus takes its name apart, and it gives nothing")
+		l.add(path, TrapName, "Perceus splits or expands its name in a shell, so it adds nothing to the node's script")
 	}
 }
 

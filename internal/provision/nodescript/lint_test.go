@@ -27,7 +27,7 @@ func TestTraps(t *testing.T) {
 		{"an escaped variable", `echo echo MASTER_ARCH=\$MASTER_ARCH`, nil},
 		{
 			"the documentation's warning", "echo \"REBOOT=`which reboot`\"\nif [ -n \"$REBOOT\" ]; then\n   /sbin/reboot\nfi",
-			[]string{"2 overlord `which reboot` runs on the overlord", "3 unset $REBOOT is set in what is printed", "4 overlord reboot runs on the overlord"},
+			[]string{"2 overlord `which reboot` runs on the overlord", "3 unset $REBOOT is set only in the printed text", "4 overlord reboot runs on the overlord"},
 		},
 		{"a back-tick in output", "echo MASTER_ARCH=`uname -m`", []string{"2 overlord `uname -m` runs on the overlord"}},
 		{"the other way to write it", `printf '%s\n' "$(uname -m)"`, []string{"2 overlord $(uname -m) runs"}},
@@ -48,7 +48,7 @@ func TestTraps(t *testing.T) {
 		{"with a default", "echo ${X:-1} ${Y-2} ${Z:+3} ${Q:?no}\n: ${A:=1}; echo $A", nil},
 		{"set in many ways", "export A=1 B; read C D; for e in a $A; do echo $A$B$C$D$e; done\nf() { local g=1; echo $g $1; }; readonly h=2; echo $h", nil},
 		{"read in from elsewhere", ". /etc/default/x\necho $ANY", nil},
-		{"but not what is printed", ". /etc/default/x\necho ANY=1\necho \"$ANY\"", []string{"4 unset $ANY is set in what is printed"}},
+		{"but not what is printed", ". /etc/default/x\necho ANY=1\necho \"$ANY\"", []string{"4 unset $ANY is set only in the printed text"}},
 		{"printed and set", "FOO=1\necho FOO=2\necho $FOO", nil},
 		{"arguments", "echo $1 $$ \"$@\"", []string{"2 unset $1 is", "2 unset $$ is", "2 unset $@ is"}},
 		{"arithmetic", "i=$((1 + (2 * 3)))\necho $i $((i + 1))", nil},
@@ -217,9 +217,9 @@ func TestLint(t *testing.T) {
 	}
 	got := lint(Perceus193, "init")
 	for _, want := range []string{
-		"init/all/30-a b: Perceus takes its name apart, and it gives nothing (name)\n",
+		"init/all/30-a b: Perceus splits or expands its name in a shell, so it adds nothing to the node's script (name)\n",
 		"init/all/40-mode: it is not executable, so it is sent to the node as it is (mode)\n",
-		"init/all/41-mode: it is not executable and has no line #!/bin/sh, so it gives nothing (mode)\n",
+		"init/all/41-mode: it is not executable and has no line #!/bin/sh, so it adds nothing to the node's script (mode)\n",
 		"init/group/10-lost: it lies beside the folders: only nodes without that field run it (place)\n",
 	} {
 		if !strings.Contains(got, want) {

@@ -153,7 +153,8 @@ func (s *shellLint) use(c command, e expansion) {
 		}
 	case s.set[e.name] || slices.Contains(given, e.name):
 	case s.printed[e.name]:
-		s.add(e.line, TrapUnset, "$"+e.name+" is set in what is printed, so on the node; here, on the overlord, it is empty")
+		s.add(e.line, TrapUnset, "$"+e.name+" is set only in the printed text, which runs on the node; "+
+			"here, on the overlord, it is empty")
 	case s.sources:
 	case c.prints():
 		s.add(e.line, TrapUnset, "$"+e.name+" is expanded on the overlord, where nothing sets it; write \\$"+e.name+" to have it expanded on the node")
@@ -187,7 +188,8 @@ func (s *shellLint) last() {
 	}
 	switch name := c.name(); {
 	case c.after == syntax.AndStmt:
-		s.add(c.line, TrapStatus, "the last command runs after && only: when what stands before it is false, that is the script's status"+but+"; use if, or end with exit 0")
+		s.add(c.line, TrapStatus, "the last command runs after && only: if the command before && fails, the script "+
+			"exits with that status"+but+"; use if, or end with exit 0")
 	case c.after == syntax.OrStmt:
 	case name == "[" || name == "[[" || name == "test" || name == "false" || name == "grep" || name == "egrep" || name == "fgrep":
 		s.add(c.line, TrapStatus, "the last command is "+name+", whose status is the script's"+but)

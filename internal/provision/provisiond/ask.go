@@ -71,7 +71,7 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 		return nil, fmt.Errorf("%w: %d of %d bytes: %v", errNotWhole, n, len(text), await.OrCause(ctx, err))
 	}
 	if digest(sha256.Sum256(text)) != want {
-		return nil, fmt.Errorf("%w: its digest is another", errNotWhole)
+		return nil, fmt.Errorf("%w: its digest does not match", errNotWhole)
 	}
 	return &script{text: text, digest: want, node: truncate.Line(resp.Header.Get(wire.HeaderNode), maxDetail)}, nil
 }
@@ -118,7 +118,7 @@ func parseJoin(b []byte) (wire.Joining, error) {
 		return j, fmt.Errorf("%w: %.80q is no digest of a roster", errJoin, j.Roster)
 	}
 	if len(j.Token) > maxNonce || !plainWord(j.Token) {
-		return j, fmt.Errorf("%w: the token is none", errJoin)
+		return j, fmt.Errorf("%w: the token is malformed", errJoin)
 	}
 	if len(j.Overlords) == 0 || len(j.Overlords) > maxServers {
 		return j, fmt.Errorf("%w: it names %d overlords", errJoin, len(j.Overlords))

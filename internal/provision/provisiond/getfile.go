@@ -191,7 +191,7 @@ func (f *fetcher) once(ctx context.Context, name string) (grew bool, err error) 
 		}
 	}
 	if digest(sum.Sum(nil)) != r.digest {
-		return false, errors.Join(fmt.Errorf("%w: its digest is another", errNotWhole), os.Remove(part))
+		return false, errors.Join(fmt.Errorf("%w: its digest does not match", errNotWhole), os.Remove(part))
 	}
 	return true, os.Rename(part, name)
 }

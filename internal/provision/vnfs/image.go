@@ -70,8 +70,8 @@ func (im *importer) packImage(ctx context.Context, top *node) error {
 func (im *importer) writeManifest(sum *rootfs.ImageSum, l *listing) error {
 	if l.special > 0 {
 		for _, script := range im.s.tarScripts() {
-			im.Note("the node script %q unpacks with tar, which loses the holes and attributes of this image (files with such: %d); "+
-				"use vnfs-unpack, as the example 20-capsule does", script, l.special)
+			im.Note("the node script %q unpacks with tar, which loses the holes and attributes of this image (files "+
+				"that have them: %d); use vnfs-unpack, as the example 20-capsule does", script, l.special)
 		}
 	}
 	summary := sum.Summary()

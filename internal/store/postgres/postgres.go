@@ -312,7 +312,7 @@ func (r *postgresReaders) QueryContext(ctx context.Context, query string, args .
 		out, err = r.DB.QueryContext(ctx, query, args...)
 	}
 	if err != nil && ctx.Err() == nil && (isDialError(err) || postgresFault(err) == engine.FaultAway) {
-		return nil, call.Errorf(call.Unavailable, "the database %s is away (%v)", r.name, ShortenError(err))
+		return nil, call.Errorf(call.Unavailable, "the database %s is unreachable (%v)", r.name, ShortenError(err))
 	}
 	if err != nil {
 		return nil, err

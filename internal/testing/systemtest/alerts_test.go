@@ -135,7 +135,7 @@ func TestFleetLiveGroups(t *testing.T) {
 	s.root.do("group set live m*!m03 --live")
 	s.root.do("group set facts m* --live --where facts.cpu.count>0")
 	s.root.do("group add other nosuch").tells("not enrolled: nosuch")
-	s.root.run("group", "add", "live", "m03").exits(2).tells("is live")
+	s.root.run("group", "add", "live", "m03").exits(2).tells("is dynamic")
 	s.minion("m02")
 	s.minion("m03")
 	s.root.sees("group show facts", "m[01-03]").prints("m* where")

@@ -170,6 +170,6 @@ func TestFleetScheduleRequestEndsWithItsCommand(t *testing.T) {
 	c.signal(syscall.SIGKILL)
 	s.until("the request ends", func() bool {
 		now.Pass(time.Minute)
-		return strings.Contains(s.bob.do("approve --show "+id).out.String(), "its author has left")
+		return strings.Contains(s.bob.do("approve --show "+id).out.String(), "its author's command is no longer waiting")
 	})
 }

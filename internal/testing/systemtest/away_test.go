@@ -69,9 +69,9 @@ func testMachineAway(t *testing.T) {
 	now.Pass(pki.MinionLife + 10*24*time.Hour)
 	s.up()
 
-	s.root.run("minions").exits(0).prints("lab1", "lab2", "lab3", "its certificate ended on")
-	s.root.run("ping", "*").exits(3).tells("3 of 3 machines unreachable", "its certificate ended on")
-	s.root.run("call", "lab3", "test.ping").exits(3).tells("its certificate ended on")
+	s.root.run("minions").exits(0).prints("lab1", "lab2", "lab3", "its certificate expired on")
+	s.root.run("ping", "*").exits(3).tells("3 of 3 machines unreachable", "its certificate expired on")
+	s.root.run("call", "lab3", "test.ping").exits(3).tells("its certificate expired on")
 
 	s.minion("lab1", "--token-file", file)
 	if err := os.Remove(file); err != nil {
@@ -112,7 +112,7 @@ func testSubOverlordAway(t *testing.T) {
 	s.overlord.stop()
 	now.Pass(pki.OverlordLife + 10*24*time.Hour)
 	s.up()
-	s.root.run("ping", "*").exits(3).tells("low", "its certificate ended on")
+	s.root.run("ping", "*").exits(3).tells("low", "its certificate expired on")
 
 	low.launch()
 	low.minion("low-1")

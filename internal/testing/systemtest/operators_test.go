@@ -133,7 +133,7 @@ func testSecondHostForYears(t *testing.T) {
 	p.connected()
 	c.Pass(2 * time.Hour)
 	overdue := func() bool {
-		return strings.Contains(p.alice.run("status").exits(0).out.String(), "renewals are overdue: the host of the root's key has not answered")
+		return strings.Contains(p.alice.run("status").exits(0).out.String(), "renewals are overdue: the host with the root key has not answered")
 	}
 	wait.Until(t, "status says who is missing", overdue)
 	first.launch(p.restart[0]...)

@@ -33,7 +33,7 @@ func TestFleetPostgresStopped(t *testing.T) {
 	server.Stop("immediate")
 	l.release()
 	stopped := time.Now()
-	away := "the database postgres://127.0.0.1:" + server.Port + "/d1 is away"
+	away := "the database postgres://127.0.0.1:" + server.Port + "/d1 is unreachable"
 	running.awaitTells("the results are not on the overlord's disk yet: ")
 	running.tells(away)
 	s.root.run("call", "*", "test.ping").exits(1).silent().tells(away, "start it")
@@ -180,7 +180,7 @@ func TestFleetPostgresStandbyAway(t *testing.T) {
 	standby.Stop("immediate")
 	l.release()
 	s.until("the store does not answer", func() bool { return s.status().StoreProblem != "" })
-	hangs := "a synchronous standby is away"
+	hangs := "a synchronous standby is offline"
 	s.root.run("status").exits(3).prints(hangs)
 	s.root.run("call", "*", "test.ping").exits(1).silent().tells(hangs)
 	primary.Set("synchronous_standby_names", "")
@@ -220,5 +220,5 @@ func TestFleetStatusNamesADatabaseThatHangs(t *testing.T) {
 	defer signal("CONT")
 
 	s.root.ends(3, "status").prints("1 connected")
-	s.until("the outage is known", func() bool { return strings.Contains(s.root.ends(3, "status").word(), "is away") })
+	s.until("the outage is known", func() bool { return strings.Contains(s.root.ends(3, "status").word(), "is unreachable") })
 }

@@ -184,7 +184,7 @@ func TestFleetPowerCycleIsNeverSilent(t *testing.T) {
 	s.overlord.kill()
 	c.exits(1).prints("n003: failed: no result")
 	s.up()
-	s.root.do(results).prints("the overlord ended during the cycle" + next + "n003")
+	s.root.do(results).prints("the overlord stopped during the cycle" + next + "n003")
 	s.root.do("events --open").prints("n001", "n003").lacks("n002")
 
 	k.change(func() { k.slow = noNode })

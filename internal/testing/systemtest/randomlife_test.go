@@ -394,7 +394,7 @@ func (l *life) confirm(s *site, flags ...string) {
 // completeRecoveries does what status asks for when a machine returns that missed a recovery.
 func (l *life) completeRecoveries() {
 	for _, s := range []*site{l.site, l.low} {
-		for (s == l.site || !l.subCut) && strings.Contains(s.noticesOf("restore"), "as remembered by") {
+		for (s == l.site || !l.subCut) && strings.Contains(s.noticesOf("restore"), "according to") {
 			l.confirm(s)
 		}
 	}

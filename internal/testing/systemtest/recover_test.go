@@ -246,7 +246,7 @@ func TestFleetLateMachineCompletesARecovery(t *testing.T) {
 		return strings.Contains(bob.run("token", "list").err.String(), "revoked")
 	})
 	s.until("the loss is named", func() bool {
-		return strings.Contains(s.root.run("status").out.String(), "as remembered by low")
+		return strings.Contains(s.root.run("status").out.String(), "according to low")
 	})
 	s.root.run("status", "--strict").exits(3)
 	s.root.do("recover --confirm")

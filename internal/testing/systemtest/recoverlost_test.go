@@ -97,7 +97,7 @@ func TestFleetRestoreKeepsRevocationsOfTheReplacedStore(t *testing.T) {
 	s.await(0)
 	s.root.do("cert revoke operator/bob")
 	s.overlord.kill()
-	s.restore("--replace").exits(0).tells("revoked after the backup, and stay so: 1")
+	s.restore("--replace").exits(0).tells("revoked after the backup, and stay revoked: 1")
 	s.up()
 	s.minion("m01").awaitSaid(`"number":1`)
 	s.await(1)

@@ -126,7 +126,7 @@ func TestFleetOlderMoveDoesNotUndoANewerOne(t *testing.T) {
 	s.root.sees("job show "+mistake, "waits for confirmation")
 	s.root.do("move " + s.address + " m01").prints("changed: false")
 	s.root.do("job resume " + mistake)
-	s.root.ends(3, "job watch "+mistake).tells("m01", "the later job")
+	s.root.ends(3, "job watch "+mistake).tells("m01", "a later job")
 }
 
 func TestFleetRevocationReachesAnUnfinishedRename(t *testing.T) {

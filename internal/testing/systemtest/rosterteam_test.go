@@ -51,7 +51,7 @@ func TestFleetRosterStatusNamesWhatNoRosterGuards(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, openLine+", {operators: ci, methods: 'file.*', targets: '*', when: args.dry_run}", "ci")
 	s.alice.do("roster status").prints("network boot and power", "also at sub-overlords", "cluster facts").
-		prints("args.dry_run is no fence")
+		prints("args.dry_run can be bypassed")
 }
 
 func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {

@@ -170,7 +170,7 @@ func (y *nightly) checkRevocationLasts(day time.Time) {
 	y.until("m03 refuses to run", func() bool {
 		y.passTo(y.clocks[0].Now().Add(9 * time.Hour))
 		time.Sleep(time.Second)
-		return strings.Contains(y.agents["m03"].said(), "lease has ended")
+		return strings.Contains(y.agents["m03"].said(), "lease has expired")
 	})
 	y.up()
 	y.root.do("schedule list").prints("revoked")

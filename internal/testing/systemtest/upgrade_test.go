@@ -216,7 +216,7 @@ func TestFleetUpgrade(t *testing.T) {
 		t.Error("the upload is still there")
 	}
 
-	s.all(s.upgrade("*", "--program", s.crashing()).exits(3), "failed", "the old program is back: the new program ended 3 times: exit status 2: broken build")
+	s.all(s.upgrade("*", "--program", s.crashing()).exits(3), "failed", "the old program is back: the new program exited 3 times: exit status 2: broken build")
 	s.await(len(s.names))
 	if runtime.GOARCH == "amd64" { // other compilers split the constant
 		c, finish, job = s.whileBusy("second", "--program", s.patched("new-journal", "DOMJRN1\n", "DOMJRN2\n"))

@@ -247,5 +247,5 @@ func TestFleetMapHasTheOverlordsHosts(t *testing.T) {
 print(sorted(fc.Overlord("*", delegate=True).test.ping().items()))`).
 		exits(0).prints("[('dc1', 1), ('dc1-1', 1), ('web1', 1)]")
 	host.stop()
-	top.root.sees("minions --delegate dc1", "the agent on its host is away")
+	top.root.sees("minions --delegate dc1", "the agent on its host is offline")
 }

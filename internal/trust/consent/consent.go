@@ -28,8 +28,8 @@ func CheckSignature(ctx context.Context) error {
 	if ctx.Value(withheldKey{}) == nil {
 		return nil
 	}
-	return call.Errorf(call.Unavailable, "the overlord has shown your roster only now, so nothing was signed; "+
-		"give the command again")
+	return call.Errorf(call.Unavailable, "the overlord sent your roster only after this command had begun, so "+
+		"nothing was signed; run the command again")
 }
 
 // readJSON reports false if the file does not exist.

@@ -108,7 +108,7 @@ func (l *line) findMistakeInRoster(m *Members) string {
 	case l.approvers != nil && l.approvals == 0:
 		return "approvers needs a number, such as approvals: 1"
 	case l.isEmergency && l.approvals > 0:
-		return "a line for emergencies has no approvals"
+		return "a line for emergencies cannot require approvals"
 	}
 	return ""
 }

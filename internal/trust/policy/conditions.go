@@ -108,10 +108,10 @@ func (p *Policy) warnOfConditions(schemas []module.Schema) (warnings []string) {
 			warn(err.Error())
 		}
 		if slices.ContainsFunc(l.when.Partial, isPath) {
-			warn("a part of a path is no fence, since .. and links lead out; compare whole paths")
+			warn("a condition on a part of a path can be bypassed with .. and links; compare whole paths")
 		}
 		if slices.ContainsFunc(programs, l.coversMethod) {
-			warn("a condition on a command is no fence, since its environment, input or options can run anything")
+			warn("a condition on a command can be bypassed, since its environment, input or options can run anything")
 		}
 		for _, text := range slices.Concat(l.describeDryRunLeaks(), where.FindTextOrderings(l.when.Text)) {
 			warn(text)
@@ -137,8 +137,8 @@ func (l *line) describeDryRunLeaks() (texts []string) {
 	for _, leak := range dryRunLeaks {
 		at := slices.IndexFunc(leak.methods, l.coversMethod)
 		if at >= 0 && !l.fixes(leak.argument) {
-			texts = append(texts, fmt.Sprintf("args.dry_run is no fence, since a dry run of %s %s; "+
-				"also compare args.%s with whole values, or leave that method out",
+			texts = append(texts, fmt.Sprintf("a condition on args.dry_run can be bypassed, since a dry run of %s "+
+				"%s; also compare args.%s with whole values, or leave that method out",
 				leak.methods[at], leak.effect, leak.argument))
 		}
 	}
@@ -155,7 +155,8 @@ func (l *line) fixes(arguments ...string) bool {
 func (p *Policy) LinesWithLabels() []string {
 	for i := 0; p != nil && i < len(p.lines); i++ {
 		if l := &p.lines[i]; l.when != nil && len(l.when.Labels) > 0 {
-			return []string{fmt.Sprintf("policy line %d: a machine knows no labels, so a test of them denies", l.number)}
+			return []string{fmt.Sprintf("policy line %d: a machine does not know its labels, so a condition on "+
+				"labels denies the call", l.number)}
 		}
 	}
 	return nil

@@ -109,8 +109,8 @@ func (p *Policy) UnknownGroups() (warnings []string) {
 			if len(warnings) == maxUnknown {
 				return append(warnings, "the policy has more unknown groups")
 			}
-			warnings = append(warnings, fmt.Sprintf("policy line %d allows nothing, because @%s is no group, or one "+
-				"with a condition on more than labels; see: dominion group list", l.number, name))
+			warnings = append(warnings, fmt.Sprintf("policy line %d allows nothing, because the group @%s does not "+
+				"exist, or has a condition on more than labels; see: dominion group list", l.number, name))
 		}
 	}
 	return warnings

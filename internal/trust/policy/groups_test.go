@@ -35,7 +35,7 @@ func TestMissingGroupsAreReportedUpToALimit(t *testing.T) {
 		t.Errorf("a machine, which knows no groups, warns: %q", got)
 	}
 	got := p.WithGroups(groups).UnknownGroups()
-	if len(got) != 1 || !strings.Contains(got[0], "line 1 allows nothing, because @gone") {
+	if len(got) != 1 || !strings.Contains(got[0], "line 1 allows nothing, because the group @gone") {
 		t.Errorf("UnknownGroups = %q; want one warning about @gone", got)
 	}
 	got = parse(t, strings.Repeat(line, 2*maxUnknown)).WithGroups(groups).UnknownGroups()

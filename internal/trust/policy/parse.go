@@ -162,8 +162,8 @@ func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line,
 		case l.has(name):
 			return l, wrong(key, fmt.Sprintf("key %.60q appears twice", name))
 		case !slices.Contains(keys, name) && slices.Contains(rosterKeys, name):
-			return l, wrong(key, fmt.Sprintf("key %q is valid only in a roster, since an overlord can make people; "+
-				"see: dominion roster --help", name))
+			return l, wrong(key, fmt.Sprintf("key %q is valid only in a roster, since an overlord can create "+
+				"operators and so forge it; see: dominion roster --help", name))
 		case !slices.Contains(keys, name):
 			return l, wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, keys)))
 		}

@@ -43,8 +43,9 @@ func CheckNoFork(previous, next *Roster, states []Holders) error {
 		}
 		names, _ := target.Unfold(s.Machines) // A bad list is no reason to sign.
 		return fmt.Errorf("version %d (%s) is in force on %.200s, but the overlord lacks it, as after a restore. "+
-			"Signing now would split the roster, and lock its people out there. Whoever has seen that version brings it "+
-			"back with: dominion roster publish", s.Serial, Shorten(s.Digest), target.Fold(names))
+			"Signing now would split the roster, and lock its people out of those machines. Anybody who has seen "+
+			"that version can bring it back with: dominion roster publish",
+			s.Serial, Shorten(s.Digest), target.Fold(names))
 	}
 	return nil
 }

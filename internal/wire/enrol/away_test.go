@@ -202,7 +202,7 @@ func TestRevokeAnOperatorWhoseCertificateEnded(t *testing.T) {
 	w.must(enrol.StateGranted)(w.ask("operator/alice", newKey(t), token))
 	w.pass(longAway)
 	_, err = w.Revoke(t.Context(), "operator/root", ident(t, "operator/alice"), "", "")
-	wantCode(t, err, call.NotFound, "ended on")
+	wantCode(t, err, call.NotFound, "expired on")
 }
 
 // An overlord whose issuing CA has ended grants nothing: it would have ended, too, and be
@@ -214,7 +214,7 @@ func TestRequestAfterTheEndOfTheIssuingCA(t *testing.T) {
 	}
 	w.pass(pki.OverlordLife + time.Hour)
 	_, err := w.ask("minion/web1", newKey(t), "")
-	wantCode(t, err, call.Unavailable, "ended on")
+	wantCode(t, err, call.Unavailable, "expired on")
 	if got := w.actions(); len(got) != 0 {
 		t.Errorf("audit log %q", got)
 	}

@@ -89,7 +89,8 @@ func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	if c.Live(r.cfg.Now()) {
 		return fmt.Sprintf("%s has a certificate until %s, and a name can belong to only one machine", c.Identity, c.NotAfter.UTC().Format(time.RFC3339)), nil
 	}
-	return fmt.Sprintf("%s belongs to the fleet, and a name can belong to only one machine; its certificate ended on %s", c.Identity, day(c.NotAfter)), nil
+	return fmt.Sprintf("%s belongs to the fleet, and a name can belong to only one machine; "+
+		"its certificate expired on %s", c.Identity, day(c.NotAfter)), nil
 }
 
 // renewOverlord returns a fresh certificate for a key that has a live one. The key itself signed the

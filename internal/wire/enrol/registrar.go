@@ -249,7 +249,9 @@ func (r *Registrar) authority(role pki.Role) (*pki.Authority, error) {
 	if role == pki.Minion {
 		a := r.issuing.Load()
 		if r.cfg.Now().After(a.Cert.NotAfter) { // for example, a sub-overlord that was offline for years
-			return nil, call.Errorf(call.Unavailable, "the issuing CA of this overlord ended on %s; it asks for another: dominion cert pending, on the host of the root's key", day(a.Cert.NotAfter))
+			return nil, call.Errorf(call.Unavailable, "the issuing CA of this overlord expired on %s; "+
+				"it requests a new one; on the host with the root key, see: dominion cert pending",
+				day(a.Cert.NotAfter))
 		}
 		return a, nil
 	}

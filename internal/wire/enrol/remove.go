@@ -51,7 +51,8 @@ func noneToRevoke(id pki.Identity, serial string, certs []Cert) string {
 	case len(left) == 0:
 		return why + "; dominion cert list shows all"
 	case id.Role == pki.Operator:
-		return fmt.Sprintf("%s: the last one ended on %s, so there is nothing to revoke; dominion cert list shows all", why, day(lastOf(left).NotAfter))
+		return fmt.Sprintf("%s: the last one expired on %s, so there is nothing to revoke; "+
+			"dominion cert list shows all", why, day(lastOf(left).NotAfter))
 	case serial != "":
 		return why + "; dominion cert list shows all; leave out the serial number to revoke every certificate"
 	}

@@ -295,7 +295,8 @@ func (r *Registrar) conflict(a *asking) string {
 	}
 	now := r.cfg.Now()
 	if owner := a.owner(); owner != nil && !owner.Live(now) {
-		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate ended on %s", a.Identity, owner.Fingerprint, day(owner.NotAfter))
+		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate expired on %s",
+			a.Identity, owner.Fingerprint, day(owner.NotAfter))
 	}
 	out := len(membershipCerts(a.certs)) == 0 // certificates from the same second come in any order
 	for i, c := range a.certs {

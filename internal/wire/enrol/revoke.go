@@ -240,7 +240,8 @@ func (r *Registrar) nextList(tx Tx, entries []pki.Revoked, limit int) (*revoking
 	case err != nil && !full:
 		return nil, err
 	case full, len(signed) > limit:
-		return nil, call.Errorf(call.Busy, "the revocation list is full (%d entries); entries go a day after the certificates that they name have ended", len(list.Entries()))
+		return nil, call.Errorf(call.Busy, "the revocation list is full (%d entries); "+
+			"an entry is removed a day after its certificate has expired", len(list.Entries()))
 	}
 	return &revoking{signed: signed, list: list}, tx.PutRevocations(list.Number(), signed)
 }

@@ -162,7 +162,8 @@ func (r *Registrar) signedBelow(tx Tx, id pki.Identity, raw [][]byte) ([]*x509.C
 			from = leaf.NotBefore // the sub-overlord's clock was ahead
 		}
 		if leaf.NotAfter.After(from.Add(pki.MinionLife + 48*time.Hour)) {
-			return nil, call.Errorf(call.Denied, "the certificate %s ends later than any machine's", leaf.SerialNumber.Text(16))
+			return nil, call.Errorf(call.Denied, "the certificate %s expires later than any machine's",
+				leaf.SerialNumber.Text(16))
 		}
 	}
 	return leaves, nil

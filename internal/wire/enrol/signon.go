@@ -115,8 +115,9 @@ func (r *Registrar) bindName(tx Tx, l Login) (id pki.Identity, b Binding, _ erro
 		return id, b, err
 	}
 	if b.Account != "" {
-		return id, b, call.Errorf(call.Denied, "the name %s belongs to another account; if that one is gone, "+
-			"an administrator frees it: dominion operator admit --unbind %[1]s", id.Name)
+		return id, b, call.Errorf(call.Denied, "the name %s belongs to another account; "+
+			"if that account is gone, an administrator can free the name with: dominion operator admit --unbind %[1]s",
+			id.Name)
 	}
 	if b.Account = account; !known && r.cfg.Banned != nil {
 		b.Barred = r.cfg.Banned(id)

@@ -107,7 +107,7 @@ func NewPlan(r Request) (*Plan, error) {
 	p := &Plan{Request: r, Scope: scope, Order: o, shared: shared}
 	if r.Rollout != nil {
 		if r.Wait {
-			return nil, call.Errorf(call.Invalid, "a rollout cannot wait for machines that are away")
+			return nil, call.Errorf(call.Invalid, "a rollout cannot wait for machines that are offline")
 		}
 		if err := p.divide(); err != nil {
 			return nil, err

@@ -184,7 +184,8 @@ func (j *Journal) check(job call.JobID, expiry time.Time) error {
 		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, StateText(call.State(e.state)))
 	}
 	if expiry.UnixMilli() <= j.floor {
-		return call.Errorf(call.Expired, "the order expired at %s, and later ones have been forgotten here; was this clock set back?",
+		return call.Errorf(call.Expired, "the order expired at %s, and this machine has already forgotten jobs that "+
+			"expired later; was this clock set back?",
 			expiry.UTC().Format(time.RFC3339))
 	}
 	return nil

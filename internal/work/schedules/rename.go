@@ -53,7 +53,8 @@ func (e *RenameEffect) Add(o *Opened, r Rename) {
 	before, after := o.Names(r.Old), o.Names(r.New)
 	switch {
 	case o.DependsOnName(r.Old, r.New):
-		e.Refusal = fmt.Sprintf("the schedule %s names %s; first set it again with %s beside it", o.Name, r.Old, r.New)
+		e.Refusal = fmt.Sprintf("the schedule %s names %s; first set it again with %s added to its target",
+			o.Name, r.Old, r.New)
 	case before == after:
 	case after:
 		e.Gains = append(e.Gains, o.Name)

@@ -67,7 +67,7 @@ func (t Times) Compile() (c *Calendar, err error) {
 		}
 	}
 	if c.Next(t.From).IsZero() {
-		return nil, errors.New("the schedule has no time before its end")
+		return nil, errors.New("the schedule would expire before its first run")
 	}
 	return c, nil
 }

@@ -103,7 +103,7 @@ func (r *Run) callUntil(ctx context.Context, i int, args []byte) ([]byte, error)
 
 func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error) {
 	c := r.calls[i]
-	late := call.Errorf(call.Timeout, "not done within %s; the key timeout gives a step longer",
+	late := call.Errorf(call.Timeout, "not done within %s; the key timeout gives a step more time",
 		phrase.Duration(c.timeout))
 	ctx, stop := context.WithTimeoutCause(whole, c.timeout, late)
 	defer stop()

@@ -41,8 +41,8 @@ func (p *Plan) StartAtFailure(machines []string, output []byte) (int, error) {
 	before, from := earlier.Steps, 0
 	for ; from < len(before); from++ {
 		o := before[from]
-		const changed = "step %d of that job was %.200q, and the file has another, or other files for it; " +
-			"leave out --from-failed"
+		const changed = "step %d of that job was %.200q, and the file now has a different step there, or that step's " +
+			"files have changed; leave out --from-failed"
 		if from == len(p.Steps) || o.ID != p.Steps[from].ID || o.Method != p.Steps[from].Call {
 			return 0, call.Errorf(call.Invalid, changed, from+1, o.Line)
 		}

@@ -180,7 +180,7 @@ func step(ctx context.Context, s *session, timeout time.Duration, late, command 
 
 const (
 	lateSudo   = "sudo does not answer within %s (--connect-timeout)"
-	lateScript = "the installation does not end within %s (--timeout)"
+	lateScript = "the installation did not finish within %s (--timeout)"
 )
 
 // probe prints, as its last line, how to become root or what is in the way. A terminal would echo the

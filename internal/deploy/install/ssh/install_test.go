@@ -120,7 +120,7 @@ func TestFleetInstallMistakes(t *testing.T) {
 	s.run(130, install+`127.0.25.7,127.0.25.8 --parallel 1 &
 until dominion token list | grep -q 127.0.25.7; do sleep 0.1; done; kill -TERM $!; wait $!`, ".7: failed: cancelled", ".8: skipped: cancelled")
 	s.run(1, "dominion token list | grep 127.0.25.7 || pgrep -x ssh")
-	s.run(3, install+"127.0.25.7 --timeout 1s", "the installation does not end within 1s")
+	s.run(3, install+"127.0.25.7 --timeout 1s", "the installation did not finish within 1s")
 
 	// An operator installs through a context, not the overlord's socket.
 	s.add(8, "")

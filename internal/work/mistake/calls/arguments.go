@@ -43,7 +43,7 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 	case "command.run", "command.shell", "command.script":
 		c.checkEmpty("user", "it runs as the agent's user, usually root; name the user")
 	case "file.write":
-		c.checkEmpty("sha256", "the file is replaced whatever it has now; give the digest, or leave the field out")
+		c.checkEmpty("sha256", "the file is replaced whatever it contains now; give the digest, or leave the field out")
 		c.checkContent(isFile)
 		if c.fields["content"] == "" && !c.isTrue("new") {
 			notes = append(notes, "file.write: content is empty, so an existing file loses its content")
