@@ -126,13 +126,13 @@ func TestFleetWaitingRequest(t *testing.T) {
 		title, outcome string
 		apply          func(s *rosterSite, job string)
 	}{
-		{"operator revoked or removed", "ends", do("cert revoke operator/alice")},
+		{"operator revoked or removed", "stops", do("cert revoke operator/alice")},
 		{"machine revoked or removed", "goes on for the others", do("minions remove db1")},
-		{"policy, team, freeze, group or label", "ends", func(s *rosterSite, _ string) { s.setPolicy(narrower) }},
+		{"policy, team, freeze, group or label", "stops", func(s *rosterSite, _ string) { s.setPolicy(narrower) }},
 		{"maintenance", "goes on for the others", do("maintenance db1 --for 1h")},
-		{"job cancelled", "ends", do("job cancel JOB")},
-		{"roster", "ends", func(s *rosterSite, _ string) { s.publish(rt.Next(s.version, "teams", "{ops: alice}")) }},
-		{"restore, then `recover`", "ends", func(s *rosterSite, _ string) {
+		{"job cancelled", "stops", do("job cancel JOB")},
+		{"roster", "stops", func(s *rosterSite, _ string) { s.publish(rt.Next(s.version, "teams", "{ops: alice}")) }},
+		{"restore, then `recover`", "stops", func(s *rosterSite, _ string) {
 			s.root.do("backup backup.tar.gz")
 			s.overlord.kill()
 			s.restore("--replace").exits(0)
@@ -151,7 +151,7 @@ func TestFleetWaitingRequest(t *testing.T) {
 			tt.apply(s, c.word())
 			s.bob.run("approve", "--yes", c.awaitRequest())
 			s.until("it is over", func() bool { return !strings.Contains(s.root.do("approve").out.String(), "alice") })
-			if tt.outcome == "ends" {
+			if tt.outcome == "stops" {
 				s.root.run("job", "show", c.word()).exits(1).tells("its request")
 				return
 			}

@@ -255,5 +255,5 @@ func testRecording(t *testing.T, binary string) {
 	s.root.run("job", "replay", last[0].ID.String()).exits(1).tells("was not recorded")
 	m02.stop()
 	s.await(2)
-	s.root.run("job", "replay", job).exits(1).tells("m02, which is away", "--to FILE")
+	s.root.run("job", "replay", job).exits(1).tells("m02, which is offline", "--to FILE")
 }

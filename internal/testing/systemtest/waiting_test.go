@@ -111,11 +111,11 @@ var changes = []change{
 		},
 	},
 	{
-		title: "fixed group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
+		title: "static group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command { f.root.do("group set web " + f.bystanders()); return nil },
 	},
 	{
-		title: "live group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
+		title: "dynamic group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command { f.root.do("group set web *by* --live"); return nil },
 	},
 	{
@@ -297,9 +297,9 @@ func (c change) outcome(k judge.Kind) string {
 	case !c.hits(k, &member{}):
 		return "goes on"
 	case k == judge.Schedule && c.code == "denied":
-		return "rests"
+		return "pauses"
 	case k == judge.Rule, k == judge.Schedule, k.Interactive() && (c.code == "revoked" || c.restarts):
-		return "ends"
+		return "stops"
 	}
 	return "`" + c.code + "`"
 }
@@ -497,7 +497,7 @@ func (x *trial) checkOutcomes() {
 		for _, m := range w.on {
 			if w.goesOn != nil && x.hits(w.kind, m) {
 				x.until("the "+string(w.kind)+" ends on "+m.name, func() bool { return !w.goesOn(m) })
-				if code := x.outcome(w.kind); code != "ends" && code != "rests" {
+				if code := x.outcome(w.kind); code != "stops" && code != "pauses" {
 					x.checkReason(w.kind, m, x.resultsOf(w.jobs[m])[m.name])
 				}
 			}
