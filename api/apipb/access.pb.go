@@ -23,8 +23,8 @@ const (
 
 type ShowPolicyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"` // empty: the caller
-	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // every line, if the caller has the right
+	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"` // empty means the caller
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // return all lines of the policy, if the caller has the right overlord.policy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -74,13 +74,14 @@ func (x *ShowPolicyRequest) GetAll() bool {
 }
 
 type ShowPolicyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
-	Teams         []string               `protobuf:"bytes,2,rep,name=teams,proto3" json:"teams,omitempty"`
-	Lines         []*PolicyLine          `protobuf:"bytes,3,rep,name=lines,proto3" json:"lines,omitempty"`
-	All           bool                   `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`             // these are all lines of the policy
-	Unlimited     bool                   `protobuf:"varint,5,opt,name=unlimited,proto3" json:"unlimited,omitempty"` // there is no policy, or the operator is root on the overlord's host
-	ReadsAll      bool                   `protobuf:"varint,6,opt,name=reads_all,json=readsAll,proto3" json:"reads_all,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Operator string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
+	Teams    []string               `protobuf:"bytes,2,rep,name=teams,proto3" json:"teams,omitempty"`
+	Lines    []*PolicyLine          `protobuf:"bytes,3,rep,name=lines,proto3" json:"lines,omitempty"`
+	All      bool                   `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"` // true if lines has all lines of the policy
+	// true if nothing limits the operator: there is no policy, or the operator is root on the overlord's host
+	Unlimited     bool `protobuf:"varint,5,opt,name=unlimited,proto3" json:"unlimited,omitempty"`
+	ReadsAll      bool `protobuf:"varint,6,opt,name=reads_all,json=readsAll,proto3" json:"reads_all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,7 +161,7 @@ func (x *ShowPolicyResponse) GetReadsAll() bool {
 type PolicyLine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Line          uint32                 `protobuf:"varint,1,opt,name=line,proto3" json:"line,omitempty"`
-	Keys          map[string]string      `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as written
+	Keys          map[string]string      `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the keys of the line, as they are written in the policy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,11 +213,11 @@ func (x *PolicyLine) GetKeys() map[string]string {
 type CheckPolicyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
-	Teams         []string               `protobuf:"bytes,2,rep,name=teams,proto3" json:"teams,omitempty"`   // in the place of those of her last login
-	Target        string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"` // an administrative action ignores it
+	Teams         []string               `protobuf:"bytes,2,rep,name=teams,proto3" json:"teams,omitempty"`   // assume these teams, instead of the teams from the operator's last login
+	Target        string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"` // the machines of the call; ignored for an administrative action
 	Method        string                 `protobuf:"bytes,4,opt,name=method,proto3" json:"method,omitempty"`
-	Args          []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`              // a JSON object; empty: not known
-	AtMs          int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // 0: now
+	Args          []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`              // the arguments as a JSON object; empty if they are not known
+	AtMs          int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // the time for which to evaluate the policy; 0 means now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -296,7 +297,7 @@ func (x *CheckPolicyRequest) GetAtMs() int64 {
 type CheckPolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdicts      []*PolicyVerdict       `protobuf:"bytes,1,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
-	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"` // for people
+	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"` // human-readable remarks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -346,11 +347,14 @@ func (x *CheckPolicyResponse) GetNotes() []string {
 }
 
 type PolicyVerdict struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded; empty for an administrative action
-	Allowed       bool                   `protobuf:"varint,2,opt,name=allowed,proto3" json:"allowed,omitempty"`
-	Line          uint32                 `protobuf:"varint,3,opt,name=line,proto3" json:"line,omitempty"`    // that allows, or the first whose condition fails; 0: none
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // for people
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the machines to which this verdict applies (folded, as in web[1-3]); empty for an administrative action
+	Machines string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	Allowed  bool   `protobuf:"varint,2,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	// the number of the policy line that allows the call, or else of the first line whose condition is false; 0 if there
+	// is no such line
+	Line          uint32 `protobuf:"varint,3,opt,name=line,proto3" json:"line,omitempty"`
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // human-readable text
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,9 +418,10 @@ func (x *PolicyVerdict) GetReason() string {
 }
 
 type ReadmitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
-	Unbind        bool                   `protobuf:"varint,2,opt,name=unbind,proto3" json:"unbind,omitempty"` // the next account that logs in with this name gets it
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Operator string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
+	// also detach the name from its account at the provider, so that the next account that logs in with this name gets it
+	Unbind        bool `protobuf:"varint,2,opt,name=unbind,proto3" json:"unbind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -538,17 +543,19 @@ func (*ProviderRequest) Descriptor() ([]byte, []int) {
 }
 
 type ProviderResponse struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Issuer           string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	ClientId         string                 `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	Scopes           []string               `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
-	RedirectPort     uint32                 `protobuf:"varint,4,opt,name=redirect_port,json=redirectPort,proto3" json:"redirect_port,omitempty"`               // 0: any
-	Authorities      []byte                 `protobuf:"bytes,5,opt,name=authorities,proto3" json:"authorities,omitempty"`                                      // PEM; they are trusted beside the system's
-	ClientSecret     string                 `protobuf:"bytes,6,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`                // of a desktop client, so it is not confidential
-	WantsAccessToken bool                   `protobuf:"varint,7,opt,name=wants_access_token,json=wantsAccessToken,proto3" json:"wants_access_token,omitempty"` // the overlord asks UserInfo
-	Challenge        string                 `protobuf:"bytes,8,opt,name=challenge,proto3" json:"challenge,omitempty"`                                          // in a nonce, it proves that the token is newer than the last restore
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Issuer       string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	ClientId     string                 `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	Scopes       []string               `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	RedirectPort uint32                 `protobuf:"varint,4,opt,name=redirect_port,json=redirectPort,proto3" json:"redirect_port,omitempty"` // 0 means any
+	Authorities  []byte                 `protobuf:"bytes,5,opt,name=authorities,proto3" json:"authorities,omitempty"`                        // certificate authorities in PEM, to be trusted in addition to those of the system
+	ClientSecret string                 `protobuf:"bytes,6,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`  // the secret of a desktop client; such a secret is not confidential
+	// true if SignOn needs the access token too, because the overlord queries the provider's UserInfo endpoint
+	WantsAccessToken bool `protobuf:"varint,7,opt,name=wants_access_token,json=wantsAccessToken,proto3" json:"wants_access_token,omitempty"`
+	// a value to put into the nonce; it proves that the token was issued after the overlord's last restore
+	Challenge     string `protobuf:"bytes,8,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProviderResponse) Reset() {
@@ -639,10 +646,10 @@ func (x *ProviderResponse) GetChallenge() string {
 
 type SignOnRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Csr           []byte                 `protobuf:"bytes,1,opt,name=csr,proto3" json:"csr,omitempty"`                                    // PKCS#10, DER; only its key counts
+	Csr           []byte                 `protobuf:"bytes,1,opt,name=csr,proto3" json:"csr,omitempty"`                                    // a certificate request in PKCS#10, DER; the overlord uses only its key
 	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`                                // at most 64 KiB
-	LifeMs        uint64                 `protobuf:"varint,3,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"`               // 0: 12 hours, or 1 for a CI runner
-	AccessToken   string                 `protobuf:"bytes,4,opt,name=access_token,json=accessToken,proto3" json:"access_token,omitempty"` // only if Provider wants it; at most 64 KiB
+	LifeMs        uint64                 `protobuf:"varint,3,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"`               // how long the certificate is valid; 0 means 12 hours, or 1 hour for a CI runner
+	AccessToken   string                 `protobuf:"bytes,4,opt,name=access_token,json=accessToken,proto3" json:"access_token,omitempty"` // only if Provider returned wants_access_token; at most 64 KiB
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

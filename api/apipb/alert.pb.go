@@ -21,26 +21,29 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DestinationSettings has values only: the overlord opens no file for them.
+// DestinationSettings has the settings of an alert destination. Each field holds the value itself, never the path of a
+// file, because the overlord opens no file for an operator.
 type DestinationSettings struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // mail, webhook, slack, mattermost, discord, teams, pagerduty or alertmanager
-	To            []string               `protobuf:"bytes,2,rep,name=to,proto3" json:"to,omitempty"`     // mail addresses
-	From          string                 `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"` // empty: dominion@ and the name of the overlord's host
-	Smtp          string                 `protobuf:"bytes,4,opt,name=smtp,proto3" json:"smtp,omitempty"` // host:port
-	User          string                 `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
-	Password      string                 `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"` // secret
-	Tls           string                 `protobuf:"bytes,7,opt,name=tls,proto3" json:"tls,omitempty"`           // starttls, implicit or none; empty: by the port and the server's offer
-	Ehlo          string                 `protobuf:"bytes,8,opt,name=ehlo,proto3" json:"ehlo,omitempty"`
-	Url           string                 `protobuf:"bytes,9,opt,name=url,proto3" json:"url,omitempty"`                                         // secret, except for its host
-	Key           string                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`                                        // secret; PagerDuty's integration key
-	Headers       []string               `protobuf:"bytes,11,rep,name=headers,proto3" json:"headers,omitempty"`                                // secret; each is "Name: value"
-	Proxy         string                 `protobuf:"bytes,12,opt,name=proxy,proto3" json:"proxy,omitempty"`                                    // secret; a URL, or "none"
-	Ca            string                 `protobuf:"bytes,13,opt,name=ca,proto3" json:"ca,omitempty"`                                          // certificates in PEM
-	TimeoutMs     int64                  `protobuf:"varint,14,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`          // of one attempt; 0: hooks.timeout
-	Level         uint32                 `protobuf:"varint,15,opt,name=level,proto3" json:"level,omitempty"`                                   // the lowest that is sent, as in Event
-	Groups        []string               `protobuf:"bytes,16,rep,name=groups,proto3" json:"groups,omitempty"`                                  // empty: all machines
-	MergeOffline  uint32                 `protobuf:"varint,17,opt,name=merge_offline,json=mergeOffline,proto3" json:"merge_offline,omitempty"` // more machines that go offline together are one incident; 0: never
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // mail, webhook, slack, mattermost, discord, teams, pagerduty or alertmanager
+	To    []string               `protobuf:"bytes,2,rep,name=to,proto3" json:"to,omitempty"`     // mail addresses
+	// the sender's address; the default is dominion@ followed by the name of the overlord's host
+	From      string   `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
+	Smtp      string   `protobuf:"bytes,4,opt,name=smtp,proto3" json:"smtp,omitempty"` // host:port
+	User      string   `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	Password  string   `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"` // secret
+	Tls       string   `protobuf:"bytes,7,opt,name=tls,proto3" json:"tls,omitempty"`           // starttls, implicit or none; if empty, the port and the server's capabilities decide
+	Ehlo      string   `protobuf:"bytes,8,opt,name=ehlo,proto3" json:"ehlo,omitempty"`
+	Url       string   `protobuf:"bytes,9,opt,name=url,proto3" json:"url,omitempty"`                                // secret, except for its host
+	Key       string   `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`                               // secret; PagerDuty's integration key
+	Headers   []string `protobuf:"bytes,11,rep,name=headers,proto3" json:"headers,omitempty"`                       // secret; each is "Name: value"
+	Proxy     string   `protobuf:"bytes,12,opt,name=proxy,proto3" json:"proxy,omitempty"`                           // secret; a URL, or "none"
+	Ca        string   `protobuf:"bytes,13,opt,name=ca,proto3" json:"ca,omitempty"`                                 // certificates in PEM
+	TimeoutMs int64    `protobuf:"varint,14,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // the timeout of one delivery attempt; 0 means the configuration key hooks.timeout
+	Level     uint32   `protobuf:"varint,15,opt,name=level,proto3" json:"level,omitempty"`                          // the lowest level of events that is sent: 1 warning, 2 unknown, 3 critical
+	Groups    []string `protobuf:"bytes,16,rep,name=groups,proto3" json:"groups,omitempty"`                         // send only alerts about machines in these groups; empty means all machines
+	// if more than this many machines go offline together, send one incident for all of them; 0 means never merge
+	MergeOffline  uint32 `protobuf:"varint,17,opt,name=merge_offline,json=mergeOffline,proto3" json:"merge_offline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,13 +200,13 @@ func (x *DestinationSettings) GetMergeOffline() uint32 {
 type Destination struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	File          string                 `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"` // empty: it is in the store
-	Does          string                 `protobuf:"bytes,3,opt,name=does,proto3" json:"does,omitempty"` // for people
+	File          string                 `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"` // the path of an event hook; empty for a destination in the database
+	Does          string                 `protobuf:"bytes,3,opt,name=does,proto3" json:"does,omitempty"` // a human-readable description of what the destination does
 	Level         uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
 	Groups        []string               `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
-	SetBy         string                 `protobuf:"bytes,6,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"` // of a stored one
-	Waiting       uint64                 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`         // alerts in its queue
-	Problem       string                 `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`          // empty: none
+	SetBy         string                 `protobuf:"bytes,6,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"` // the operator who set it; only for a destination in the database
+	Waiting       uint64                 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`         // the number of alerts in its queue
+	Problem       string                 `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`          // empty if there is none
 	MergeOffline  uint32                 `protobuf:"varint,9,opt,name=merge_offline,json=mergeOffline,proto3" json:"merge_offline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -341,7 +344,7 @@ func (*DestinationsRequest) Descriptor() ([]byte, []int) {
 type DestinationsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Destinations  []*Destination         `protobuf:"bytes,1,rep,name=destinations,proto3" json:"destinations,omitempty"`
-	Directory     string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"` // of the event hooks
+	Directory     string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"` // the directory of the event hooks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,10 +394,11 @@ func (x *DestinationsResponse) GetDirectory() string {
 }
 
 type SetDestinationRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Settings      *DestinationSettings   `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
-	Only          []string               `protobuf:"bytes,3,rep,name=only,proto3" json:"only,omitempty"` // the fields to change, with "timeout" for timeout_ms; empty: replace all
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Settings *DestinationSettings   `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
+	// change only these fields of settings (write "timeout" for timeout_ms); if empty, replace all settings
+	Only          []string `protobuf:"bytes,3,rep,name=only,proto3" json:"only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,8 +457,8 @@ func (x *SetDestinationRequest) GetOnly() []string {
 type SetDestinationResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Destination   *Destination           `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"`
-	Replaced      string                 `protobuf:"bytes,2,opt,name=replaced,proto3" json:"replaced,omitempty"` // what it did before; empty: it is new
-	Dropped       []string               `protobuf:"bytes,3,rep,name=dropped,proto3" json:"dropped,omitempty"`   // the secrets that went with the old address
+	Replaced      string                 `protobuf:"bytes,2,opt,name=replaced,proto3" json:"replaced,omitempty"` // a description of the destination before this call; empty if it is new
+	Dropped       []string               `protobuf:"bytes,3,rep,name=dropped,proto3" json:"dropped,omitempty"`   // the secrets that were deleted because they belonged to the old address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -28,7 +28,7 @@ type EnrolResponse_State int32
 
 const (
 	EnrolResponse_STATE_UNSPECIFIED EnrolResponse_State = 0
-	EnrolResponse_PENDING           EnrolResponse_State = 1 // ask again in retry_after_ms
+	EnrolResponse_PENDING           EnrolResponse_State = 1 // not decided yet; ask again after retry_after_ms milliseconds
 	EnrolResponse_GRANTED           EnrolResponse_State = 2
 	EnrolResponse_REJECTED          EnrolResponse_State = 3
 )
@@ -130,7 +130,7 @@ type EnrolRequest struct {
 	Csr           []byte                 `protobuf:"bytes,1,opt,name=csr,proto3" json:"csr,omitempty"`   // PKCS#10, DER, at most 8 KiB
 	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // "minion", "operator", "overlord"
 	Token         string                 `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
-	Overlord      *OverlordRequest       `protobuf:"bytes,4,opt,name=overlord,proto3" json:"overlord,omitempty"` // only, and always, with the role overlord
+	Overlord      *OverlordRequest       `protobuf:"bytes,4,opt,name=overlord,proto3" json:"overlord,omitempty"` // required with the role overlord, and not allowed with other roles
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,13 +193,17 @@ func (x *EnrolRequest) GetOverlord() *OverlordRequest {
 	return nil
 }
 
-// OverlordRequest is what an overlord asks for beside its own certificate.
+// OverlordRequest is the additional part of an overlord's enrolment: it asks for an issuing CA, and names the key of
+// the overlord's audit log.
 type OverlordRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	IssuingCsr    []byte                 `protobuf:"bytes,1,opt,name=issuing_csr,json=issuingCsr,proto3" json:"issuing_csr,omitempty"` // of its issuing CA's key, for the same identity: PKCS#10, DER, at most 8 KiB
-	LogKey        []byte                 `protobuf:"bytes,2,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`             // Ed25519, 32 bytes
-	LogId         string                 `protobuf:"bytes,3,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`                // of its store; at most 64 bytes
-	Signature     []byte                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`                     // by the key of csr, over all of the above: docs/protocol/enrol.md
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the certificate request for the key of the overlord's issuing CA, with the same identity as csr: PKCS#10, DER, at
+	// most 8 KiB
+	IssuingCsr []byte `protobuf:"bytes,1,opt,name=issuing_csr,json=issuingCsr,proto3" json:"issuing_csr,omitempty"`
+	LogKey     []byte `protobuf:"bytes,2,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"` // the public key with which the overlord signs its audit log: Ed25519, 32 bytes
+	LogId      string `protobuf:"bytes,3,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`    // the id of the audit log in the overlord's store; at most 64 bytes
+	// a signature over the fields above, made with the key of EnrolRequest.csr; see docs/protocol/enrol.md
+	Signature     []byte `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -263,16 +267,19 @@ func (x *OverlordRequest) GetSignature() []byte {
 }
 
 type EnrolResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         EnrolResponse_State    `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.v1.EnrolResponse_State" json:"state,omitempty"`
-	Chain         [][]byte               `protobuf:"bytes,2,rep,name=chain,proto3" json:"chain,omitempty"` // DER: leaf, issuing CA if any, root
-	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
-	RetryAfterMs  uint64                 `protobuf:"varint,4,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
-	Revocations   []byte                 `protobuf:"bytes,5,opt,name=revocations,proto3" json:"revocations,omitempty"`           // the signed list
-	Fingerprint   string                 `protobuf:"bytes,6,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`           // sha256:… of the request's key, to compare with `dominion cert pending`
-	Issuing       []byte                 `protobuf:"bytes,7,opt,name=issuing,proto3" json:"issuing,omitempty"`                   // overlords: their issuing CA, DER, signed by the root
-	LogKey        []byte                 `protobuf:"bytes,8,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`       // overlords: the root's statement about the log key
-	RootHost      string                 `protobuf:"bytes,9,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"` // overlords: the overlord that holds the root's key
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State EnrolResponse_State    `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.v1.EnrolResponse_State" json:"state,omitempty"`
+	// the certificate chain in DER: the new certificate, the issuing CA if there is one, and the root
+	Chain        [][]byte `protobuf:"bytes,2,rep,name=chain,proto3" json:"chain,omitempty"`
+	Detail       string   `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	RetryAfterMs uint64   `protobuf:"varint,4,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	Revocations  []byte   `protobuf:"bytes,5,opt,name=revocations,proto3" json:"revocations,omitempty"` // the signed revocation list
+	Fingerprint  string   `protobuf:"bytes,6,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of the request's key, to compare with `dominion cert pending`
+	// only for an overlord: the certificate of its issuing CA, in DER, signed by the root key
+	Issuing []byte `protobuf:"bytes,7,opt,name=issuing,proto3" json:"issuing,omitempty"`
+	// only for an overlord: a statement, signed by the root key, that vouches for the key of its audit log
+	LogKey        []byte `protobuf:"bytes,8,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`
+	RootHost      string `protobuf:"bytes,9,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"` // only for an overlord: the name of the overlord that has the root key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,9 +378,11 @@ func (x *EnrolResponse) GetRootHost() string {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Brief         bool                   `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"`   // only level, delegate_views, sub_overlords and strict_orders are wanted; they need no store
-	Census        *CensusRequest         `protobuf:"bytes,60,opt,name=census,proto3" json:"census,omitempty"` // count the machines too; also with brief
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// return only level, delegate_views, sub_overlords and strict_orders, which the overlord knows without reading its
+	// database
+	Brief         bool           `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"`
+	Census        *CensusRequest `protobuf:"bytes,60,opt,name=census,proto3" json:"census,omitempty"` // also count the machines; this works with brief too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -433,33 +442,46 @@ type StatusResponse struct {
 	PendingRequests  uint64                 `protobuf:"varint,7,opt,name=pending_requests,json=pendingRequests,proto3" json:"pending_requests,omitempty"`
 	LogId            string                 `protobuf:"bytes,8,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	LogSize          uint64                 `protobuf:"varint,9,opt,name=log_size,json=logSize,proto3" json:"log_size,omitempty"`
-	AuditProblem     string                 `protobuf:"bytes,10,opt,name=audit_problem,json=auditProblem,proto3" json:"audit_problem,omitempty"` // empty: none known
+	AuditProblem     string                 `protobuf:"bytes,10,opt,name=audit_problem,json=auditProblem,proto3" json:"audit_problem,omitempty"` // a problem with the audit log; empty if none is known
 	RunningJobs      uint64                 `protobuf:"varint,11,opt,name=running_jobs,json=runningJobs,proto3" json:"running_jobs,omitempty"`
 	RevocationNumber uint64                 `protobuf:"varint,12,opt,name=revocation_number,json=revocationNumber,proto3" json:"revocation_number,omitempty"`
 	RootKeyHere      bool                   `protobuf:"varint,13,opt,name=root_key_here,json=rootKeyHere,proto3" json:"root_key_here,omitempty"`
-	StoreProblem     string                 `protobuf:"bytes,14,opt,name=store_problem,json=storeProblem,proto3" json:"store_problem,omitempty"` // empty: the store takes writes
+	StoreProblem     string                 `protobuf:"bytes,14,opt,name=store_problem,json=storeProblem,proto3" json:"store_problem,omitempty"` // why the database cannot be written; empty if it can
 	Pin              string                 `protobuf:"bytes,15,opt,name=pin,proto3" json:"pin,omitempty"`
-	Parent           *Parent                `protobuf:"bytes,16,opt,name=parent,proto3" json:"parent,omitempty"`                                       // absent: this overlord has none
-	RootHost         string                 `protobuf:"bytes,17,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"`                   // the overlord that holds the root's key; empty: this one
-	Delegate         bool                   `protobuf:"varint,18,opt,name=delegate,proto3" json:"delegate,omitempty"`                                  // by its configuration orders go through the map, unless the command says otherwise
-	Nodes            *NodeCounts            `protobuf:"bytes,19,opt,name=nodes,proto3" json:"nodes,omitempty"`                                         // absent: this overlord does not provision
-	StoreWarning     string                 `protobuf:"bytes,20,opt,name=store_warning,json=storeWarning,proto3" json:"store_warning,omitempty"`       // what works now and may not for long: the store, renewals; empty: nothing is known of that
-	NextEnd          *CertificateEnd        `protobuf:"bytes,21,opt,name=next_end,json=nextEnd,proto3" json:"next_end,omitempty"`                      // of the certificates that count here, the first that ends; absent: not known yet
-	Ending           []*CertificateEnd      `protobuf:"bytes,22,rep,name=ending,proto3" json:"ending,omitempty"`                                       // those whose renewal is overdue, the first to end first
-	Refusing         uint64                 `protobuf:"varint,40,opt,name=refusing,proto3" json:"refusing,omitempty"`                                  // connected machines that refuse every order
-	RefusingNames    string                 `protobuf:"bytes,41,opt,name=refusing_names,json=refusingNames,proto3" json:"refusing_names,omitempty"`    // folded; at most 1,000 of them
-	PolicyWarnings   []string               `protobuf:"bytes,42,rep,name=policy_warnings,json=policyWarnings,proto3" json:"policy_warnings,omitempty"` // lines of the policy that give away the host of an overlord
-	Level            uint32                 `protobuf:"varint,43,opt,name=level,proto3" json:"level,omitempty"`                                        // of the API. 1: comments, private and timed orders, searches, live groups, rules
-	Away             uint64                 `protobuf:"varint,44,opt,name=away,proto3" json:"away,omitempty"`                                          // machines without a session
-	AwayNames        string                 `protobuf:"bytes,45,opt,name=away_names,json=awayNames,proto3" json:"away_names,omitempty"`                // folded; at most 10 of them
-	ClonedNames      string                 `protobuf:"bytes,46,opt,name=cloned_names,json=clonedNames,proto3" json:"cloned_names,omitempty"`          // folded; names whose key several machines use
-	Notices          []*Notice              `protobuf:"bytes,47,rep,name=notices,proto3" json:"notices,omitempty"`
-	DelegateViews    bool                   `protobuf:"varint,60,opt,name=delegate_views,json=delegateViews,proto3" json:"delegate_views,omitempty"` // by its configuration minions, ping and status show the whole tree
-	SubOverlords     uint64                 `protobuf:"varint,61,opt,name=sub_overlords,json=subOverlords,proto3" json:"sub_overlords,omitempty"`    // directly below it
-	StrictOrders     bool                   `protobuf:"varint,62,opt,name=strict_orders,json=strictOrders,proto3" json:"strict_orders,omitempty"`    // clients refuse a change with a likely mistake, unless it is forced
-	Hosts            []string               `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"`                                       // HOST:PORT of each host of this overlord, if it knows of several
-	// The answer to StatusRequest.census. It is absent below level 4, for a caller who may not list machines, and after
-	// an error. The lists of FleetService and TreeService then give the machines or the reason.
+	Parent           *Parent                `protobuf:"bytes,16,opt,name=parent,proto3" json:"parent,omitempty"`                     // the overlord above this one; absent if there is none
+	RootHost         string                 `protobuf:"bytes,17,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"` // the overlord that has the root key; empty if this overlord has it
+	// the configuration key delegate: by default, orders also go to machines below sub-overlords
+	Delegate bool        `protobuf:"varint,18,opt,name=delegate,proto3" json:"delegate,omitempty"`
+	Nodes    *NodeCounts `protobuf:"bytes,19,opt,name=nodes,proto3" json:"nodes,omitempty"` // the numbers of network-booted nodes; absent if provisioning is off
+	// something that still works but may fail soon, in the database or the renewal of certificates; empty if nothing is
+	// known
+	StoreWarning string `protobuf:"bytes,20,opt,name=store_warning,json=storeWarning,proto3" json:"store_warning,omitempty"`
+	// the next certificate to expire, of those that matter to this overlord; absent if that is not known yet
+	NextEnd  *CertificateEnd   `protobuf:"bytes,21,opt,name=next_end,json=nextEnd,proto3" json:"next_end,omitempty"`
+	Ending   []*CertificateEnd `protobuf:"bytes,22,rep,name=ending,proto3" json:"ending,omitempty"`      // the certificates whose renewal is overdue, sorted by expiry
+	Refusing uint64            `protobuf:"varint,40,opt,name=refusing,proto3" json:"refusing,omitempty"` // the number of connected machines that refuse every order
+	// the names of at most 1,000 machines that refuse every order (folded, as in web[1-3])
+	RefusingNames string `protobuf:"bytes,41,opt,name=refusing_names,json=refusingNames,proto3" json:"refusing_names,omitempty"`
+	// warnings about policy lines that give an operator control of an overlord's host
+	PolicyWarnings []string `protobuf:"bytes,42,rep,name=policy_warnings,json=policyWarnings,proto3" json:"policy_warnings,omitempty"`
+	// the API level, which tells a client what this overlord supports. Level 1 added comments, private and timed orders,
+	// searches, dynamic groups and rules. Later services and fields name the level that they need
+	Level     uint32 `protobuf:"varint,43,opt,name=level,proto3" json:"level,omitempty"`
+	Away      uint64 `protobuf:"varint,44,opt,name=away,proto3" json:"away,omitempty"`                           // the number of offline machines
+	AwayNames string `protobuf:"bytes,45,opt,name=away_names,json=awayNames,proto3" json:"away_names,omitempty"` // the names of at most 10 offline machines (folded, as in web[1-3])
+	// names whose key is used by several machines, as after cloning (folded, as in web[1-3])
+	ClonedNames string    `protobuf:"bytes,46,opt,name=cloned_names,json=clonedNames,proto3" json:"cloned_names,omitempty"`
+	Notices     []*Notice `protobuf:"bytes,47,rep,name=notices,proto3" json:"notices,omitempty"`
+	// the configuration key delegate_views: by default, the commands machines, ping and status include the machines below
+	// sub-overlords
+	DelegateViews bool   `protobuf:"varint,60,opt,name=delegate_views,json=delegateViews,proto3" json:"delegate_views,omitempty"`
+	SubOverlords  uint64 `protobuf:"varint,61,opt,name=sub_overlords,json=subOverlords,proto3" json:"sub_overlords,omitempty"` // the number of sub-overlords directly below this overlord
+	// the configuration key strict_orders: clients refuse a change with a likely mistake, unless the operator forces it
+	StrictOrders bool     `protobuf:"varint,62,opt,name=strict_orders,json=strictOrders,proto3" json:"strict_orders,omitempty"`
+	Hosts        []string `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"` // HOST:PORT of each host of this overlord, if it has standby hosts
+	// The answer to StatusRequest.census. It is absent if the API level is below 4, if the caller may not list machines,
+	// or if counting failed. In that case call Minions of FleetService or TreeService, which returns the machines or an
+	// error with the reason.
 	Census        *Census `protobuf:"bytes,63,opt,name=census,proto3" json:"census,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -741,9 +763,10 @@ func (x *StatusResponse) GetCensus() *Census {
 }
 
 type CensusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Delegate      *bool                  `protobuf:"varint,1,opt,name=delegate,proto3,oneof" json:"delegate,omitempty"` // count the machines at every level; absent: as delegate_views says
-	Groups        bool                   `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"`           // with groups and the keys of labels
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// also count the machines below sub-overlords; if absent, the configuration key delegate_views decides
+	Delegate      *bool `protobuf:"varint,1,opt,name=delegate,proto3,oneof" json:"delegate,omitempty"`
+	Groups        bool  `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"` // also return the groups of the machines, and the keys of labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -792,13 +815,15 @@ func (x *CensusRequest) GetGroups() bool {
 	return false
 }
 
-// Census is a list of machines without their details. Its size depends on how much they differ.
+// Census is a compact list of machines, in which machines with the same state share one entry. So its size depends on
+// how much the machines differ.
 type Census struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Delegate      bool                   `protobuf:"varint,1,opt,name=delegate,proto3" json:"delegate,omitempty"` // it has the machines at every level
-	Classes       []*MachineClass        `protobuf:"bytes,2,rep,name=classes,proto3" json:"classes,omitempty"`
-	Summary       *TreeSummary           `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`                      // with delegate as in TreeService.Minions, or else as from TreeService.Summary
-	LabelKeys     []string               `protobuf:"bytes,4,rep,name=label_keys,json=labelKeys,proto3" json:"label_keys,omitempty"` // sorted
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Delegate bool                   `protobuf:"varint,1,opt,name=delegate,proto3" json:"delegate,omitempty"` // true if the census includes the machines below sub-overlords
+	Classes  []*MachineClass        `protobuf:"bytes,2,rep,name=classes,proto3" json:"classes,omitempty"`
+	// with delegate, the summary that TreeService.Minions returns; otherwise the one that TreeService.Summary returns
+	Summary       *TreeSummary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	LabelKeys     []string     `protobuf:"bytes,4,rep,name=label_keys,json=labelKeys,proto3" json:"label_keys,omitempty"` // sorted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -861,10 +886,11 @@ func (x *Census) GetLabelKeys() []string {
 	return nil
 }
 
-// MachineClass has the machines that agree in all its fields. These mean the same as in TreeMinion and Minion.
+// MachineClass stands for all machines that have the same values in the fields below. The fields mean the same as in
+// TreeMinion and Minion.
 type MachineClass struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // folded
+	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // machine names (folded, as in web[1-3])
 	Via           string                 `protobuf:"bytes,2,opt,name=via,proto3" json:"via,omitempty"`
 	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
 	Unreachable   bool                   `protobuf:"varint,4,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
@@ -979,12 +1005,15 @@ func (x *MachineClass) GetGroups() []string {
 }
 
 type TreeSummary struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Below         uint64                 `protobuf:"varint,1,opt,name=below,proto3" json:"below,omitempty"`        // machines that only sub-overlords have
-	Overlords     []*TreeOverlord        `protobuf:"bytes,2,rep,name=overlords,proto3" json:"overlords,omitempty"` // the sub-overlords, parents first
-	Notices       []*Notice              `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"`     // about the map; they replace those of that subject in StatusResponse
-	Missing       string                 `protobuf:"bytes,4,opt,name=missing,proto3" json:"missing,omitempty"`     // folded; machines to which the map has no route
-	Conflicts     string                 `protobuf:"bytes,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // folded; names that machines with different keys share
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the number of machines that are enrolled at sub-overlords, and not at this overlord
+	Below     uint64          `protobuf:"varint,1,opt,name=below,proto3" json:"below,omitempty"`
+	Overlords []*TreeOverlord `protobuf:"bytes,2,rep,name=overlords,proto3" json:"overlords,omitempty"` // the sub-overlords; each comes before those below it
+	// notices about the map; they replace the notices with the same subject in StatusResponse
+	Notices []*Notice `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"`
+	Missing string    `protobuf:"bytes,4,opt,name=missing,proto3" json:"missing,omitempty"` // machines to which the map has no route (folded, as in web[1-3])
+	// names that are used by several machines with different keys (folded, as in web[1-3])
+	Conflicts     string `protobuf:"bytes,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1055,12 +1084,15 @@ func (x *TreeSummary) GetConflicts() string {
 }
 
 type TreeOverlord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`          // such as dc1/rack1
-	Machines      uint64                 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"` // directly below it; with a problem, those of the map
-	Connected     uint64                 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
-	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why its machines are unreachable; empty: it answered
-	Brief         bool                   `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`    // it gave only names and states: it or one above is older, or was restored
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // the way to the sub-overlord, such as dc1/rack1
+	// the number of machines directly below this sub-overlord; if problem is set, the number comes from the map
+	Machines  uint64 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"`
+	Connected uint64 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	Problem   string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why the machines of this sub-overlord are unreachable; empty if it answered
+	// true if the sub-overlord reported only names and states, because it or an overlord above it has an older version,
+	// or was restored from a backup
+	Brief         bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1130,12 +1162,15 @@ func (x *TreeOverlord) GetBrief() bool {
 	return false
 }
 
-// Notice says whether something that an administrator sets up is in force.
+// Notice is one line of dominion status. It says whether something that an administrator sets up, such as a policy or
+// backups, is in force.
 type Notice struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"` // one word, such as policy, backup or restore; several notices may share it
-	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`     // info, advice (never set up), warning (not in force) or failure (the exit status is 3)
-	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`       // one line for people; it ends with the next step if there is one
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// info; advice (it was never set up); warning (it is not in force); or failure (dominion status exits with 3)
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// one human-readable line; it ends with what to do next, if there is something to do
+	Level         string `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`
+	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // one line for people; it ends with the next step if there is one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,16 +1226,20 @@ func (x *Notice) GetText() string {
 	return ""
 }
 
-// CertificateEnd is when a certificate ends, or the first of those of several names.
+// CertificateEnd says when a certificate expires. If it stands for the certificates of several names, it gives the
+// earliest expiry.
 type CertificateEnd struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`       // root, issuing-ca, overlord, local-operator, log-key, sub-overlords, machines or operators
-	Subject       string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"` // for people: what ends
-	Names         string                 `protobuf:"bytes,3,opt,name=names,proto3" json:"names,omitempty"`     // folded; empty: it is the overlord's own, or they are more than 64 KiB
-	Count         uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`    // of names
-	Away          uint64                 `protobuf:"varint,5,opt,name=away,proto3" json:"away,omitempty"`      // of them, machines without a session
-	EndsMs        int64                  `protobuf:"varint,6,opt,name=ends_ms,json=endsMs,proto3" json:"ends_ms,omitempty"`
-	Text          string                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"` // for people: what ends, when, and what happens then
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Kind    string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`       // root, issuing-ca, overlord, local-operator, log-key, sub-overlords, machines or operators
+	Subject string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"` // human-readable text that says which certificate expires
+	// the owners of the certificates (folded, as in web[1-3]); empty for the overlord's own certificate, or if the list
+	// would exceed 64 KiB
+	Names  string `protobuf:"bytes,3,opt,name=names,proto3" json:"names,omitempty"`
+	Count  uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"` // the number of those names
+	Away   uint64 `protobuf:"varint,5,opt,name=away,proto3" json:"away,omitempty"`   // how many of those names are offline machines
+	EndsMs int64  `protobuf:"varint,6,opt,name=ends_ms,json=endsMs,proto3" json:"ends_ms,omitempty"`
+	// human-readable text that says which certificate expires, when, and with what consequence
+	Text          string `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1286,11 +1325,12 @@ func (x *CertificateEnd) GetText() string {
 
 // Parent is the overlord above a sub-overlord.
 type Parent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // host:port that is dialled
-	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
-	SinceMs       int64                  `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // of the session, or when it was lost; 0: there was none yet
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address   string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // the host:port to which this overlord connects
+	Connected bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	// when the connection was made or, if it is down, when it was lost; 0 if there has been none yet
+	SinceMs       int64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1354,16 +1394,23 @@ func (x *Parent) GetSinceMs() int64 {
 }
 
 type ResolveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
-	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
-	Limit         uint64                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`       // refuse more than that; 0: no limit
-	Delegate      bool                   `protobuf:"varint,4,opt,name=delegate,proto3" json:"delegate,omitempty"` // against the map: machines below sub-overlords, too
-	Map           []byte                 `protobuf:"bytes,5,opt,name=map,proto3" json:"map,omitempty"`            // with delegate: the map's file; empty: the overlord's own
-	Where         string                 `protobuf:"bytes,6,opt,name=where,proto3" json:"where,omitempty"`        // a condition in CEL over facts, labels, groups and name, at most 4 KiB; empty: none
-	Narrow        bool                   `protobuf:"varint,7,opt,name=narrow,proto3" json:"narrow,omitempty"`     // only machines of among count
-	Among         string                 `protobuf:"bytes,8,opt,name=among,proto3" json:"among,omitempty"`        // folded, with narrow; of these names, too, the target decides
-	Method        string                 `protobuf:"bytes,9,opt,name=method,proto3" json:"method,omitempty"`      // that is about to be ordered: the answer brings its schema; empty: none
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Target  string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	Exclude string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
+	Limit   uint64                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // fail if the target matches more machines than this; 0 means no limit
+	// resolve the target against the map, so that it also matches machines below sub-overlords
+	Delegate bool `protobuf:"varint,4,opt,name=delegate,proto3" json:"delegate,omitempty"`
+	// with delegate: the content of a map file to use; if empty, the overlord uses its own map
+	Map []byte `protobuf:"bytes,5,opt,name=map,proto3" json:"map,omitempty"`
+	// only machines for which this condition is true. It is in CEL, can use facts, labels, groups and name, and has at
+	// most 4 KiB; empty means no condition
+	Where  string `protobuf:"bytes,6,opt,name=where,proto3" json:"where,omitempty"`
+	Narrow bool   `protobuf:"varint,7,opt,name=narrow,proto3" json:"narrow,omitempty"` // consider only the machines that are listed in among
+	// with narrow: the machines to consider (folded, as in web[1-3]). The result has those of them that the target
+	// matches
+	Among string `protobuf:"bytes,8,opt,name=among,proto3" json:"among,omitempty"`
+	// the method that the caller is about to order, so that the response includes its schema; may be empty
+	Method        string `protobuf:"bytes,9,opt,name=method,proto3" json:"method,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1462,24 +1509,37 @@ func (x *ResolveRequest) GetMethod() string {
 }
 
 type ResolveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // folded, machines that are known
-	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	Unknown       string                 `protobuf:"bytes,3,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded, literal names that nobody knows
-	UnknownCount  uint64                 `protobuf:"varint,4,opt,name=unknown_count,json=unknownCount,proto3" json:"unknown_count,omitempty"`
-	UsesGroups    bool                   `protobuf:"varint,5,opt,name=uses_groups,json=usesGroups,proto3" json:"uses_groups,omitempty"` // the expression named a group: the caller cannot check it alone
-	TimeMs        int64                  `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	Guard         uint64                 `protobuf:"varint,7,opt,name=guard,proto3" json:"guard,omitempty"`        // a change on more machines than this needs Order.confirmed, as does every destroy
-	Conflicts     string                 `protobuf:"bytes,8,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // folded; with delegate: matched, and not routed, because machines with different keys bear the name
-	Silent        string                 `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`       // folded; with delegate: sub-overlords that did not say which machines are in their groups, or fit the condition
-	Unjudged      string                 `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`  // folded; with where: machines that the target names and that could not be judged, mostly for want of facts
-	UnjudgedCount uint64                 `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
-	WhereMistakes []string               `protobuf:"bytes,20,rep,name=where_mistakes,json=whereMistakes,proto3" json:"where_mistakes,omitempty"` // those of label_hints that are likely mistakes
-	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`                                      // for people: what unknown names may mean, and what the target leaves out
-	Modules       *ModulesResponse       `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`                                  // for ResolveRequest.method; missing if there is no such method
-	Delegate      bool                   `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"`                               // with modules: as StatusResponse.delegate
-	LabelHints    []string               `protobuf:"bytes,15,rep,name=label_hints,json=labelHints,proto3" json:"label_hints,omitempty"`          // for people: labels of the condition that no machine has
-	Maintenance   []*Maintenance         `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`                          // of machines in names; leave them out of an order that changes something
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Names string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // the known machines that the target matches (folded, as in web[1-3])
+	Count uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// literal names in the target that belong to no known machine (folded, as in web[1-3])
+	Unknown      string `protobuf:"bytes,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	UnknownCount uint64 `protobuf:"varint,4,opt,name=unknown_count,json=unknownCount,proto3" json:"unknown_count,omitempty"`
+	// true if the target names a group, so that the caller cannot check the result without trusting the overlord
+	UsesGroups bool  `protobuf:"varint,5,opt,name=uses_groups,json=usesGroups,proto3" json:"uses_groups,omitempty"`
+	TimeMs     int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// an order that changes more machines than this needs Order.confirmed. An order with the effect destroy always needs
+	// it
+	Guard uint64 `protobuf:"varint,7,opt,name=guard,proto3" json:"guard,omitempty"`
+	// with delegate: names that match, but get no orders, because several machines with different keys use them (folded,
+	// as in web[1-3])
+	Conflicts string `protobuf:"bytes,8,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	// with delegate: sub-overlords that did not say which of their machines are in the groups, or meet the condition
+	// (folded, as in web[1-3])
+	Silent string `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`
+	// with where: machines that the target matches, but for which the condition could not be evaluated, usually because
+	// facts are missing (folded, as in web[1-3])
+	Unjudged      string   `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`
+	UnjudgedCount uint64   `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
+	WhereMistakes []string `protobuf:"bytes,20,rep,name=where_mistakes,json=whereMistakes,proto3" json:"where_mistakes,omitempty"` // the entries of label_hints that are likely mistakes
+	// human-readable hints: what unknown names may have meant, and which machines the target leaves out
+	Hints    []string         `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`
+	Modules  *ModulesResponse `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`    // the schema of ResolveRequest.method; absent if there is no such method
+	Delegate bool             `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"` // set together with modules: the value of StatusResponse.delegate
+	// human-readable hints about labels that the condition uses and that no machine has
+	LabelHints []string `protobuf:"bytes,15,rep,name=label_hints,json=labelHints,proto3" json:"label_hints,omitempty"`
+	// the maintenance of machines in names. A client should leave those machines out of an order that changes something
+	Maintenance   []*Maintenance `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1633,10 +1693,10 @@ func (x *ResolveResponse) GetMaintenance() []*Maintenance {
 	return nil
 }
 
-// Maintenance is a time in which machines get no change and raise no alert.
+// Maintenance is a period in which machines get no orders that change something, and raise no alerts.
 type Maintenance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded
+	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
 	SinceMs       int64                  `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	Operator      string                 `protobuf:"bytes,4,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -1712,13 +1772,13 @@ func (x *Maintenance) GetReason() string {
 
 type MinionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty: all
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty means all
 	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
 	Facts         bool                   `protobuf:"varint,3,opt,name=facts,proto3" json:"facts,omitempty"`
-	Certs         bool                   `protobuf:"varint,4,opt,name=certs,proto3" json:"certs,omitempty"` // with the certificates of those connected
-	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"`  // as in ResolveRequest, and so the next two
-	Narrow        bool                   `protobuf:"varint,6,opt,name=narrow,proto3" json:"narrow,omitempty"`
-	Among         string                 `protobuf:"bytes,7,opt,name=among,proto3" json:"among,omitempty"`
+	Certs         bool                   `protobuf:"varint,4,opt,name=certs,proto3" json:"certs,omitempty"`   // also return the certificates of the connected machines
+	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"`    // as in ResolveRequest
+	Narrow        bool                   `protobuf:"varint,6,opt,name=narrow,proto3" json:"narrow,omitempty"` // as in ResolveRequest
+	Among         string                 `protobuf:"bytes,7,opt,name=among,proto3" json:"among,omitempty"`    // as in ResolveRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1803,10 +1863,11 @@ func (x *MinionsRequest) GetAmong() string {
 }
 
 type MinionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Minions       []*Minion              `protobuf:"bytes,1,rep,name=minions,proto3" json:"minions,omitempty"`   // sorted by name
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`   // folded
-	Unjudged      string                 `protobuf:"bytes,3,opt,name=unjudged,proto3" json:"unjudged,omitempty"` // folded; as in ResolveResponse
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Minions []*Minion              `protobuf:"bytes,1,rep,name=minions,proto3" json:"minions,omitempty"` // sorted by name
+	// literal names in the target that belong to no known machine (folded, as in web[1-3])
+	Unknown       string `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	Unjudged      string `protobuf:"bytes,3,opt,name=unjudged,proto3" json:"unjudged,omitempty"` // machines for which the condition could not be evaluated (folded, as in web[1-3])
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1863,25 +1924,32 @@ func (x *MinionsResponse) GetUnjudged() string {
 }
 
 type Minion struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	Name               string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Connected          bool                   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
-	SinceMs            int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // of the session, or when it was lost
-	LastSeenMs         int64                  `protobuf:"varint,4,opt,name=last_seen_ms,json=lastSeenMs,proto3" json:"last_seen_ms,omitempty"`
-	AgentVersion       string                 `protobuf:"bytes,5,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
-	Address            string                 `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`         // the peer's address, or the one we dial
-	Fingerprint        string                 `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of its key
-	CertExpiresMs      int64                  `protobuf:"varint,8,opt,name=cert_expires_ms,json=certExpiresMs,proto3" json:"cert_expires_ms,omitempty"`
-	DialAddress        string                 `protobuf:"bytes,9,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"` // set with SetMinion; empty: the minion dials
-	Facts              []byte                 `protobuf:"bytes,10,opt,name=facts,proto3" json:"facts,omitempty"`                               // JSON
-	FactsAtMs          int64                  `protobuf:"varint,11,opt,name=facts_at_ms,json=factsAtMs,proto3" json:"facts_at_ms,omitempty"`
-	Problem            string                 `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`    // why it has no session, or why it refuses every order; empty: not known, or nothing
-	Chain              [][]byte               `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`        // DER: its certificate and the issuing CA's; only while connected, and when asked for
-	Overlord           bool                   `protobuf:"varint,14,opt,name=overlord,proto3" json:"overlord,omitempty"` // the agent of a sub-overlord, with machines of its own behind it
-	Cloned             bool                   `protobuf:"varint,15,opt,name=cloned,proto3" json:"cloned,omitempty"`     // several machines use its key
-	Labels             map[string]string      `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Maintenance        *Maintenance           `protobuf:"bytes,17,opt,name=maintenance,proto3" json:"maintenance,omitempty"`                                            // at the overlord that was asked, or else at the machine's own
-	HasStringFunctions bool                   `protobuf:"varint,18,opt,name=has_string_functions,json=hasStringFunctions,proto3" json:"has_string_functions,omitempty"` // its agent is known to have trim(), split() and the like in conditions
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Connected     bool                   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // when the machine connected or, if it is offline, when the connection was lost
+	LastSeenMs    int64                  `protobuf:"varint,4,opt,name=last_seen_ms,json=lastSeenMs,proto3" json:"last_seen_ms,omitempty"`
+	AgentVersion  string                 `protobuf:"bytes,5,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
+	Address       string                 `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`         // the address from which the machine connected, or to which the overlord connects
+	Fingerprint   string                 `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of its key
+	CertExpiresMs int64                  `protobuf:"varint,8,opt,name=cert_expires_ms,json=certExpiresMs,proto3" json:"cert_expires_ms,omitempty"`
+	// the address to which the overlord connects, as set with SetMinion; empty if the machine makes the connection
+	DialAddress string `protobuf:"bytes,9,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"`
+	Facts       []byte `protobuf:"bytes,10,opt,name=facts,proto3" json:"facts,omitempty"` // JSON
+	FactsAtMs   int64  `protobuf:"varint,11,opt,name=facts_at_ms,json=factsAtMs,proto3" json:"facts_at_ms,omitempty"`
+	// why the machine is offline, or why it refuses every order; empty if there is no problem or the reason is unknown
+	Problem string `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`
+	// the certificates of the machine and of its issuing CA, in DER; only if the request has certs and the machine is
+	// connected
+	Chain    [][]byte          `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`
+	Overlord bool              `protobuf:"varint,14,opt,name=overlord,proto3" json:"overlord,omitempty"` // true if this machine is a sub-overlord, with machines of its own
+	Cloned   bool              `protobuf:"varint,15,opt,name=cloned,proto3" json:"cloned,omitempty"`     // true if several machines use this machine's key
+	Labels   map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// the machine's maintenance as set at the overlord that you asked or, if there is none, at the overlord where the
+	// machine is enrolled
+	Maintenance *Maintenance `protobuf:"bytes,17,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	// true if the agent is known to support string functions such as trim() and split() in conditions
+	HasStringFunctions bool `protobuf:"varint,18,opt,name=has_string_functions,json=hasStringFunctions,proto3" json:"has_string_functions,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2043,9 +2111,10 @@ func (x *Minion) GetHasStringFunctions() bool {
 }
 
 type SetMinionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	DialAddress   string                 `protobuf:"bytes,2,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"` // host:port; empty: do not dial
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// the host:port at which the overlord connects to the machine; if empty, the overlord does not connect to it
+	DialAddress   string `protobuf:"bytes,2,opt,name=dial_address,json=dialAddress,proto3" json:"dial_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2132,7 +2201,7 @@ func (*SetMinionResponse) Descriptor() ([]byte, []int) {
 
 type ModulesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // a module, or module.method; empty: all
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // a module, or module.method; empty means all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2176,12 +2245,12 @@ func (x *ModulesRequest) GetName() string {
 
 type ModulesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// JSON: [module.Schema]. Of a site's method that machines have in several versions, the
-	// one that most have, with the gravest effect and the longest timeout of all.
+	// The schemas as JSON: a list of module.Schema. If machines have different versions of a custom method, the list has
+	// the version that most machines have, but with the most dangerous effect and the longest timeout of all versions.
 	Modules []byte `protobuf:"bytes,1,opt,name=modules,proto3" json:"modules,omitempty"`
-	// Of the sites' methods: which machines have them as what, those that most have first.
+	// Each version of each custom method, with the machines that have it. The most common versions come first.
 	Offered       []*OfferedMethod  `protobuf:"bytes,2,rep,name=offered,proto3" json:"offered,omitempty"`
-	Disabled      []*DisabledModule `protobuf:"bytes,3,rep,name=disabled,proto3" json:"disabled,omitempty"` // modules of a site that cannot be called, and why
+	Disabled      []*DisabledModule `protobuf:"bytes,3,rep,name=disabled,proto3" json:"disabled,omitempty"` // custom modules that cannot be called, with the reasons
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2238,10 +2307,12 @@ func (x *ModulesResponse) GetDisabled() []*DisabledModule {
 }
 
 type OfferedMethod struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Schema        []byte                 `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"` // JSON: module.Schema
-	Names         string                 `protobuf:"bytes,2,opt,name=names,proto3" json:"names,omitempty"`   // folded; machines directly below this overlord
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`  // of all machines, those below sub-overlords too
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Schema []byte                 `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"` // JSON: module.Schema
+	// the machines directly below this overlord that have this version (folded, as in web[1-3])
+	Names string `protobuf:"bytes,2,opt,name=names,proto3" json:"names,omitempty"`
+	// the number of machines that have this version, including those below sub-overlords
+	Count         uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2299,9 +2370,9 @@ func (x *OfferedMethod) GetCount() uint64 {
 
 type DisabledModule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of its file; "*": all of them
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the name of the module's file; "*" if all custom modules are disabled
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Names         string                 `protobuf:"bytes,3,opt,name=names,proto3" json:"names,omitempty"` // folded
+	Names         string                 `protobuf:"bytes,3,opt,name=names,proto3" json:"names,omitempty"` // machine names (folded, as in web[1-3])
 	Count         uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2369,10 +2440,10 @@ type PingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
-	TimeoutMs     uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // 0: 5 s
+	TimeoutMs     uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // 0 means 5 s
 	Limit         uint64                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	Narrow        bool                   `protobuf:"varint,5,opt,name=narrow,proto3" json:"narrow,omitempty"` // as in ResolveRequest, and so the next one
-	Among         string                 `protobuf:"bytes,6,opt,name=among,proto3" json:"among,omitempty"`
+	Narrow        bool                   `protobuf:"varint,5,opt,name=narrow,proto3" json:"narrow,omitempty"` // as in ResolveRequest
+	Among         string                 `protobuf:"bytes,6,opt,name=among,proto3" json:"among,omitempty"`    // as in ResolveRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2450,10 +2521,11 @@ func (x *PingRequest) GetAmong() string {
 }
 
 type PingEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pongs         []*Pong                `protobuf:"bytes,1,rep,name=pongs,proto3" json:"pongs,omitempty"`   // answers as they come, and at the end the reasons for silence
-	Closed        *Counts                `protobuf:"bytes,2,opt,name=closed,proto3" json:"closed,omitempty"` // in the last event
-	Hints         []string               `protobuf:"bytes,3,rep,name=hints,proto3" json:"hints,omitempty"`   // in the last event, for people: why machines may be missing
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the answers as they arrive; at the end, the machines that did not answer, with the reasons
+	Pongs         []*Pong  `protobuf:"bytes,1,rep,name=pongs,proto3" json:"pongs,omitempty"`
+	Closed        *Counts  `protobuf:"bytes,2,opt,name=closed,proto3" json:"closed,omitempty"` // the totals; only in the last event
+	Hints         []string `protobuf:"bytes,3,rep,name=hints,proto3" json:"hints,omitempty"`   // only in the last event: human-readable hints about why machines may be missing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2510,14 +2582,17 @@ func (x *PingEvent) GetHints() []string {
 }
 
 type Pong struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
-	Status        uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"` // call.Status
-	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`     // call.Code
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	TookUs        uint64                 `protobuf:"varint,5,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
-	Via           string                 `protobuf:"bytes,6,opt,name=via,proto3" json:"via,omitempty"`                // of TreeService: the path of the machine's overlord; empty: this one
-	Unmeasured    bool                   `protobuf:"varint,7,opt,name=unmeasured,proto3" json:"unmeasured,omitempty"` // of TreeService: that overlord is too old to ping for us, and reports a session
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Machine string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	Status  uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"` // a call.Status: 1 answered, 2 failed, 3 unreachable, 4 skipped
+	Code    uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`     // a call.Code, which says why the ping did not succeed; 0 if it did
+	Detail  string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	TookUs  uint64                 `protobuf:"varint,5,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
+	// only from TreeService: the path of the machine's overlord; empty if that is this overlord
+	Via string `protobuf:"bytes,6,opt,name=via,proto3" json:"via,omitempty"`
+	// only from TreeService: true if the machine's overlord is too old to ping on behalf of another, and only reports
+	// that the machine is connected
+	Unmeasured    bool `protobuf:"varint,7,opt,name=unmeasured,proto3" json:"unmeasured,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2678,23 +2753,26 @@ func (x *Counts) GetSkipped() uint64 {
 }
 
 type CallRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Order             []byte                 `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
-	Signature         []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
-	OperatorCert      []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
-	Salt              []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
-	Args              []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`                                                      // JSON object
-	Names             string                 `protobuf:"bytes,6,opt,name=names,proto3" json:"names,omitempty"`                                                    // folded; exactly the order's machines
-	Unknown           string                 `protobuf:"bytes,7,opt,name=unknown,proto3" json:"unknown,omitempty"`                                                // folded; to be reported as unreachable
-	TimeoutMs         uint64                 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                          // of each call once it runs; 0: none
-	Stream            bool                   `protobuf:"varint,9,opt,name=stream,proto3" json:"stream,omitempty"`                                                 // live output wanted
-	Target            string                 `protobuf:"bytes,10,opt,name=target,proto3" json:"target,omitempty"`                                                 // as the operator wrote it
-	Wait              bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`                                                    // machines that are away get the call when they are back, until the order's expiry
-	Delegate          bool                   `protobuf:"varint,12,opt,name=delegate,proto3" json:"delegate,omitempty"`                                            // through sub-overlords, by the map
-	Map               []byte                 `protobuf:"bytes,13,opt,name=map,proto3" json:"map,omitempty"`                                                       // with delegate: the map's file; empty: the overlord's own
-	Comment           string                 `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                                               // at most 256 bytes; not signed
-	DuringMaintenance bool                   `protobuf:"varint,15,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance get the call too
-	Evidence          []byte                 `protobuf:"bytes,16,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // the personal signature and the approvals, for a roster
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Order        []byte                 `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
+	Signature    []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	OperatorCert []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
+	Salt         []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
+	Args         []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`   // JSON object
+	Names        string                 `protobuf:"bytes,6,opt,name=names,proto3" json:"names,omitempty"` // exactly the machines that the order was signed for (folded, as in web[1-3])
+	// names in the target that belong to no known machine; the job reports them as unreachable (folded, as in web[1-3])
+	Unknown string `protobuf:"bytes,7,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	// the timeout of the call on each machine, counted from its start there; 0 means no timeout
+	TimeoutMs uint64 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	Stream    bool   `protobuf:"varint,9,opt,name=stream,proto3" json:"stream,omitempty"`      // also stream the output of the calls while they run
+	Target    string `protobuf:"bytes,10,opt,name=target,proto3" json:"target,omitempty"`      // the target expression as the operator typed it
+	Wait      bool   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`         // offline machines get the call when they reconnect, until the order expires
+	Delegate  bool   `protobuf:"varint,12,opt,name=delegate,proto3" json:"delegate,omitempty"` // also send the order through sub-overlords, by the routes in the map
+	// with delegate: the content of a map file to use; if empty, the overlord uses its own map
+	Map               []byte `protobuf:"bytes,13,opt,name=map,proto3" json:"map,omitempty"`
+	Comment           string `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                                               // the operator's comment, at most 256 bytes; the signature does not cover it
+	DuringMaintenance bool   `protobuf:"varint,15,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance get the call too
+	Evidence          []byte `protobuf:"bytes,16,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // for a fleet with a roster: the operator's personal signature, and the approvals
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2843,8 +2921,8 @@ func (x *CallRequest) GetEvidence() []byte {
 
 type RollOutRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Call          *CallRequest           `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`   // without wait
-	Rules         string                 `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"` // as Rollout.rules
+	Call          *CallRequest           `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`   // the order; its field wait must not be set
+	Rules         string                 `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"` // the rules of the rollout, written as flags: "--canary 1,25% --max-failures 1"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2894,11 +2972,14 @@ func (x *RollOutRequest) GetRules() string {
 }
 
 type WatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Seen          uint64                 `protobuf:"varint,2,opt,name=seen,proto3" json:"seen,omitempty"`     // groups of results that the caller has: they are left out
-	Now           bool                   `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`       // do not wait: end with Progress or Closed, after what is known
-	Recent        bool                   `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"` // add the recent output of commands that still run, and follow it
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Job   string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	// the number of result groups that the caller has already received; the stream skips them
+	Seen uint64 `protobuf:"varint,2,opt,name=seen,proto3" json:"seen,omitempty"`
+	// do not follow the job: send the results so far, then one Progress or Closed event, and finish
+	Now bool `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`
+	// also send the recent output of commands that are still running, and follow that output
+	Recent        bool `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2962,13 +3043,15 @@ func (x *WatchRequest) GetRecent() bool {
 }
 
 type JobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`           // this one alone; empty: all that fit
-	Before        string                 `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`     // job id: the last one of the page before; empty: from the newest
-	Limit         uint64                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`      // 0: 100; at most 1,000
-	Open          bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`        // only those that are not closed
-	Operator      string                 `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"` // only hers; empty: everybody's
-	Search        *Search                `protobuf:"bytes,6,opt,name=search,proto3" json:"search,omitempty"`     // only jobs whose audit record fits
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// return only the job with this id; if empty, return all jobs that match the other fields
+	Job string `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	// for paging: the id of the last job on the previous page; if empty, begin with the newest job
+	Before        string  `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	Limit         uint64  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`      // the maximum number of jobs, at most 1,000; 0 means 100
+	Open          bool    `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`        // only jobs that are not closed yet
+	Operator      string  `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"` // only the jobs of this operator; empty means all operators
+	Search        *Search `protobuf:"bytes,6,opt,name=search,proto3" json:"search,omitempty"`     // only jobs whose audit record matches this search
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3090,35 +3173,47 @@ func (x *JobsResponse) GetJobs() []*Job {
 }
 
 type Job struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Job               string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Operator          string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
-	Method            string                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`
-	Target            string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`   // as the operator wrote it; in a list its first 1,000 characters
-	Names             string                 `protobuf:"bytes,5,opt,name=names,proto3" json:"names,omitempty"`     // folded; the order's machines; only when asked for by id
-	Unknown           string                 `protobuf:"bytes,6,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded; only when asked for by id
-	CreatedMs         int64                  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	ExpiresMs         int64                  `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`        // no call starts after it
-	ClosedMs          int64                  `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`           // 0: open
-	CancelledMs       int64                  `protobuf:"varint,10,opt,name=cancelled_ms,json=cancelledMs,proto3" json:"cancelled_ms,omitempty"` // 0: it was not withdrawn
-	Counts            *Counts                `protobuf:"bytes,11,opt,name=counts,proto3" json:"counts,omitempty"`                               // of results that are stored
-	Reason            string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`                               // why it ended early; empty: it did not
-	TimeoutMs         uint64                 `protobuf:"varint,13,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // of each call; 0: none
-	Wait              bool                   `protobuf:"varint,14,opt,name=wait,proto3" json:"wait,omitempty"`                                  // machines that are away get it when they are back
-	Waiting           string                 `protobuf:"bytes,15,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // folded; machines still awaited, at most 64; only while open
-	Dropped           bool                   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"`                            // outputs were removed to make room, or by a redaction
-	Bare              bool                   `protobuf:"varint,17,opt,name=bare,proto3" json:"bare,omitempty"`                                  // its arguments were {}
-	Record            uint64                 `protobuf:"varint,18,opt,name=record,proto3" json:"record,omitempty"`                              // index of its audit record
-	Groups            uint64                 `protobuf:"varint,19,opt,name=groups,proto3" json:"groups,omitempty"`                              // groups of results that are stored; only when asked for by id
-	Delegate          bool                   `protobuf:"varint,20,opt,name=delegate,proto3" json:"delegate,omitempty"`                          // it goes by the map; only when asked for by id
-	Rollout           *Rollout               `protobuf:"bytes,21,opt,name=rollout,proto3" json:"rollout,omitempty"`                             // its stages; absent: it has none; only when asked for by id
-	Line              string                 `protobuf:"bytes,22,opt,name=line,proto3" json:"line,omitempty"`                                   // what was ordered, secrets masked; empty: not kept
-	Comment           string                 `protobuf:"bytes,23,opt,name=comment,proto3" json:"comment,omitempty"`
-	Late              uint64                 `protobuf:"varint,24,opt,name=late,proto3" json:"late,omitempty"`                                                    // results that came after their machines were given up
-	StartsMs          int64                  `protobuf:"varint,25,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"`                            // when it starts; 0: at once
-	Held              string                 `protobuf:"bytes,26,opt,name=held,proto3" json:"held,omitempty"`                                                     // folded; machines and sub-overlords that get it only at that time; only when asked for by id
-	ArgsDigest        []byte                 `protobuf:"bytes,27,opt,name=args_digest,json=argsDigest,proto3" json:"args_digest,omitempty"`                       // as in the order
-	DuringMaintenance bool                   `protobuf:"varint,28,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // as in CallRequest; only when asked for by id
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Job      string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Operator string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	Method   string                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`
+	// the target expression as the operator typed it; in a list of jobs, only its first 1,000 characters
+	Target string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	// the machines of the order (folded, as in web[1-3]); only if the request named this job by its id
+	Names string `protobuf:"bytes,5,opt,name=names,proto3" json:"names,omitempty"`
+	// names in the target that belong to no known machine (folded, as in web[1-3]); only if the request named this job by
+	// its id
+	Unknown     string  `protobuf:"bytes,6,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	CreatedMs   int64   `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	ExpiresMs   int64   `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`        // when the order expires; no call starts after this time
+	ClosedMs    int64   `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`           // when the job was closed; 0 while it is open
+	CancelledMs int64   `protobuf:"varint,10,opt,name=cancelled_ms,json=cancelledMs,proto3" json:"cancelled_ms,omitempty"` // when the job was cancelled; 0 if it was not
+	Counts      *Counts `protobuf:"bytes,11,opt,name=counts,proto3" json:"counts,omitempty"`                               // the totals of the stored results
+	Reason      string  `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`                               // why the job stopped early; empty if it did not
+	TimeoutMs   uint64  `protobuf:"varint,13,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // the timeout of the call on each machine; 0 means no timeout
+	Wait        bool    `protobuf:"varint,14,opt,name=wait,proto3" json:"wait,omitempty"`                                  // true if offline machines get the order when they reconnect
+	// while the job is open: at most 64 of the machines that have no result yet (folded, as in web[1-3])
+	Waiting string `protobuf:"bytes,15,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Dropped bool   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"` // true if the job's outputs were removed, to free space or by a redaction
+	Bare    bool   `protobuf:"varint,17,opt,name=bare,proto3" json:"bare,omitempty"`       // true if the order had no arguments
+	Record  uint64 `protobuf:"varint,18,opt,name=record,proto3" json:"record,omitempty"`   // index of its audit record
+	Groups  uint64 `protobuf:"varint,19,opt,name=groups,proto3" json:"groups,omitempty"`   // the number of stored result groups; only if the request named this job by its id
+	// true if the job also goes through sub-overlords; only if the request named this job by its id
+	Delegate bool `protobuf:"varint,20,opt,name=delegate,proto3" json:"delegate,omitempty"`
+	// the stages, if the job is a rollout; only if the request named this job by its id
+	Rollout *Rollout `protobuf:"bytes,21,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// the method and its arguments as text, with secrets masked; empty if that text is not stored
+	Line    string `protobuf:"bytes,22,opt,name=line,proto3" json:"line,omitempty"`
+	Comment string `protobuf:"bytes,23,opt,name=comment,proto3" json:"comment,omitempty"`
+	// the number of results that arrived after the overlord had stopped waiting for their machines
+	Late     uint64 `protobuf:"varint,24,opt,name=late,proto3" json:"late,omitempty"`
+	StartsMs int64  `protobuf:"varint,25,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"` // when a timed order starts; 0 if the order starts at once
+	// machines and sub-overlords to which the overlord sends a timed order only at its start time (folded, as in
+	// web[1-3]); only if the request named this job by its id
+	Held       string `protobuf:"bytes,26,opt,name=held,proto3" json:"held,omitempty"`
+	ArgsDigest []byte `protobuf:"bytes,27,opt,name=args_digest,json=argsDigest,proto3" json:"args_digest,omitempty"` // the digest of the arguments, as in the signed order
+	// true if machines in maintenance get the order too; only if the request named this job by its id
+	DuringMaintenance bool `protobuf:"varint,28,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3496,11 +3591,12 @@ func (*CallEvent_Closed) isCallEvent_Event() {}
 func (*CallEvent_Recent) isCallEvent_Event() {}
 
 type Accepted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Counts        *Counts                `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
-	HeartbeatMs   uint64                 `protobuf:"varint,3,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // how often to call WatcherService.Heartbeat; 0: never
-	Recent        bool                   `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`                              // WatchRequest.recent was given, and understood
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Job         string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Counts      *Counts                `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
+	HeartbeatMs uint64                 `protobuf:"varint,3,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // how often the caller should call WatcherService.Heartbeat; 0 if it need not
+	// true if the request had WatchRequest.recent, and the overlord supports that field
+	Recent        bool `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3563,14 +3659,15 @@ func (x *Accepted) GetRecent() bool {
 	return false
 }
 
-// Recent is output of a command that still runs, or the reason why there is none.
+// Recent has recent output of a command that is still running, or the reason why that output is not available.
 type Recent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // one name; with a problem several, folded
-	Stream        string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`     // "stdout", "stderr"
-	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`    // of data in the whole stream
-	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`         // at most 64 KiB
-	Problem       string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// one machine; if problem is set, all machines that have this problem (folded, as in web[1-3])
+	Machines      string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	Stream        string `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`  // "stdout", "stderr"
+	Offset        uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // the position of data in the complete stream, in bytes
+	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`      // at most 64 KiB
+	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3645,7 +3742,7 @@ type Output struct {
 	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	Stream        string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`    // "stdout", "stderr"
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`        // at most 32 KiB
-	Dropped       uint64                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"` // bytes left out before data
+	Dropped       uint64                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"` // the number of bytes that were left out before data
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3710,14 +3807,14 @@ func (x *Output) GetDropped() uint64 {
 
 type ResultGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // folded
-	Status        uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
-	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`
+	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"`    // the machines that have this result (folded, as in web[1-3])
+	Status        uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"` // 1 answered, 2 failed, 3 unreachable, 4 skipped
+	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`     // a call.Code, which says why the call did not succeed; 0 if it did
 	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	Output        []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"` // JSON
 	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`      // bytes of the output that were not kept
 	Count         uint64                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
-	TookUs        []uint64               `protobuf:"varint,8,rep,packed,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"` // per machine, in the order of names
+	TookUs        []uint64               `protobuf:"varint,8,rep,packed,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"` // the duration of the call on each machine, in microseconds, in the order of names
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3811,9 +3908,9 @@ func (x *ResultGroup) GetTookUs() []uint64 {
 type Progress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Counts        *Counts                `protobuf:"bytes,1,opt,name=counts,proto3" json:"counts,omitempty"`
-	Waiting       string                 `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"` // folded; machines still awaited, at most 64 of them
-	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why results are not durable; empty when they are
-	Rolling       *Rolling               `protobuf:"bytes,4,opt,name=rolling,proto3" json:"rolling,omitempty"` // absent: the job has no stages
+	Waiting       string                 `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"` // at most 64 of the machines that have no result yet (folded, as in web[1-3])
+	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why the overlord cannot store results at present; empty if it can
+	Rolling       *Rolling               `protobuf:"bytes,4,opt,name=rolling,proto3" json:"rolling,omitempty"` // the progress of the rollout; absent if the job has no stages
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3879,7 +3976,7 @@ func (x *Progress) GetRolling() *Rolling {
 type Closed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Counts        *Counts                `protobuf:"bytes,1,opt,name=counts,proto3" json:"counts,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // empty, or why the job ended early
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // why the job stopped early; empty if it did not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3973,11 +4070,12 @@ func (x *CancelRequest) GetJob() string {
 }
 
 type CancelResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Running       string                 `protobuf:"bytes,1,opt,name=running,proto3" json:"running,omitempty"` // folded; calls that had started
-	Skipped       string                 `protobuf:"bytes,2,opt,name=skipped,proto3" json:"skipped,omitempty"` // folded; calls that never will
-	Unreached     []*Unreached           `protobuf:"bytes,3,rep,name=unreached,proto3" json:"unreached,omitempty"`
-	StaysOpen     bool                   `protobuf:"varint,4,opt,name=stays_open,json=staysOpen,proto3" json:"stays_open,omitempty"` // the overlord carries out no jobs at present, so this one closes later
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Running   string                 `protobuf:"bytes,1,opt,name=running,proto3" json:"running,omitempty"` // machines on which the call had already started (folded, as in web[1-3])
+	Skipped   string                 `protobuf:"bytes,2,opt,name=skipped,proto3" json:"skipped,omitempty"` // machines on which the call will never start (folded, as in web[1-3])
+	Unreached []*Unreached           `protobuf:"bytes,3,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	// true if the overlord is not running any jobs at present, so that it closes this job later
+	StaysOpen     bool `protobuf:"varint,4,opt,name=stays_open,json=staysOpen,proto3" json:"stays_open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4040,16 +4138,16 @@ func (x *CancelResponse) GetStaysOpen() bool {
 	return false
 }
 
-// Unreached names machines that were not told that a job is stopped, and so may still run it.
+// Unreached lists machines that could not be told that a job was stopped, and that may therefore still run it.
 type Unreached struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // for people: timed order, queued call, waiting call or later stage
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // human-readable text: timed order, queued call, waiting call or later stage
 	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
 	Method        string                 `protobuf:"bytes,4,opt,name=method,proto3" json:"method,omitempty"`
-	Machines      string                 `protobuf:"bytes,5,opt,name=machines,proto3" json:"machines,omitempty"`                  // folded
-	StartsMs      int64                  `protobuf:"varint,6,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"` // of a timed order; 0: it may start at any time
-	UntilMs       int64                  `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`    // no call starts after it
+	Machines      string                 `protobuf:"bytes,5,opt,name=machines,proto3" json:"machines,omitempty"`                  // machine names (folded, as in web[1-3])
+	StartsMs      int64                  `protobuf:"varint,6,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"` // the start time of a timed order; 0 if the call may start at any time
+	UntilMs       int64                  `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`    // when the order expires; no call starts after this time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4134,9 +4232,10 @@ func (x *Unreached) GetUntilMs() int64 {
 }
 
 type GroupsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`        // empty: all; SOURCE/GROUP: one that a source knows
-	Sources       bool                   `protobuf:"varint,2,opt,name=sources,proto3" json:"sources,omitempty"` // with name empty: what sources there are, and their groups
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the group to return; empty means all. SOURCE/GROUP names a group that an external program (a source) provides
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Sources       bool   `protobuf:"varint,2,opt,name=sources,proto3" json:"sources,omitempty"` // if name is empty: also list the sources of external groups, and their groups
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4186,12 +4285,13 @@ func (x *GroupsRequest) GetSources() bool {
 }
 
 type Group struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Members       string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // a target expression without groups, folded
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	Live          string                 `protobuf:"bytes,4,opt,name=live,proto3" json:"live,omitempty"`   // the expression that names its members at each use; empty: they are fixed
-	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: a condition over facts and labels
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Members string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // the members, as a target expression without groups (folded, as in web[1-3])
+	Count   uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// for a dynamic group: the target expression that is evaluated each time the group is used; empty for a static group
+	Live          string `protobuf:"bytes,4,opt,name=live,proto3" json:"live,omitempty"`
+	Where         string `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // for a dynamic group: a condition on facts and labels that its members must meet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4313,13 +4413,14 @@ func (x *GroupsResponse) GetSources() []*GroupSource {
 	return nil
 }
 
-// GroupSource is a program at the overlord that knows who is in groups.
+// GroupSource is a program on the overlord's host that lists the members of external groups.
 type GroupSource struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	File          string                 `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
-	Groups        []string               `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`   // that it lists, without its own name
-	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why it cannot be used, or asked for its list; empty: none known
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	File   string                 `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	Groups []string               `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"` // the groups that the program lists, without the prefix SOURCE/
+	// why the program cannot be used, or cannot list its groups; empty if no problem is known
+	Problem       string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4383,12 +4484,13 @@ func (x *GroupSource) GetProblem() string {
 }
 
 type SetGroupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Members       string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // an expression of names and ranges
-	Mode          SetGroupRequest_Mode   `protobuf:"varint,3,opt,name=mode,proto3,enum=dominion.v1.SetGroupRequest_Mode" json:"mode,omitempty"`
-	Live          bool                   `protobuf:"varint,4,opt,name=live,proto3" json:"live,omitempty"`  // keep the expression; only with REPLACE
-	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: as in ResolveRequest
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Members string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // an expression of names and ranges
+	Mode    SetGroupRequest_Mode   `protobuf:"varint,3,opt,name=mode,proto3,enum=dominion.v1.SetGroupRequest_Mode" json:"mode,omitempty"`
+	// make a dynamic group, which stores the expression and evaluates it at each use; only with REPLACE
+	Live          bool   `protobuf:"varint,4,opt,name=live,proto3" json:"live,omitempty"`
+	Where         string `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: a condition that the members must meet, as in ResolveRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4459,11 +4561,12 @@ func (x *SetGroupRequest) GetWhere() string {
 }
 
 type SetGroupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`                    // folded; given names that are neither machines nor nodes
-	ByLabels      bool                   `protobuf:"varint,3,opt,name=by_labels,json=byLabels,proto3" json:"by_labels,omitempty"` // its condition reads labels and no facts, so the policy can use the group
-	Hints         []string               `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`                        // for people: labels of the condition that may be mistyped
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Unknown string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // given names that belong to no machine and no node (folded, as in web[1-3])
+	// true if the group's condition uses labels and no facts, so that a policy can use the group
+	ByLabels      bool     `protobuf:"varint,3,opt,name=by_labels,json=byLabels,proto3" json:"by_labels,omitempty"`
+	Hints         []string `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"` // human-readable hints about labels in the condition that may be mistyped
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4608,10 +4711,10 @@ func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
 
 type BuildMapRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Append        bool                   `protobuf:"varint,1,opt,name=append,proto3" json:"append,omitempty"`                        // merge with the map that is there
-	OnlyAlive     bool                   `protobuf:"varint,2,opt,name=only_alive,json=onlyAlive,proto3" json:"only_alive,omitempty"` // leave out what did not answer, at every level
-	TimeoutMs     uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // of each probe; 0: 60 s
-	Dry           bool                   `protobuf:"varint,4,opt,name=dry,proto3" json:"dry,omitempty"`                              // write nothing: the caller keeps the map
+	Append        bool                   `protobuf:"varint,1,opt,name=append,proto3" json:"append,omitempty"`                        // merge the result into the existing map
+	OnlyAlive     bool                   `protobuf:"varint,2,opt,name=only_alive,json=onlyAlive,proto3" json:"only_alive,omitempty"` // leave out machines and sub-overlords that did not answer, at every level
+	TimeoutMs     uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // the timeout of each probe; 0 means 60 s
+	Dry           bool                   `protobuf:"varint,4,opt,name=dry,proto3" json:"dry,omitempty"`                              // do not save the map; only return it to the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4675,10 +4778,12 @@ func (x *BuildMapRequest) GetDry() bool {
 }
 
 type BuildMapEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Line          string                 `protobuf:"bytes,1,opt,name=line,proto3" json:"line,omitempty"`        // for people: what is probed, what answered, what was merged, where it was written
-	Warning       bool                   `protobuf:"varint,2,opt,name=warning,proto3" json:"warning,omitempty"` // line is about something that went wrong
-	Map           *FleetMap              `protobuf:"bytes,3,opt,name=map,proto3" json:"map,omitempty"`          // in the last event
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// a human-readable progress message: what is being probed, what answered, what was merged, and where the map was
+	// saved
+	Line          string    `protobuf:"bytes,1,opt,name=line,proto3" json:"line,omitempty"`
+	Warning       bool      `protobuf:"varint,2,opt,name=warning,proto3" json:"warning,omitempty"` // true if line reports a problem
+	Map           *FleetMap `protobuf:"bytes,3,opt,name=map,proto3" json:"map,omitempty"`          // the finished map; only in the last event
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4773,7 +4878,7 @@ func (*MapRequest) Descriptor() ([]byte, []int) {
 type MapResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Map           *FleetMap              `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`
-	BuiltMs       int64                  `protobuf:"varint,2,opt,name=built_ms,json=builtMs,proto3" json:"built_ms,omitempty"` // 0: not by this overlord
+	BuiltMs       int64                  `protobuf:"varint,2,opt,name=built_ms,json=builtMs,proto3" json:"built_ms,omitempty"` // when the map was built; 0 if this overlord did not build it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4827,7 +4932,7 @@ type FleetMap struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Root          *MapNode               `protobuf:"bytes,1,opt,name=root,proto3" json:"root,omitempty"` // the overlord itself
 	Conflicts     []*MapConflict         `protobuf:"bytes,2,rep,name=conflicts,proto3" json:"conflicts,omitempty"`
-	Cuts          []string               `protobuf:"bytes,3,rep,name=cuts,proto3" json:"cuts,omitempty"` // for people: what was left out, and why
+	Cuts          []string               `protobuf:"bytes,3,rep,name=cuts,proto3" json:"cuts,omitempty"` // human-readable lines that say what was left out of the map, and why
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4884,13 +4989,14 @@ func (x *FleetMap) GetCuts() []string {
 }
 
 type MapNode struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Life          uint32                 `protobuf:"varint,2,opt,name=life,proto3" json:"life,omitempty"`              // delegation.Life
-	Fingerprint   string                 `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of its key; empty: not known
-	Overlord      bool                   `protobuf:"varint,4,opt,name=overlord,proto3" json:"overlord,omitempty"`
-	Problem       string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"` // why it did not answer
-	Below         []*MapNode             `protobuf:"bytes,6,rep,name=below,proto3" json:"below,omitempty"`     // sorted by name
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// a delegation.Life: 0 not probed, 1 answered or is connected, 2 did not answer or is offline
+	Life          uint32     `protobuf:"varint,2,opt,name=life,proto3" json:"life,omitempty"`
+	Fingerprint   string     `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // sha256:… of its key; empty if unknown
+	Overlord      bool       `protobuf:"varint,4,opt,name=overlord,proto3" json:"overlord,omitempty"`
+	Problem       string     `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"` // why it did not answer
+	Below         []*MapNode `protobuf:"bytes,6,rep,name=below,proto3" json:"below,omitempty"`     // sorted by name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4970,7 +5076,7 @@ func (x *MapNode) GetBelow() []*MapNode {
 type MapConflict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Places        []string               `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"` // for people: path and key
+	Places        []string               `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"` // human-readable text: the path and the key of each machine that uses this name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5019,12 +5125,12 @@ func (x *MapConflict) GetPlaces() []string {
 	return nil
 }
 
-// ClusterChanged says what became of a change.
+// ClusterChanged is the result of a change to the cluster data.
 type ClusterChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`   // of the version in force
-	Changed       bool                   `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"` // it is a new one
-	Note          string                 `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`        // for people; empty: nothing to add
+	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`   // the serial number of the version that is now in force
+	Changed       bool                   `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"` // true if the call created a new version
+	Note          string                 `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`        // a human-readable remark; may be empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5117,21 +5223,22 @@ func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
 }
 
 type ClusterShowResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Exists        bool                   `protobuf:"varint,1,opt,name=exists,proto3" json:"exists,omitempty"` // without a cluster all else is empty, but for the problem
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Uuid          string                 `protobuf:"bytes,3,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	Serial        uint64                 `protobuf:"varint,4,opt,name=serial,proto3" json:"serial,omitempty"`
-	MadeMs        int64                  `protobuf:"varint,5,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"`                     // when the version was made
-	Master        string                 `protobuf:"bytes,6,opt,name=master,proto3" json:"master,omitempty"`                                    // empty: there is none
-	MasterAddress string                 `protobuf:"bytes,7,opt,name=master_address,json=masterAddress,proto3" json:"master_address,omitempty"` // the cluster's
-	Instances     uint64                 `protobuf:"varint,8,opt,name=instances,proto3" json:"instances,omitempty"`
-	Disks         uint64                 `protobuf:"varint,9,opt,name=disks,proto3" json:"disks,omitempty"`
-	Nodes         []*ClusterNode         `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty"`                  // sorted by name
-	Candidates    []*ClusterCandidate    `protobuf:"bytes,11,rep,name=candidates,proto3" json:"candidates,omitempty"`        // sorted by name
-	Problem       string                 `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`              // why the stored data cannot be used; empty: they can
-	Key           bool                   `protobuf:"varint,13,opt,name=key,proto3" json:"key,omitempty"`                     // there is one
-	TimeMs        int64                  `protobuf:"varint,14,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // now, at the overlord
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// true if there is a cluster. If there is none, all other fields except problem are empty
+	Exists        bool                `protobuf:"varint,1,opt,name=exists,proto3" json:"exists,omitempty"`
+	Name          string              `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Uuid          string              `protobuf:"bytes,3,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Serial        uint64              `protobuf:"varint,4,opt,name=serial,proto3" json:"serial,omitempty"`
+	MadeMs        int64               `protobuf:"varint,5,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"`                     // when the version was made
+	Master        string              `protobuf:"bytes,6,opt,name=master,proto3" json:"master,omitempty"`                                    // empty if there is none
+	MasterAddress string              `protobuf:"bytes,7,opt,name=master_address,json=masterAddress,proto3" json:"master_address,omitempty"` // the master address of the cluster
+	Instances     uint64              `protobuf:"varint,8,opt,name=instances,proto3" json:"instances,omitempty"`
+	Disks         uint64              `protobuf:"varint,9,opt,name=disks,proto3" json:"disks,omitempty"`
+	Nodes         []*ClusterNode      `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty"`                  // sorted by name
+	Candidates    []*ClusterCandidate `protobuf:"bytes,11,rep,name=candidates,proto3" json:"candidates,omitempty"`        // sorted by name
+	Problem       string              `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`              // why the stored cluster data cannot be used; empty if it can
+	Key           bool                `protobuf:"varint,13,opt,name=key,proto3" json:"key,omitempty"`                     // true if the cluster has a key for confd
+	TimeMs        int64               `protobuf:"varint,14,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // the current time at the overlord
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5265,15 +5372,17 @@ func (x *ClusterShowResponse) GetTimeMs() int64 {
 }
 
 type ClusterNode struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Primary       string                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // address
-	Secondary     string                 `protobuf:"bytes,3,opt,name=secondary,proto3" json:"secondary,omitempty"`
-	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`          // master, candidate, regular, drained, offline
-	Enrolled      bool                   `protobuf:"varint,5,opt,name=enrolled,proto3" json:"enrolled,omitempty"` // a machine of this overlord
-	Connected     bool                   `protobuf:"varint,6,opt,name=connected,proto3" json:"connected,omitempty"`
-	Learnt        bool                   `protobuf:"varint,7,opt,name=learnt,proto3" json:"learnt,omitempty"`       // its address follows its sessions
-	Candidate     bool                   `protobuf:"varint,8,opt,name=candidate,proto3" json:"candidate,omitempty"` // it is to hold and serve the data, whatever its role
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Primary   string                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // its primary IP address
+	Secondary string                 `protobuf:"bytes,3,opt,name=secondary,proto3" json:"secondary,omitempty"`
+	Role      string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`          // master, candidate, regular, drained, offline
+	Enrolled  bool                   `protobuf:"varint,5,opt,name=enrolled,proto3" json:"enrolled,omitempty"` // true if the node is a machine that is enrolled at this overlord
+	Connected bool                   `protobuf:"varint,6,opt,name=connected,proto3" json:"connected,omitempty"`
+	// true if the primary address is updated automatically, to the address from which the machine connects
+	Learnt bool `protobuf:"varint,7,opt,name=learnt,proto3" json:"learnt,omitempty"`
+	// true if the node should store the cluster data and answer confd queries, whatever its role
+	Candidate     bool `protobuf:"varint,8,opt,name=candidate,proto3" json:"candidate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5364,16 +5473,18 @@ func (x *ClusterNode) GetCandidate() bool {
 	return false
 }
 
-// ClusterCandidate is what a candidate last said.
+// ClusterCandidate is the state that a candidate last reported.
 type ClusterCandidate struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`                     // current, behind, away, refuses
-	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`                  // of the data it holds; 0: none known
-	MadeMs        int64                  `protobuf:"varint,4,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"`    // of the data it holds
-	HeardMs       int64                  `protobuf:"varint,5,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"` // when it said so; 0: never
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                   // of away and refuses, and why it does not serve
-	Listen        string                 `protobuf:"bytes,7,opt,name=listen,proto3" json:"listen,omitempty"`                   // where it answers; empty: nowhere, or not known
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	State   string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`                     // current, behind, away, refuses
+	Serial  uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`                  // the serial number of the cluster data that the candidate has; 0 if unknown
+	MadeMs  int64                  `protobuf:"varint,4,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"`    // when that version of the data was created
+	HeardMs int64                  `protobuf:"varint,5,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"` // when the candidate last reported; 0 if it never did
+	// the reason for the state away or refuses, or why the candidate does not answer queries
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// the address at which it answers queries; empty if it answers none, or the address is unknown
+	Listen        string `protobuf:"bytes,7,opt,name=listen,proto3" json:"listen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5504,7 +5615,7 @@ func (x *ClusterSetMasterRequest) GetNode() string {
 type ClusterSetCandidatesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`    // at most 512
-	Remove        bool                   `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"` // make them regular nodes
+	Remove        bool                   `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"` // turn these candidates into regular nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5556,8 +5667,8 @@ func (x *ClusterSetCandidatesRequest) GetRemove() bool {
 type ClusterSetNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Primary       *string                `protobuf:"bytes,2,opt,name=primary,proto3,oneof" json:"primary,omitempty"`     // address; "auto": where its sessions come from
-	Secondary     *string                `protobuf:"bytes,3,opt,name=secondary,proto3,oneof" json:"secondary,omitempty"` // address; "auto": the primary one
+	Primary       *string                `protobuf:"bytes,2,opt,name=primary,proto3,oneof" json:"primary,omitempty"`     // the primary IP address; "auto" means the address from which the machine connects
+	Secondary     *string                `protobuf:"bytes,3,opt,name=secondary,proto3,oneof" json:"secondary,omitempty"` // the secondary IP address; "auto" means the same as the primary address
 	Role          *string                `protobuf:"bytes,4,opt,name=role,proto3,oneof" json:"role,omitempty"`           // regular, drained, offline
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5623,7 +5734,7 @@ func (x *ClusterSetNodeRequest) GetRole() string {
 
 type ClusterRemoveNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // one that is not enrolled
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the node to remove; it must not be an enrolled machine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5667,7 +5778,7 @@ func (x *ClusterRemoveNodeRequest) GetNode() string {
 
 type ClusterInstancesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: all
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty means all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5766,7 +5877,7 @@ type ClusterInstance struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Uuid          string                 `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Primary       string                 `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"`     // name of a node
-	Secondary     string                 `protobuf:"bytes,4,opt,name=secondary,proto3" json:"secondary,omitempty"` // name of a node; empty: none
+	Secondary     string                 `protobuf:"bytes,4,opt,name=secondary,proto3" json:"secondary,omitempty"` // name of a node; empty if there is none
 	State         string                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`         // up, down, offline
 	Nics          []*ClusterNIC          `protobuf:"bytes,6,rep,name=nics,proto3" json:"nics,omitempty"`
 	Disks         []uint64               `protobuf:"varint,7,rep,packed,name=disks,proto3" json:"disks,omitempty"` // MiB
@@ -5863,8 +5974,8 @@ func (x *ClusterInstance) GetSerial() uint64 {
 
 type ClusterNIC struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ip            string                 `protobuf:"bytes,1,opt,name=ip,proto3" json:"ip,omitempty"`     // empty: none
-	Link          string                 `protobuf:"bytes,2,opt,name=link,proto3" json:"link,omitempty"` // empty: the default one
+	Ip            string                 `protobuf:"bytes,1,opt,name=ip,proto3" json:"ip,omitempty"`     // empty if there is none
+	Link          string                 `protobuf:"bytes,2,opt,name=link,proto3" json:"link,omitempty"` // empty means the default one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5917,11 +6028,11 @@ type ClusterInstanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Primary       *string                `protobuf:"bytes,2,opt,name=primary,proto3,oneof" json:"primary,omitempty"`           // a node
-	Secondary     *string                `protobuf:"bytes,3,opt,name=secondary,proto3,oneof" json:"secondary,omitempty"`       // a node; empty: none
+	Secondary     *string                `protobuf:"bytes,3,opt,name=secondary,proto3,oneof" json:"secondary,omitempty"`       // a node; empty if there is none
 	State         *string                `protobuf:"bytes,4,opt,name=state,proto3,oneof" json:"state,omitempty"`               // up, down, offline
-	SetNics       bool                   `protobuf:"varint,5,opt,name=set_nics,json=setNics,proto3" json:"set_nics,omitempty"` // nics are all that it is to have
+	SetNics       bool                   `protobuf:"varint,5,opt,name=set_nics,json=setNics,proto3" json:"set_nics,omitempty"` // replace all network cards of the instance with those in nics
 	Nics          []*ClusterNIC          `protobuf:"bytes,6,rep,name=nics,proto3" json:"nics,omitempty"`
-	SetDisks      bool                   `protobuf:"varint,7,opt,name=set_disks,json=setDisks,proto3" json:"set_disks,omitempty"` // disks are all that it is to have
+	SetDisks      bool                   `protobuf:"varint,7,opt,name=set_disks,json=setDisks,proto3" json:"set_disks,omitempty"` // replace all disks of the instance with those in disks
 	Disks         []uint64               `protobuf:"varint,8,rep,packed,name=disks,proto3" json:"disks,omitempty"`                // MiB
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6058,10 +6169,12 @@ func (x *ClusterRemoveInstanceRequest) GetName() string {
 }
 
 type ClusterImportRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`        // gzip of a config.data; at most 16 MiB, unpacked 64 MiB
-	Replace       bool                   `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"` // what is there
-	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`          // of confd, 1 to 4,096 bytes; empty: the one that is there, or a new one
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Data    []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`        // a config.data, compressed with gzip; at most 16 MiB, and 64 MiB when unpacked
+	Replace bool                   `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"` // allow the import to replace existing cluster data
+	// the key for confd, 1 to 4,096 bytes; if empty, the overlord keeps the existing key, or generates one if there is
+	// none
+	Key           []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6243,7 +6356,7 @@ func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
 
 type ClusterKeyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // all bytes count, the line end, too
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // the key; every byte is part of it, including a final newline
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6287,7 +6400,7 @@ func (x *ClusterKeyResponse) GetKey() []byte {
 
 type ClusterRotateKeyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // 1 to 4,096 bytes; empty: make one
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // the new key, 1 to 4,096 bytes; if empty, the overlord generates one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6332,7 +6445,7 @@ func (x *ClusterRotateKeyRequest) GetKey() []byte {
 type CertsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PendingOnly   bool                   `protobuf:"varint,1,opt,name=pending_only,json=pendingOnly,proto3" json:"pending_only,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // glob; empty: all
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // glob; empty means all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6441,7 +6554,7 @@ type PendingRequest struct {
 	Source        string                 `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`           // address it came from
 	FirstMs       int64                  `protobuf:"varint,5,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`
 	LastMs        int64                  `protobuf:"varint,6,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
-	Conflict      string                 `protobuf:"bytes,7,opt,name=conflict,proto3" json:"conflict,omitempty"` // set when the name is in use by another key, or a hook refuses it
+	Conflict      string                 `protobuf:"bytes,7,opt,name=conflict,proto3" json:"conflict,omitempty"` // set if another key already uses the name, or if a hook refuses the request
 	Rejected      bool                   `protobuf:"varint,8,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6542,7 +6655,7 @@ type Cert struct {
 	NotBeforeMs   int64                  `protobuf:"varint,5,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	NotAfterMs    int64                  `protobuf:"varint,6,opt,name=not_after_ms,json=notAfterMs,proto3" json:"not_after_ms,omitempty"`
 	GrantedBy     string                 `protobuf:"bytes,7,opt,name=granted_by,json=grantedBy,proto3" json:"granted_by,omitempty"`  // "token/ID", "autosign/RULE", "operator/alice", "renewal"
-	RevokedMs     int64                  `protobuf:"varint,8,opt,name=revoked_ms,json=revokedMs,proto3" json:"revoked_ms,omitempty"` // 0: valid
+	RevokedMs     int64                  `protobuf:"varint,8,opt,name=revoked_ms,json=revokedMs,proto3" json:"revoked_ms,omitempty"` // when the certificate was revoked; 0 if it was not
 	Reason        string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6645,7 +6758,7 @@ type SignCertRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`               // name or glob of pending requests
 	Fingerprint   string                 `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // needed when several keys ask for one name
-	Replace       bool                   `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`        // revoke the certificate the name has now
+	Replace       bool                   `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`        // also revoke the certificate that the name has now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6702,9 +6815,11 @@ func (x *SignCertRequest) GetReplace() bool {
 }
 
 type SignCertResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Signed        []string               `protobuf:"bytes,1,rep,name=signed,proto3" json:"signed,omitempty"`
-	Held          []string               `protobuf:"bytes,2,rep,name=held,proto3" json:"held,omitempty"` // matched by the pattern and left alone: a conflict, several keys, rejected before, or refused by a hook
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Signed []string               `protobuf:"bytes,1,rep,name=signed,proto3" json:"signed,omitempty"`
+	// requests that match the pattern but were not signed: the name is in use, several keys ask for it, the request was
+	// rejected before, or a hook refused it
+	Held          []string `protobuf:"bytes,2,rep,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6852,11 +6967,12 @@ func (x *RejectCertResponse) GetRejected() []string {
 type RevokeCertRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role   string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`     // empty: minion
-	Serial string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"` // empty: every certificate of the name
+	Role   string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`     // empty means minion
+	Serial string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"` // empty means every certificate of the name
 	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// In place of name: only say what would end. An overlord that does not know this field finds
-	// no name and refuses, where it would ignore a flag and revoke.
+	// For a dry run, give the name here instead of in name: the response then only says what would be revoked. This is
+	// not a boolean flag because an older overlord would ignore the flag and revoke. With this field, it finds no name
+	// and refuses the request.
 	DryRunName    string `protobuf:"bytes,5,opt,name=dry_run_name,json=dryRunName,proto3" json:"dry_run_name,omitempty"`
 	Forget        bool   `protobuf:"varint,6,opt,name=forget,proto3" json:"forget,omitempty"` // also delete the machine's facts and address
 	unknownFields protoimpl.UnknownFields
@@ -6936,28 +7052,39 @@ func (x *RevokeCertRequest) GetForget() bool {
 }
 
 type RevokeCertResponse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Serials         []string               `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
-	Number          uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                                 // of the new revocation list; 0: there is none, the machine was removed whose certificates had ended
-	Removed         bool                   `protobuf:"varint,3,opt,name=removed,proto3" json:"removed,omitempty"`                               // the certificates had ended
-	Unlisted        bool                   `protobuf:"varint,4,opt,name=unlisted,proto3" json:"unlisted,omitempty"`                             // this overlord refuses them; the list follows when the root's key is in reach
-	Tokens          []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                  // withdrawn
-	Requests        []string               `protobuf:"bytes,6,rep,name=requests,proto3" json:"requests,omitempty"`                              // rejected, by the fingerprints of their keys
-	Nodes           string                 `protobuf:"bytes,7,opt,name=nodes,proto3" json:"nodes,omitempty"`                                    // folded; they lose their approval
-	Jobs            []string               `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`                                      // open jobs that start nothing more of this operator, or on this machine
-	Streams         uint64                 `protobuf:"varint,9,opt,name=streams,proto3" json:"streams,omitempty"`                               // open requests of the operator, or the machine's terminals and tunnels
-	Machines        string                 `protobuf:"bytes,10,opt,name=machines,proto3" json:"machines,omitempty"`                             // folded; below the sub-overlord, as far as the map knows
-	OtherSerials    []string               `protobuf:"bytes,11,rep,name=other_serials,json=otherSerials,proto3" json:"other_serials,omitempty"` // certificates with other keys, which stay valid
-	SharedTokens    []*Token               `protobuf:"bytes,12,rep,name=shared_tokens,json=sharedTokens,proto3" json:"shared_tokens,omitempty"` // let the machine in, and still enrol other names
-	Groups          []string               `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`                                 // that lose the machine
-	Rules           []string               `protobuf:"bytes,14,rep,name=rules,proto3" json:"rules,omitempty"`                                   // groups whose rules the operator signed; these rules end
-	Unreached       []*Unreached           `protobuf:"bytes,15,rep,name=unreached,proto3" json:"unreached,omitempty"`
-	Unrecorded      bool                   `protobuf:"varint,16,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"`                                                                                                             // a restored store knows no certificate of the name, and refuses any that appears
-	SameKey         []string               `protobuf:"bytes,20,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"`                                                                                                     // other identities that have a key of this one, and stay valid
-	Labels          map[string]string      `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                                            // that the machine loses
-	Schedules       []string               `protobuf:"bytes,22,rep,name=schedules,proto3" json:"schedules,omitempty"`                                                                                                                // that the operator signed; they end
-	SchedulesMayRun map[string]string      `protobuf:"bytes,23,rep,name=schedules_may_run,json=schedulesMayRun,proto3" json:"schedules_may_run,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by schedule: the folded machines that could not be told
-	Barred          bool                   `protobuf:"varint,24,opt,name=barred,proto3" json:"barred,omitempty"`                                                                                                                     // the name may no longer log in by single sign-on
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Serials []string               `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
+	// the number of the new revocation list; 0 if no list was needed, because the machine's certificates had expired and
+	// it was only removed
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// true if the certificates had already expired, so that the machine was only removed
+	Removed bool `protobuf:"varint,3,opt,name=removed,proto3" json:"removed,omitempty"`
+	// true if only this overlord refuses the certificates so far. They are added to the signed revocation list when the
+	// host with the root key can be reached
+	Unlisted bool     `protobuf:"varint,4,opt,name=unlisted,proto3" json:"unlisted,omitempty"`
+	Tokens   []*Token `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`     // the tokens that were revoked too
+	Requests []string `protobuf:"bytes,6,rep,name=requests,proto3" json:"requests,omitempty"` // the pending requests that were rejected too, by the fingerprints of their keys
+	Nodes    string   `protobuf:"bytes,7,opt,name=nodes,proto3" json:"nodes,omitempty"`       // network-booted nodes that lose their approval (folded, as in web[1-3])
+	Jobs     []string `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`         // open jobs that start no further calls of this operator, or on this machine
+	// the number of connections that are closed: the operator's open requests, or the machine's terminals and tunnels
+	Streams uint64 `protobuf:"varint,9,opt,name=streams,proto3" json:"streams,omitempty"`
+	// for a sub-overlord: the machines below it, according to the map (folded, as in web[1-3])
+	Machines     string   `protobuf:"bytes,10,opt,name=machines,proto3" json:"machines,omitempty"`
+	OtherSerials []string `protobuf:"bytes,11,rep,name=other_serials,json=otherSerials,proto3" json:"other_serials,omitempty"` // the serial numbers of certificates with other keys, which stay valid
+	// tokens with which the machine enrolled, and which are still valid and can enrol other machines
+	SharedTokens []*Token     `protobuf:"bytes,12,rep,name=shared_tokens,json=sharedTokens,proto3" json:"shared_tokens,omitempty"`
+	Groups       []string     `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"` // the groups from which the machine is removed
+	Rules        []string     `protobuf:"bytes,14,rep,name=rules,proto3" json:"rules,omitempty"`   // the groups whose event rules this operator signed; those rules stop
+	Unreached    []*Unreached `protobuf:"bytes,15,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	// true if the database was restored from a backup and has no certificate of this name. The overlord will refuse any
+	// such certificate that appears
+	Unrecorded bool              `protobuf:"varint,16,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"`
+	SameKey    []string          `protobuf:"bytes,20,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"`                                                          // other identities that use one of this identity's keys; they stay valid
+	Labels     map[string]string `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the labels that are removed from the machine
+	Schedules  []string          `protobuf:"bytes,22,rep,name=schedules,proto3" json:"schedules,omitempty"`                                                                     // the schedules that this operator signed; they stop
+	// for each of those schedules: the machines that could not be told, and may still run it (folded, as in web[1-3])
+	SchedulesMayRun map[string]string `protobuf:"bytes,23,rep,name=schedules_may_run,json=schedulesMayRun,proto3" json:"schedules_may_run,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Barred          bool              `protobuf:"varint,24,opt,name=barred,proto3" json:"barred,omitempty"` // the name may no longer log in by single sign-on
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -7140,14 +7267,15 @@ func (x *RevokeCertResponse) GetBarred() bool {
 }
 
 type CreateTokenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                    // glob of the names it may enrol
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                    // empty: minion
-	Uses          uint64                 `protobuf:"varint,3,opt,name=uses,proto3" json:"uses,omitempty"`                   // 0: 1
-	LifeMs        uint64                 `protobuf:"varint,4,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"` // 0: 1 h
-	Replace       bool                   `protobuf:"varint,5,opt,name=replace,proto3" json:"replace,omitempty"`
-	Networks      []string               `protobuf:"bytes,6,rep,name=networks,proto3" json:"networks,omitempty"`                                                                       // CIDR; empty: any
-	Labels        map[string]string      `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for each machine that it enrols; they need the right groups.set, and level 3
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                    // a glob for the names that the token may enrol
+	Role     string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                    // empty means minion
+	Uses     uint64                 `protobuf:"varint,3,opt,name=uses,proto3" json:"uses,omitempty"`                   // how often the token can be used; 0 means once
+	LifeMs   uint64                 `protobuf:"varint,4,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"` // how long the token is valid; 0 means 1 hour
+	Replace  bool                   `protobuf:"varint,5,opt,name=replace,proto3" json:"replace,omitempty"`
+	Networks []string               `protobuf:"bytes,6,rep,name=networks,proto3" json:"networks,omitempty"` // CIDR; empty means any
+	// labels to give to each machine that enrols with the token. This needs the right groups.set, and API level 3
+	Labels        map[string]string `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7487,11 +7615,11 @@ func (x *TokensResponse) GetInstall() *Install {
 	return nil
 }
 
-// Install is what the line that adds a machine needs beside a token.
+// Install has what an install line needs, apart from a token, to add a machine.
 type Install struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hosts         []string               `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`                 // HOST:PORT of each host of the overlord, the active one first
-	KeyPin        string                 `protobuf:"bytes,2,opt,name=key_pin,json=keyPin,proto3" json:"key_pin,omitempty"` // of their TLS key, as curl takes it: sha256//BASE64
+	KeyPin        string                 `protobuf:"bytes,2,opt,name=key_pin,json=keyPin,proto3" json:"key_pin,omitempty"` // the pin of the TLS key of those hosts, in the format of curl: sha256//BASE64
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7623,7 +7751,7 @@ func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
 type AddOperatorRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	LifeMs        uint64                 `protobuf:"varint,2,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"` // of the token; 0: 1 h
+	LifeMs        uint64                 `protobuf:"varint,2,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"` // how long the token is valid; 0 means 1 hour
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7893,16 +8021,17 @@ func (x *RenewOperatorResponse) GetChain() [][]byte {
 }
 
 type AuditListRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`      // index
-	Limit         uint64                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`    // 0: all
-	Newest        bool                   `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`  // count from the end
-	Action        string                 `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`   // filter, exact
-	Subject       string                 `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"` // filter, exact
-	Actor         string                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`     // filter, exact
-	Fold          bool                   `protobuf:"varint,7,opt,name=fold,proto3" json:"fold,omitempty"`      // neighbours whose content was removed come as one AuditRecord
-	Search        *Search                `protobuf:"bytes,8,opt,name=search,proto3" json:"search,omitempty"`
-	Follow        bool                   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"` // go on with records to come; not with newest
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	From    uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`      // the index of the first record
+	Limit   uint64                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`    // the maximum number of records; 0 means all
+	Newest  bool                   `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`  // return the newest records: count from the end of the log
+	Action  string                 `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`   // only records with exactly this action
+	Subject string                 `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"` // only records with exactly this subject
+	Actor   string                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`     // only records with exactly this actor
+	Fold    bool                   `protobuf:"varint,7,opt,name=fold,proto3" json:"fold,omitempty"`      // return consecutive records whose content was removed as one AuditRecord
+	Search  *Search                `protobuf:"bytes,8,opt,name=search,proto3" json:"search,omitempty"`
+	// keep the stream open, and send new records as they are written; not allowed with newest
+	Follow        bool `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8001,12 +8130,17 @@ func (x *AuditListRequest) GetFollow() bool {
 }
 
 type AuditRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Body          []byte                 `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"` // an encoded audit Record: the leaf; empty: it was removed, as a later record says
-	LeafHash      []byte                 `protobuf:"bytes,3,opt,name=leaf_hash,json=leafHash,proto3" json:"leaf_hash,omitempty"`
-	Folded        uint64                 `protobuf:"varint,4,opt,name=folded,proto3" json:"folded,omitempty"` // how many records this stands for, from index on; 0: itself
-	Note          []byte                 `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`      // of an order: its readable line, which the record's digest binds (audit.Note)
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// the encoded audit Record, which is a leaf of the Merkle tree; empty if the content was removed, which a later
+	// record documents
+	Body     []byte `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
+	LeafHash []byte `protobuf:"bytes,3,opt,name=leaf_hash,json=leafHash,proto3" json:"leaf_hash,omitempty"`
+	// with fold: the number of records that this message stands for, beginning at index; 0 if it is a single record
+	Folded uint64 `protobuf:"varint,4,opt,name=folded,proto3" json:"folded,omitempty"`
+	// for an order: its method and arguments as readable text (an audit.Note). A digest in the record protects this text
+	// against changes
+	Note          []byte `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8077,8 +8211,9 @@ func (x *AuditRecord) GetNote() []byte {
 }
 
 type AuditVerifyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Fleet         bool                   `protobuf:"varint,1,opt,name=fleet,proto3" json:"fleet,omitempty"` // send what is needed to compare with the minions' logs
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// also send the data that a client needs to compare the audit log with the machines' own logs
+	Fleet         bool `protobuf:"varint,1,opt,name=fleet,proto3" json:"fleet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8122,13 +8257,13 @@ func (x *AuditVerifyRequest) GetFleet() bool {
 
 type AuditVerifyEvent struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
-	Checked       uint64                    `protobuf:"varint,1,opt,name=checked,proto3" json:"checked,omitempty"` // records so far
+	Checked       uint64                    `protobuf:"varint,1,opt,name=checked,proto3" json:"checked,omitempty"` // the number of records checked so far
 	Total         uint64                    `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	Problem       *AuditVerifyEvent_Problem `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // the first one found; the stream ends after it
-	Ok            bool                      `protobuf:"varint,4,opt,name=ok,proto3" json:"ok,omitempty"`          // in the last event
+	Problem       *AuditVerifyEvent_Problem `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // the first problem that was found; the stream stops after it
+	Ok            bool                      `protobuf:"varint,4,opt,name=ok,proto3" json:"ok,omitempty"`          // true if the log is intact; only in the last event
 	Size          uint64                    `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
 	Root          []byte                    `protobuf:"bytes,6,opt,name=root,proto3" json:"root,omitempty"`
-	Pruned        uint64                    `protobuf:"varint,7,opt,name=pruned,proto3" json:"pruned,omitempty"` // records of which only the hash is left
+	Pruned        uint64                    `protobuf:"varint,7,opt,name=pruned,proto3" json:"pruned,omitempty"` // the number of records whose content was removed, so that only their hash is left
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8213,8 +8348,9 @@ func (x *AuditVerifyEvent) GetPruned() uint64 {
 }
 
 type AuditHeadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Remembered    []byte                 `protobuf:"bytes,1,opt,name=remembered,proto3" json:"remembered,omitempty"` // the newest checkpoint the caller has seen, a signed note; empty: none
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the newest checkpoint that the caller has seen, as a signed note; empty if it has seen none
+	Remembered    []byte `protobuf:"bytes,1,opt,name=remembered,proto3" json:"remembered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8257,12 +8393,13 @@ func (x *AuditHeadRequest) GetRemembered() []byte {
 }
 
 type AuditHeadResponse struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Checkpoint       []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
-	LogKey           []byte                 `protobuf:"bytes,2,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`
-	Proof            [][]byte               `protobuf:"bytes,3,rep,name=proof,proto3" json:"proof,omitempty"`
-	Recovery         []byte                 `protobuf:"bytes,4,opt,name=recovery,proto3" json:"recovery,omitempty"` // as in fleet/1's LogHead, after a restore
-	RecoveriesBefore [][]byte               `protobuf:"bytes,5,rep,name=recoveries_before,json=recoveriesBefore,proto3" json:"recoveries_before,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Checkpoint []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	LogKey     []byte                 `protobuf:"bytes,2,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`
+	Proof      [][]byte               `protobuf:"bytes,3,rep,name=proof,proto3" json:"proof,omitempty"`
+	// only after a restore: the signed statement of the recovery, as in LogHead of the protocol fleet/1
+	Recovery         []byte   `protobuf:"bytes,4,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	RecoveriesBefore [][]byte `protobuf:"bytes,5,rep,name=recoveries_before,json=recoveriesBefore,proto3" json:"recoveries_before,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -8333,9 +8470,12 @@ func (x *AuditHeadResponse) GetRecoveriesBefore() [][]byte {
 }
 
 type AuditRecoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Confirm       bool                   `protobuf:"varint,1,opt,name=confirm,proto3" json:"confirm,omitempty"` // without it: only say what would be abandoned
-	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`      // at a sub-overlord, with confirm: of role overlord for its name, made where the root's key is
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// really accept the restored log; without it, the call only reports which records would be abandoned
+	Confirm bool `protobuf:"varint,1,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	// only at a sub-overlord, with confirm: a token with the role overlord for the sub-overlord's name, created at the
+	// overlord that has the root key
+	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8452,15 +8592,16 @@ func (x *AuditRecoverResponse) GetDone() bool {
 	return false
 }
 
-// Search chooses audit records. Each field that is set must fit.
+// Search selects audit records. A record must match every field that is set.
 type Search struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"` // a name, or a target
-	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`   // a glob, such as reboot.*
-	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
-	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"` // RE2, without regard to case, in line, comment or detail
-	SinceMs       int64                  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
-	UntilMs       int64                  `protobuf:"varint,6,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // only entries before this time; 0: any. It needs API level 2
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Machine  string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"` // a machine name, or a target expression
+	Method   string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`   // a glob, such as reboot.*
+	Operator string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	// a regular expression (RE2) to find in the order's line, its comment or the record's detail; case is ignored
+	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	SinceMs       int64  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs       int64  `protobuf:"varint,6,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // only records before this time; 0 means no limit. This field needs API level 2
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8626,13 +8767,15 @@ func (x *RedactRequest) GetRecord() uint64 {
 }
 
 type RedactResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Line          bool                   `protobuf:"varint,1,opt,name=line,proto3" json:"line,omitempty"`                                  // the line and the comment were removed
-	Details       uint64                 `protobuf:"varint,2,opt,name=details,proto3" json:"details,omitempty"`                            // groups of results that lost their detail
-	OutputBytes   uint64                 `protobuf:"varint,3,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"` // removed
-	Open          bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`                                  // the job is open, and has lost its stored arguments
-	NotReached    []string               `protobuf:"bytes,5,rep,name=not_reached,json=notReached,proto3" json:"not_reached,omitempty"`     // where copies may be left; empty: this overlord removes only the line
-	Files         uint64                 `protobuf:"varint,6,opt,name=files,proto3" json:"files,omitempty"`                                // removed from the cache of copied files and large scripts
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Line        bool                   `protobuf:"varint,1,opt,name=line,proto3" json:"line,omitempty"`                                  // true if the order's line and comment were removed
+	Details     uint64                 `protobuf:"varint,2,opt,name=details,proto3" json:"details,omitempty"`                            // the number of result groups whose error message was removed
+	OutputBytes uint64                 `protobuf:"varint,3,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"` // the number of bytes of output that were removed
+	Open        bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`                                  // true if the job is still open; its stored arguments were removed too
+	// places where copies may remain. An empty list means that this overlord removes only the line
+	NotReached []string `protobuf:"bytes,5,rep,name=not_reached,json=notReached,proto3" json:"not_reached,omitempty"`
+	// the number of files that were removed from the cache of copied files and large scripts
+	Files         uint64 `protobuf:"varint,6,opt,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8710,9 +8853,10 @@ func (x *RedactResponse) GetFiles() uint64 {
 }
 
 type AuditVerifyEvent_Problem struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         int64                  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the first bad record; -1: not one record
-	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the index of the first bad record; -1 if the problem is not in one particular record
+	Index         int64  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	What          string `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -23,11 +23,13 @@ const (
 
 // Each field that is set narrows the list.
 type ListRunningStepsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Operator      string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`     // who has signed them
-	Peer          string                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`             // on this machine, or below this sub-overlord
-	Right         string                 `protobuf:"bytes,3,opt,name=right,proto3" json:"right,omitempty"`           // the beginning of the id of the right for a time by which they run
-	Maintained    string                 `protobuf:"bytes,4,opt,name=maintained,proto3" json:"maintained,omitempty"` // folded; those that a maintenance of these machines stops
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Operator string                 `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"` // only steps that this operator signed
+	Peer     string                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`         // only steps on this machine, or below this sub-overlord
+	// only steps that run under this temporary right (just-in-time access), given by the beginning of its id
+	Right string `protobuf:"bytes,3,opt,name=right,proto3" json:"right,omitempty"`
+	// only steps that would be stopped if these machines were put into maintenance (folded, as in web[1-3])
+	Maintained    string `protobuf:"bytes,4,opt,name=maintained,proto3" json:"maintained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,9 +139,9 @@ func (x *ListRunningStepsResponse) GetRunning() []*RunningSteps {
 type RunningSteps struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Schedule      string                 `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`                        // its name; empty for an order
-	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"`                        // folded
-	HasCleanup    bool                   `protobuf:"varint,4,opt,name=has_cleanup,json=hasCleanup,proto3" json:"has_cleanup,omitempty"` // a step after the first has always, and it is no dry run
+	Schedule      string                 `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`                        // the name of the schedule; empty for an order
+	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"`                        // machine names (folded, as in web[1-3])
+	HasCleanup    bool                   `protobuf:"varint,4,opt,name=has_cleanup,json=hasCleanup,proto3" json:"has_cleanup,omitempty"` // true if a step other than the first is marked always, and this is not a dry run
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,7 +207,7 @@ func (x *RunningSteps) GetHasCleanup() bool {
 type CloseEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`     // of the event; empty: all that can be closed
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`     // the name of the event; empty means all events that can be closed
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // for the audit log; at most 256 bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

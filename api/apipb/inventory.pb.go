@@ -22,14 +22,20 @@ const (
 )
 
 type InventoryRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      *ResolveRequest        `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`               // with delegate, as in TreeService.Resolve; missing: all of this overlord
-	Sections      []string               `protobuf:"bytes,2,rep,name=sections,proto3" json:"sections,omitempty"`               // Inventory needs one; Changes without any reads all but updates, lists, sources and unfinished
-	Pattern       string                 `protobuf:"bytes,3,opt,name=pattern,proto3" json:"pattern,omitempty"`                 // of names, with * and ?, and commas between alternatives; empty: all
-	UntilMs       int64                  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // the state at that time, or the changes up to it; 0: now
-	SinceMs       int64                  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // Changes: only those found since then
-	Outside       bool                   `protobuf:"varint,6,opt,name=outside,proto3" json:"outside,omitempty"`                // Changes: only those that name no job
-	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                    // Changes: at most 10,000; 0: 1,000
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the machines to include. With delegate, they are resolved as in TreeService.Resolve. If absent, all machines of
+	// this overlord are included
+	Machines *ResolveRequest `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	// Inventory needs one section. For Changes, an empty list means all sections except updates, lists, sources and
+	// unfinished
+	Sections []string `protobuf:"bytes,2,rep,name=sections,proto3" json:"sections,omitempty"`
+	// only items whose names match this glob, with * and ?; separate several globs by commas. Empty means all items
+	Pattern string `protobuf:"bytes,3,opt,name=pattern,proto3" json:"pattern,omitempty"`
+	// Inventory returns the state at this time, and Changes the changes up to this time; 0 means now
+	UntilMs       int64  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	SinceMs       int64  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // only for Changes: return only changes that were found since this time
+	Outside       bool   `protobuf:"varint,6,opt,name=outside,proto3" json:"outside,omitempty"`                // only for Changes: return only changes that are attributed to no job (drift)
+	Limit         uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                    // only for Changes: the maximum number of changes, at most 10,000; 0 means 1,000
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,12 +120,13 @@ func (x *InventoryRequest) GetLimit() uint32 {
 }
 
 type InventoryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Items         []*InventoryItem       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"` // by name, then by version
-	Changes       []*InventoryChange     `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // older changes were left out
-	Notes         []*InventoryNote       `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
-	Silent        string                 `protobuf:"bytes,5,opt,name=silent,proto3" json:"silent,omitempty"` // folded; sub-overlords whose machines may be missing
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Items   []*InventoryItem       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"` // sorted by name, then by version
+	Changes []*InventoryChange     `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	More    bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // older changes were left out
+	Notes   []*InventoryNote       `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	// sub-overlords that did not answer, so that their machines may be missing (folded, as in web[1-3])
+	Silent        string `protobuf:"bytes,5,opt,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,7 +200,7 @@ type InventoryItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`       // each installed version of a package is an item
-	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // folded
+	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -250,15 +257,16 @@ func (x *InventoryItem) GetMachines() string {
 }
 
 type InventoryChange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
-	Section       string                 `protobuf:"bytes,2,opt,name=section,proto3" json:"section,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	From          string                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`                       // empty: it is new
-	To            string                 `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`                           // empty: it is gone
-	TimeMs        int64                  `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`    // of the look that found it
-	SinceMs       int64                  `protobuf:"varint,7,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // of the look before; 0: nobody knows what ran in between
-	Jobs          []*InventoryJob        `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`                       // that ran between the two looks, as the machine says
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Machine string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	Section string                 `protobuf:"bytes,2,opt,name=section,proto3" json:"section,omitempty"`
+	Name    string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	From    string                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`                    // the old value; empty if the item is new
+	To      string                 `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`                        // the new value; empty if the item was removed
+	TimeMs  int64                  `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // the time of the scan that found the change
+	// the time of the previous scan; 0 if it is not known which jobs ran between the two scans
+	SinceMs       int64           `protobuf:"varint,7,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	Jobs          []*InventoryJob `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"` // the jobs that ran between the two scans, as reported by the machine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -410,11 +418,13 @@ func (x *InventoryJob) GetMethod() string {
 }
 
 type InventoryNote struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // unknown; stale: the answer is from time_ms; recent: the history begins at time_ms
-	Machines      string                 `protobuf:"bytes,2,opt,name=machines,proto3" json:"machines,omitempty"` // folded
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`     // why they are unknown
-	TimeMs        int64                  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// unknown (there is no data for these machines), stale (their data is from time_ms) or recent (their history begins
+	// only at time_ms)
+	Kind          string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Machines      string `protobuf:"bytes,2,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`     // for the kind unknown: why there is no data
+	TimeMs        int64  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -22,8 +22,9 @@ const (
 )
 
 type LabelsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded; empty: all
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// only the labels of these machines (folded, as in web[1-3]); empty means all machines
+	Machines      string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,7 +114,7 @@ type Label struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // folded
+	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
 	Count         uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -180,7 +181,7 @@ func (x *Label) GetCount() uint64 {
 type SetLabelsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*LabelChange         `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // check and answer, but change nothing
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // check the request and return the response, but change nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,9 +232,9 @@ func (x *SetLabelsRequest) GetDryRun() bool {
 
 type LabelChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded; they need not be enrolled
+	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // the machines to change (folded, as in web[1-3]); they need not be enrolled yet
 	Set           map[string]string      `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Remove        []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"` // keys
+	Remove        []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"` // the keys of the labels to remove
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -290,9 +291,10 @@ func (x *LabelChange) GetRemove() []string {
 }
 
 type SetLabelsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changed       string                 `protobuf:"bytes,1,opt,name=changed,proto3" json:"changed,omitempty"` // folded; machines whose labels are different now
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded; given names that are neither enrolled here nor in the map
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Changed string                 `protobuf:"bytes,1,opt,name=changed,proto3" json:"changed,omitempty"` // the machines whose labels have changed (folded, as in web[1-3])
+	// given names that are neither enrolled at this overlord nor in the map (folded, as in web[1-3])
+	Unknown       string `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

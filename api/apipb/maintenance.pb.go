@@ -22,9 +22,11 @@ const (
 )
 
 type ListMaintenanceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded; empty: all
-	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // from level 4: also the shorter and the planned ones of each machine
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// only the maintenance of these machines (folded, as in web[1-3]); empty means all machines
+	Machines string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	// from API level 4 on: return every maintenance of each machine, including shorter and planned ones
+	All           bool `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,7 +78,7 @@ func (x *ListMaintenanceRequest) GetAll() bool {
 type MaintenanceList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Maintenance   []*Maintenance         `protobuf:"bytes,1,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Planned       []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"` // these have not begun
+	Planned       []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"` // maintenance that is planned and has not begun
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -126,11 +128,13 @@ func (x *MaintenanceList) GetPlanned() []*Maintenance {
 }
 
 type BeginMaintenanceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`                  // folded; each is enrolled here, or in the map
-	LengthMs      uint64                 `protobuf:"varint,2,opt,name=length_ms,json=lengthMs,proto3" json:"length_ms,omitempty"` // from 1 s to 90 days
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                      // at most 256 bytes
-	AtMs          int64                  `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`             // from level 4: when it begins; 0: now. It must end within 90 days from now
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the machines (folded, as in web[1-3]); each must be enrolled at this overlord, or be in the map
+	Machines string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	LengthMs uint64 `protobuf:"varint,2,opt,name=length_ms,json=lengthMs,proto3" json:"length_ms,omitempty"` // from 1 s to 90 days
+	Reason   string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                      // at most 256 bytes
+	// from API level 4 on: when the maintenance begins; 0 means now. It must expire within 90 days from now
+	AtMs          int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -196,7 +200,7 @@ func (x *BeginMaintenanceRequest) GetAtMs() int64 {
 type BeginMaintenanceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Maintenance   *Maintenance           `protobuf:"bytes,1,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Jobs          []string               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"` // open jobs that start nothing more on these machines
+	Jobs          []string               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"` // open jobs that start no further calls on these machines
 	Unreached     []*Unreached           `protobuf:"bytes,3,rep,name=unreached,proto3" json:"unreached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -255,9 +259,9 @@ func (x *BeginMaintenanceResponse) GetUnreached() []*Unreached {
 
 type EndMaintenanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`      // folded
-	Planned       bool                   `protobuf:"varint,2,opt,name=planned,proto3" json:"planned,omitempty"`       // from level 4: cancel a planned maintenance instead
-	AtMs          int64                  `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // with planned: only one that begins in this second; 0: any
+	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`      // machine names (folded, as in web[1-3])
+	Planned       bool                   `protobuf:"varint,2,opt,name=planned,proto3" json:"planned,omitempty"`       // from API level 4 on: cancel a planned maintenance, instead of one that has begun
+	AtMs          int64                  `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // with planned: cancel only a maintenance that begins in this second; 0 means any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -24,46 +24,53 @@ const (
 )
 
 type Node struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Hwaddr         string                 `protobuf:"bytes,2,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"` // its first MAC address, as AA:BB:CC:DD:EE:FF
-	Group          string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // its primary group; empty: none
-	Vnfs           string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`     // empty: none
-	Enabled        bool                   `protobuf:"varint,5,opt,name=enabled,proto3" json:"enabled,omitempty"`
-	Debug          uint32                 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"` // 0 to 9
-	Boot           string                 `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"`    // provision, local, hold
-	Description    string                 `protobuf:"bytes,8,opt,name=description,proto3" json:"description,omitempty"`
-	CreatedMs      int64                  `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Source         string                 `protobuf:"bytes,10,opt,name=source,proto3" json:"source,omitempty"`                            // address of its first contact; empty: it was added by an operator
-	ApprovedMs     int64                  `protobuf:"varint,11,opt,name=approved_ms,json=approvedMs,proto3" json:"approved_ms,omitempty"` // 0: it is held
-	ApprovedBy     string                 `protobuf:"bytes,12,opt,name=approved_by,json=approvedBy,proto3" json:"approved_by,omitempty"`
-	Address        string                 `protobuf:"bytes,13,opt,name=address,proto3" json:"address,omitempty"`                               // of its last contact
-	State          string                 `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                                   // that it asked for last
-	ContactMs      int64                  `protobuf:"varint,15,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"`         // 0: never
-	ScriptSha256   []byte                 `protobuf:"bytes,16,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"` // of the last script that it was given
-	Failure        string                 `protobuf:"bytes,17,opt,name=failure,proto3" json:"failure,omitempty"`                               // why that script could not be assembled; it was given a report of that
-	Claim          string                 `protobuf:"bytes,18,opt,name=claim,proto3" json:"claim,omitempty"`                                   // address that wanted to boot as this node while it booted; empty: none did
-	ClaimMs        int64                  `protobuf:"varint,19,opt,name=claim_ms,json=claimMs,proto3" json:"claim_ms,omitempty"`
-	EndedState     string                 `protobuf:"bytes,20,opt,name=ended_state,json=endedState,proto3" json:"ended_state,omitempty"` // of the last run that was reported
-	EndedMs        int64                  `protobuf:"varint,21,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`         // 0: none was
-	EndedExit      uint32                 `protobuf:"varint,22,opt,name=ended_exit,json=endedExit,proto3" json:"ended_exit,omitempty"`
-	EndedTookMs    uint64                 `protobuf:"varint,23,opt,name=ended_took_ms,json=endedTookMs,proto3" json:"ended_took_ms,omitempty"`
-	EndedDetail    string                 `protobuf:"bytes,24,opt,name=ended_detail,json=endedDetail,proto3" json:"ended_detail,omitempty"`
-	BootUntilMs    int64                  `protobuf:"varint,25,opt,name=boot_until_ms,json=bootUntilMs,proto3" json:"boot_until_ms,omitempty"` // while a boot is under way: when its nonce ends
-	BootSource     string                 `protobuf:"bytes,26,opt,name=boot_source,json=bootSource,proto3" json:"boot_source,omitempty"`       // address that it was given to
-	OtherMacs      []string               `protobuf:"bytes,27,rep,name=other_macs,json=otherMacs,proto3" json:"other_macs,omitempty"`          // of its other network cards; any of them may boot
-	FailedBoots    uint32                 `protobuf:"varint,28,opt,name=failed_boots,json=failedBoots,proto3" json:"failed_boots,omitempty"`   // in a row
-	FailedReason   string                 `protobuf:"bytes,29,opt,name=failed_reason,json=failedReason,proto3" json:"failed_reason,omitempty"` // of the last one
-	Stopped        bool                   `protobuf:"varint,30,opt,name=stopped,proto3" json:"stopped,omitempty"`                              // it failed too often, and waits until boot is set again
-	InstalledMs    int64                  `protobuf:"varint,31,opt,name=installed_ms,json=installedMs,proto3" json:"installed_ms,omitempty"`   // when its script reported an installation to disk; 0: none did
-	Bmc            string                 `protobuf:"bytes,32,opt,name=bmc,proto3" json:"bmc,omitempty"`                                       // ipmi://HOST or redfish://HOST; empty: none
-	BmcUser        string                 `protobuf:"bytes,33,opt,name=bmc_user,json=bmcUser,proto3" json:"bmc_user,omitempty"`
-	BmcPin         string                 `protobuf:"bytes,34,opt,name=bmc_pin,json=bmcPin,proto3" json:"bmc_pin,omitempty"`                            // SHA-256 of the BMC's certificate; empty: the system's CAs must vouch for it
-	BmcHasPassword bool                   `protobuf:"varint,35,opt,name=bmc_has_password,json=bmcHasPassword,proto3" json:"bmc_has_password,omitempty"` // no answer contains the password
-	Ip             string                 `protobuf:"bytes,36,opt,name=ip,proto3" json:"ip,omitempty"`                                                  // its fixed address, for the DHCP server; empty: none
-	CardIps        []string               `protobuf:"bytes,37,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`                         // MAC=ADDRESS or MAC=none for each card that does not share ip
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Hwaddr      string                 `protobuf:"bytes,2,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"` // its first MAC address, as AA:BB:CC:DD:EE:FF
+	Group       string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // its primary group; empty if there is none
+	Vnfs        string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`     // the name of the image (capsule) that the node boots; empty if it has none
+	Enabled     bool                   `protobuf:"varint,5,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	Debug       uint32                 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"` // 0 to 9
+	Boot        string                 `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"`    // provision, local, hold
+	Description string                 `protobuf:"bytes,8,opt,name=description,proto3" json:"description,omitempty"`
+	CreatedMs   int64                  `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	// the address from which the node first contacted the overlord; empty if an operator added the node
+	Source       string `protobuf:"bytes,10,opt,name=source,proto3" json:"source,omitempty"`
+	ApprovedMs   int64  `protobuf:"varint,11,opt,name=approved_ms,json=approvedMs,proto3" json:"approved_ms,omitempty"` // when the node was approved; 0 while it waits for approval
+	ApprovedBy   string `protobuf:"bytes,12,opt,name=approved_by,json=approvedBy,proto3" json:"approved_by,omitempty"`
+	Address      string `protobuf:"bytes,13,opt,name=address,proto3" json:"address,omitempty"`                               // the address from which the node last contacted the overlord
+	State        string `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                                   // the state, such as init or ready, for which the node last requested a script
+	ContactMs    int64  `protobuf:"varint,15,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"`         // when the node last contacted the overlord; 0 if it never did
+	ScriptSha256 []byte `protobuf:"bytes,16,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"` // the digest of the last script that the node received
+	// why the last script could not be assembled; the node received a report of the failure instead
+	Failure string `protobuf:"bytes,17,opt,name=failure,proto3" json:"failure,omitempty"`
+	// another address that tried to boot as this node while the node was booting; empty if none did
+	Claim       string `protobuf:"bytes,18,opt,name=claim,proto3" json:"claim,omitempty"`
+	ClaimMs     int64  `protobuf:"varint,19,opt,name=claim_ms,json=claimMs,proto3" json:"claim_ms,omitempty"`
+	EndedState  string `protobuf:"bytes,20,opt,name=ended_state,json=endedState,proto3" json:"ended_state,omitempty"` // the state of the last script run whose result the node reported
+	EndedMs     int64  `protobuf:"varint,21,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`         // when that run finished; 0 if the node has reported none
+	EndedExit   uint32 `protobuf:"varint,22,opt,name=ended_exit,json=endedExit,proto3" json:"ended_exit,omitempty"`
+	EndedTookMs uint64 `protobuf:"varint,23,opt,name=ended_took_ms,json=endedTookMs,proto3" json:"ended_took_ms,omitempty"`
+	EndedDetail string `protobuf:"bytes,24,opt,name=ended_detail,json=endedDetail,proto3" json:"ended_detail,omitempty"`
+	BootUntilMs int64  `protobuf:"varint,25,opt,name=boot_until_ms,json=bootUntilMs,proto3" json:"boot_until_ms,omitempty"` // during a boot: when the one-time secret (nonce) of this boot expires
+	BootSource  string `protobuf:"bytes,26,opt,name=boot_source,json=bootSource,proto3" json:"boot_source,omitempty"`       // the address to which that nonce was given
+	// the MAC addresses of the node's other network cards; the node may boot from any of them
+	OtherMacs    []string `protobuf:"bytes,27,rep,name=other_macs,json=otherMacs,proto3" json:"other_macs,omitempty"`
+	FailedBoots  uint32   `protobuf:"varint,28,opt,name=failed_boots,json=failedBoots,proto3" json:"failed_boots,omitempty"`   // the number of consecutive failed boots
+	FailedReason string   `protobuf:"bytes,29,opt,name=failed_reason,json=failedReason,proto3" json:"failed_reason,omitempty"` // why the last of those boots failed
+	// true if the node failed to boot too often; it waits until an operator sets boot again
+	Stopped     bool   `protobuf:"varint,30,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	InstalledMs int64  `protobuf:"varint,31,opt,name=installed_ms,json=installedMs,proto3" json:"installed_ms,omitempty"` // when the node's script reported an installation to disk; 0 if it never did
+	Bmc         string `protobuf:"bytes,32,opt,name=bmc,proto3" json:"bmc,omitempty"`                                     // ipmi://HOST or redfish://HOST; empty if there is none
+	BmcUser     string `protobuf:"bytes,33,opt,name=bmc_user,json=bmcUser,proto3" json:"bmc_user,omitempty"`
+	// the SHA-256 of the BMC's certificate; if empty, the certificate must be signed by a CA that the system trusts
+	BmcPin         string `protobuf:"bytes,34,opt,name=bmc_pin,json=bmcPin,proto3" json:"bmc_pin,omitempty"`
+	BmcHasPassword bool   `protobuf:"varint,35,opt,name=bmc_has_password,json=bmcHasPassword,proto3" json:"bmc_has_password,omitempty"` // true if a password for the BMC is stored; no response ever contains the password
+	Ip             string `protobuf:"bytes,36,opt,name=ip,proto3" json:"ip,omitempty"`                                                  // its fixed address, for the DHCP server; empty if there is none
+	// MAC=ADDRESS or MAC=none for each network card that does not use the address in ip
+	CardIps       []string `protobuf:"bytes,37,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -357,7 +364,7 @@ func (x *Node) GetCardIps() []string {
 
 type NodesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty: all
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty means all
 	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -410,7 +417,7 @@ func (x *NodesRequest) GetExclude() string {
 type NodesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`     // sorted by name
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded: literal names that no node has
+	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // literal names in the target that belong to no node (folded, as in web[1-3])
 	Provision     *ProvisionInfo         `protobuf:"bytes,3,opt,name=provision,proto3" json:"provision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -467,20 +474,23 @@ func (x *NodesResponse) GetProvision() *ProvisionInfo {
 	return nil
 }
 
-// ProvisionInfo is how the overlord provisions.
+// ProvisionInfo has the overlord's settings for provisioning.
 type ProvisionInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Statedir      string                 `protobuf:"bytes,1,opt,name=statedir,proto3" json:"statedir,omitempty"` // on its host
-	Rules         string                 `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"`
-	OnFailure     string                 `protobuf:"bytes,3,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"` // empty: as the rules say
-	Shell         string                 `protobuf:"bytes,4,opt,name=shell,proto3" json:"shell,omitempty"`
-	Method        string                 `protobuf:"bytes,5,opt,name=method,proto3" json:"method,omitempty"` // of files
-	Master        string                 `protobuf:"bytes,6,opt,name=master,proto3" json:"master,omitempty"` // empty: the address that the node reached
-	Prefix        string                 `protobuf:"bytes,7,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	States        []string               `protobuf:"bytes,8,rep,name=states,proto3" json:"states,omitempty"`
-	BootAddress   string                 `protobuf:"bytes,9,opt,name=boot_address,json=bootAddress,proto3" json:"boot_address,omitempty"`         // host:port of /boot
-	Capsules      []string               `protobuf:"bytes,11,rep,name=capsules,proto3" json:"capsules,omitempty"`                                 // names of the VNFS capsules that are there, sorted
-	CapsulesAbove bool                   `protobuf:"varint,12,opt,name=capsules_above,json=capsulesAbove,proto3" json:"capsules_above,omitempty"` // others may be at the overlord above, from where their files come
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Statedir string                 `protobuf:"bytes,1,opt,name=statedir,proto3" json:"statedir,omitempty"` // the directory of node scripts and capsules, on the overlord's host
+	Rules    string                 `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"`
+	// what happens after a node script fails; if empty, the default of the chosen rules applies
+	OnFailure string `protobuf:"bytes,3,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
+	Shell     string `protobuf:"bytes,4,opt,name=shell,proto3" json:"shell,omitempty"`
+	Method    string `protobuf:"bytes,5,opt,name=method,proto3" json:"method,omitempty"` // how nodes get files: http or nfs
+	// the address of the file server; if empty, the address at which the node reached the overlord
+	Master      string   `protobuf:"bytes,6,opt,name=master,proto3" json:"master,omitempty"`
+	Prefix      string   `protobuf:"bytes,7,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	States      []string `protobuf:"bytes,8,rep,name=states,proto3" json:"states,omitempty"`
+	BootAddress string   `protobuf:"bytes,9,opt,name=boot_address,json=bootAddress,proto3" json:"boot_address,omitempty"` // host:port of /boot
+	Capsules    []string `protobuf:"bytes,11,rep,name=capsules,proto3" json:"capsules,omitempty"`                         // the names of the VNFS capsules on this overlord, sorted
+	// true if more capsules may exist at the overlord above, from which this overlord fetches their files
+	CapsulesAbove bool `protobuf:"varint,12,opt,name=capsules_above,json=capsulesAbove,proto3" json:"capsules_above,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -596,8 +606,8 @@ func (x *ProvisionInfo) GetCapsulesAbove() bool {
 type NodeCounts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	All           uint64                 `protobuf:"varint,1,opt,name=all,proto3" json:"all,omitempty"`
-	Held          uint64                 `protobuf:"varint,2,opt,name=held,proto3" json:"held,omitempty"`       // nobody approved them
-	Claimed       uint64                 `protobuf:"varint,3,opt,name=claimed,proto3" json:"claimed,omitempty"` // somebody else wanted to boot as one of these
+	Held          uint64                 `protobuf:"varint,2,opt,name=held,proto3" json:"held,omitempty"`       // nodes that wait for approval
+	Claimed       uint64                 `protobuf:"varint,3,opt,name=claimed,proto3" json:"claimed,omitempty"` // nodes under whose identity another address tried to boot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -654,13 +664,14 @@ func (x *NodeCounts) GetClaimed() uint64 {
 }
 
 type AddNodeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hwaddr        string                 `protobuf:"bytes,1,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"` // one MAC address, or several with commas between them; each may be MAC=ADDRESS
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`     // empty: the next free one
-	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	Vnfs          string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`
-	Enabled       *bool                  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"` // left out: yes
-	Debug         uint32                 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// one MAC address, or several separated by commas; write MAC=ADDRESS to give a card a fixed IP address
+	Hwaddr        string `protobuf:"bytes,1,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"`
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // if empty, the node gets the next free name
+	Group         string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	Vnfs          string `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`
+	Enabled       *bool  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"` // the default is true
+	Debug         uint32 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -740,7 +751,7 @@ func (x *AddNodeRequest) GetDebug() uint32 {
 type AddNodeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	MissingVnfs   string                 `protobuf:"bytes,2,opt,name=missing_vnfs,json=missingVnfs,proto3" json:"missing_vnfs,omitempty"` // the VNFS that it was given, when there is no capsule of that name yet
+	MissingVnfs   string                 `protobuf:"bytes,2,opt,name=missing_vnfs,json=missingVnfs,proto3" json:"missing_vnfs,omitempty"` // the name of the requested VNFS, if no capsule of that name exists yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -790,17 +801,18 @@ func (x *AddNodeResponse) GetMissingVnfs() string {
 }
 
 type SetNodesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
-	Group         *string                `protobuf:"bytes,2,opt,name=group,proto3,oneof" json:"group,omitempty"` // empty: none
-	Vnfs          *string                `protobuf:"bytes,3,opt,name=vnfs,proto3,oneof" json:"vnfs,omitempty"`   // empty: none
-	Enabled       *bool                  `protobuf:"varint,4,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	Debug         *uint32                `protobuf:"varint,5,opt,name=debug,proto3,oneof" json:"debug,omitempty"`
-	Boot          *string                `protobuf:"bytes,6,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
-	Description   *string                `protobuf:"bytes,7,opt,name=description,proto3,oneof" json:"description,omitempty"`
-	Macs          *string                `protobuf:"bytes,8,opt,name=macs,proto3,oneof" json:"macs,omitempty"` // all MAC addresses of one node, with commas between them; each may be MAC=ADDRESS
-	Bmc           *BMCChange             `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
-	Ip            *string                `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"` // empty: none
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Target      string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	Group       *string                `protobuf:"bytes,2,opt,name=group,proto3,oneof" json:"group,omitempty"` // empty if there is none
+	Vnfs        *string                `protobuf:"bytes,3,opt,name=vnfs,proto3,oneof" json:"vnfs,omitempty"`   // empty if there is none
+	Enabled     *bool                  `protobuf:"varint,4,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
+	Debug       *uint32                `protobuf:"varint,5,opt,name=debug,proto3,oneof" json:"debug,omitempty"`
+	Boot        *string                `protobuf:"bytes,6,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
+	Description *string                `protobuf:"bytes,7,opt,name=description,proto3,oneof" json:"description,omitempty"`
+	// all MAC addresses of a single node, separated by commas; write MAC=ADDRESS to give a card a fixed IP address
+	Macs          *string    `protobuf:"bytes,8,opt,name=macs,proto3,oneof" json:"macs,omitempty"`
+	Bmc           *BMCChange `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
+	Ip            *string    `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"` // empty if there is none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -905,13 +917,16 @@ func (x *SetNodesRequest) GetIp() string {
 	return ""
 }
 
-// BMCChange edits how the overlord reaches a node's BMC. A field that is left out stays; an empty one is removed.
+// BMCChange changes how the overlord reaches a node's BMC. An absent field keeps its value, and an empty field removes
+// the value.
 type BMCChange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Url           *string                `protobuf:"bytes,1,opt,name=url,proto3,oneof" json:"url,omitempty"` // {name} stands for the node's name. A new URL removes password and pin
-	User          *string                `protobuf:"bytes,2,opt,name=user,proto3,oneof" json:"user,omitempty"`
-	Password      *string                `protobuf:"bytes,3,opt,name=password,proto3,oneof" json:"password,omitempty"`
-	Pin           *string                `protobuf:"bytes,4,opt,name=pin,proto3,oneof" json:"pin,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the URL of the BMC, in which {name} stands for the node's name. Changing the URL removes the stored password and
+	// pin
+	Url           *string `protobuf:"bytes,1,opt,name=url,proto3,oneof" json:"url,omitempty"`
+	User          *string `protobuf:"bytes,2,opt,name=user,proto3,oneof" json:"user,omitempty"`
+	Password      *string `protobuf:"bytes,3,opt,name=password,proto3,oneof" json:"password,omitempty"`
+	Pin           *string `protobuf:"bytes,4,opt,name=pin,proto3,oneof" json:"pin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,7 +993,7 @@ type SetNodesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
-	MissingVnfs   string                 `protobuf:"bytes,3,opt,name=missing_vnfs,json=missingVnfs,proto3" json:"missing_vnfs,omitempty"` // the VNFS that was set, when there is no capsule of that name yet
+	MissingVnfs   string                 `protobuf:"bytes,3,opt,name=missing_vnfs,json=missingVnfs,proto3" json:"missing_vnfs,omitempty"` // the name of the requested VNFS, if no capsule of that name exists yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1079,9 +1094,10 @@ func (x *ApproveNodesRequest) GetTarget() string {
 }
 
 type ApproveNodesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nodes         []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"` // those that were held, or claimed
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the nodes that were waiting for approval, or under whose identity another address had tried to boot
+	Nodes         []*Node `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Unknown       string  `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1176,7 +1192,7 @@ func (x *DeleteNodesRequest) GetTarget() string {
 
 type DeleteNodesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Deleted       string                 `protobuf:"bytes,1,opt,name=deleted,proto3" json:"deleted,omitempty"` // folded
+	Deleted       string                 `protobuf:"bytes,1,opt,name=deleted,proto3" json:"deleted,omitempty"` // the names of the deleted nodes (folded, as in web[1-3])
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	Unknown       string                 `protobuf:"bytes,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1235,9 +1251,10 @@ func (x *DeleteNodesResponse) GetUnknown() string {
 }
 
 type ReplaceNodeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the node that stays, or one of its MAC addresses
-	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`     // the node whose hardware it gets, or MAC addresses that no other node has
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the node that is kept and gets new hardware, by its name or one of its MAC addresses
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // the new hardware: either another node, or MAC addresses that no other node has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1330,21 +1347,26 @@ func (x *ReplaceNodeResponse) GetNode() *Node {
 	return nil
 }
 
-// NodeImport describes one node. A field that is left out stays as it is, or gets the default of AddNode.
+// NodeImport describes one node to import. For an absent field, an existing node keeps its value, and a new node gets
+// the same default as with AddNode.
 type NodeImport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the node that has one of the MAC addresses, or the next free name
-	Macs          []string               `protobuf:"bytes,2,rep,name=macs,proto3" json:"macs,omitempty"` // required for a new node. They replace those of a named node
-	Group         *string                `protobuf:"bytes,3,opt,name=group,proto3,oneof" json:"group,omitempty"`
-	Vnfs          *string                `protobuf:"bytes,4,opt,name=vnfs,proto3,oneof" json:"vnfs,omitempty"`
-	Enabled       *bool                  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	Debug         *uint32                `protobuf:"varint,6,opt,name=debug,proto3,oneof" json:"debug,omitempty"`
-	Boot          *string                `protobuf:"bytes,7,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
-	Description   *string                `protobuf:"bytes,8,opt,name=description,proto3,oneof" json:"description,omitempty"`
-	Bmc           *BMCChange             `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
-	Ip            *string                `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"`
-	Origin        string                 `protobuf:"bytes,11,opt,name=origin,proto3" json:"origin,omitempty"`                  // such as "nodes.csv:12", for errors
-	CardIps       []string               `protobuf:"bytes,12,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"` // as in Node, for cards in macs; MAC= makes a card share ip again
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// if empty, the entry means the node that has one of these MAC addresses, or else a new node with the next free name
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// the MAC addresses; required for a new node. If name is an existing node, they replace its MAC addresses
+	Macs        []string   `protobuf:"bytes,2,rep,name=macs,proto3" json:"macs,omitempty"`
+	Group       *string    `protobuf:"bytes,3,opt,name=group,proto3,oneof" json:"group,omitempty"`
+	Vnfs        *string    `protobuf:"bytes,4,opt,name=vnfs,proto3,oneof" json:"vnfs,omitempty"`
+	Enabled     *bool      `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
+	Debug       *uint32    `protobuf:"varint,6,opt,name=debug,proto3,oneof" json:"debug,omitempty"`
+	Boot        *string    `protobuf:"bytes,7,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
+	Description *string    `protobuf:"bytes,8,opt,name=description,proto3,oneof" json:"description,omitempty"`
+	Bmc         *BMCChange `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
+	Ip          *string    `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"`
+	Origin      string     `protobuf:"bytes,11,opt,name=origin,proto3" json:"origin,omitempty"` // where this entry comes from, such as "nodes.csv:12"; used in error messages
+	// MAC=ADDRESS or MAC=none for cards in macs that do not use the address in ip. With MAC= and no address, a card uses
+	// ip again
+	CardIps       []string `protobuf:"bytes,12,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1516,10 +1538,11 @@ func (x *ImportNodesRequest) GetDryRun() bool {
 }
 
 type ImportedNode struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`       // as it is after the import
-	Outcome       string                 `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"` // added, changed or unchanged
-	Changes       []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"` // of a changed node: KEY=VALUE, with the keys of "dominion node set"
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Node    *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`       // as it is after the import
+	Outcome string                 `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"` // added, changed or unchanged
+	// for a changed node: each change as KEY=VALUE, with the keys of "dominion node set"
+	Changes       []string `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1628,12 +1651,14 @@ func (x *ImportNodesResponse) GetMissingVnfs() []string {
 }
 
 type PowerRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
-	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
-	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`                // status, on, off or cycle
-	Confirmed     uint32                 `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`         // the number of nodes; required if the action is guarded
-	DryRun        bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only name the nodes; no BMC is contacted
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Target  string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	Exclude string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
+	Action  string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"` // status, on, off or cycle
+	// the number of nodes, as a confirmation. It is required for off and cycle, and for on with more nodes than the
+	// configuration key guard
+	Confirmed     uint32 `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	DryRun        bool   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only list the nodes, and contact no BMC
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1767,7 +1792,7 @@ type PowerResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*PowerResult         `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"` // sorted by name
 	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
-	Guarded       bool                   `protobuf:"varint,3,opt,name=guarded,proto3" json:"guarded,omitempty"` // the number of nodes must be confirmed
+	Guarded       bool                   `protobuf:"varint,3,opt,name=guarded,proto3" json:"guarded,omitempty"` // true if this action needs the number of nodes in PowerRequest.confirmed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1825,7 +1850,7 @@ func (x *PowerResponse) GetGuarded() bool {
 
 type BootsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty: all
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty means all
 	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1882,11 +1907,11 @@ type BootProgress struct {
 	Stage          string                 `protobuf:"bytes,3,opt,name=stage,proto3" json:"stage,omitempty"`   // see "dominion node watch --help"
 	Detail         string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"` // the reason of a failure
 	BeganMs        int64                  `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
-	ElapsedMs      uint64                 `protobuf:"varint,6,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"` // until now, or until the boot ended
+	ElapsedMs      uint64                 `protobuf:"varint,6,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"` // the duration of the boot so far, or its total duration if it has finished
 	File           string                 `protobuf:"bytes,7,opt,name=file,proto3" json:"file,omitempty"`                             // the current or last download
-	FileBytes      uint64                 `protobuf:"varint,8,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"` // how much of it the node has
+	FileBytes      uint64                 `protobuf:"varint,8,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"` // how many bytes of that file the node has received
 	FileSize       uint64                 `protobuf:"varint,9,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
-	BytesPerSecond uint64                 `protobuf:"varint,10,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of the last second; after the download, its average
+	BytesPerSecond uint64                 `protobuf:"varint,10,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // the download rate in the last second; after the download, the average rate
 	TotalBytes     uint64                 `protobuf:"varint,11,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`               // sent during this boot
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -24,10 +24,12 @@ const (
 )
 
 type StreamPowerRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`          // names; one that is unknown refuses the request
-	Action        string                 `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`        // status, on, off or cycle
-	Confirmed     uint32                 `protobuf:"varint,3,opt,name=confirmed,proto3" json:"confirmed,omitempty"` // the number of nodes; required if the action is guarded
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Nodes  []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`   // the names of the nodes; if a name is unknown, the whole request is refused
+	Action string                 `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"` // status, on, off or cycle
+	// the number of nodes, as a confirmation. It is required for off and cycle, and for on with more nodes than the
+	// configuration key guard
+	Confirmed     uint32 `protobuf:"varint,3,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,7 +87,7 @@ func (x *StreamPowerRequest) GetConfirmed() uint32 {
 
 type StreamPowerResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nodes         []*PowerOutcome        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"` // those that have finished since the last message
+	Nodes         []*PowerOutcome        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"` // the nodes that have finished since the previous message
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,7 +134,7 @@ type PowerOutcome struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Power         string                 `protobuf:"bytes,2,opt,name=power,proto3" json:"power,omitempty"` // on, off, turning on or turning off; empty after an error
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	LeftOff       bool                   `protobuf:"varint,4,opt,name=left_off,json=leftOff,proto3" json:"left_off,omitempty"` // a cycle has failed, and the machine is off or may be
+	LeftOff       bool                   `protobuf:"varint,4,opt,name=left_off,json=leftOff,proto3" json:"left_off,omitempty"` // true if a power cycle failed, so that the machine is off, or may be off
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -24,13 +24,17 @@ const (
 )
 
 type RecoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Confirm       bool                   `protobuf:"varint,1,opt,name=confirm,proto3" json:"confirm,omitempty"`
-	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`                    // confirm although revocations may be missing
-	Keep          []string               `protobuf:"bytes,3,rep,name=keep,proto3" json:"keep,omitempty"`                       // the held jobs and tokens that go on, by the beginning or end of their ids
-	Lists         [][]byte               `protobuf:"bytes,4,rep,name=lists,proto3" json:"lists,omitempty"`                     // signed revocation lists, copied from machines; at most 8
-	Token         string                 `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`                     // as in AuditRecoverRequest
-	SkipLog       bool                   `protobuf:"varint,6,opt,name=skip_log,json=skipLog,proto3" json:"skip_log,omitempty"` // without confirm: leave out log, for which the whole audit log is read
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Confirm bool                   `protobuf:"varint,1,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	Force   bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"` // confirm even though the restored database may lack revocations
+	// the held jobs and tokens to keep, each given by the beginning or the end of its id
+	Keep  []string `protobuf:"bytes,3,rep,name=keep,proto3" json:"keep,omitempty"`
+	Lists [][]byte `protobuf:"bytes,4,rep,name=lists,proto3" json:"lists,omitempty"` // signed revocation lists, copied from machines; at most 8
+	// only at a sub-overlord, with confirm: a token with the role overlord for the sub-overlord's name, created at the
+	// overlord that has the root key
+	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	// only without confirm: leave the field log out of the response, because computing it reads the whole audit log
+	SkipLog       bool `protobuf:"varint,6,opt,name=skip_log,json=skipLog,proto3" json:"skip_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -108,24 +112,31 @@ func (x *RecoverRequest) GetSkipLog() bool {
 }
 
 type RecoverResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	HeldSinceMs   int64                  `protobuf:"varint,1,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"` // 0: there was no hold
-	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`                                       // what showed the restore
-	Log           *AuditRecoverResponse  `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`                                       // absent: no epoch begins
-	Jobs          []*Job                 `protobuf:"bytes,4,rep,name=jobs,proto3" json:"jobs,omitempty"`                                     // held; confirm cancels them unless they are kept
-	Tokens        []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                 // held; confirm revokes them unless they are kept
-	Kept          []string               `protobuf:"bytes,6,rep,name=kept,proto3" json:"kept,omitempty"`                                     // their whole ids
-	Withdrawn     []*WithdrawnOrder      `protobuf:"bytes,7,rep,name=withdrawn,proto3" json:"withdrawn,omitempty"`
-	Revoked       []string               `protobuf:"bytes,8,rep,name=revoked,proto3" json:"revoked,omitempty"`  // identities whose revocations the machines brought back
-	Heard         string                 `protobuf:"bytes,9,opt,name=heard,proto3" json:"heard,omitempty"`      // folded: the machines whose revocation lists are known
-	Unheard       string                 `protobuf:"bytes,10,opt,name=unheard,proto3" json:"unheard,omitempty"` // folded: all other machines
-	Ahead         string                 `protobuf:"bytes,11,opt,name=ahead,proto3" json:"ahead,omitempty"`     // folded: older agents with a newer list, which they cannot return
-	Late          []string               `protobuf:"bytes,12,rep,name=late,proto3" json:"late,omitempty"`       // who remembers more audit records than the last recovery gave up
-	Done          bool                   `protobuf:"varint,13,opt,name=done,proto3" json:"done,omitempty"`
-	Effects       []*RestoreEffect       `protobuf:"bytes,14,rep,name=effects,proto3" json:"effects,omitempty"`
-	Lost          []*LostChange          `protobuf:"bytes,15,rep,name=lost,proto3" json:"lost,omitempty"`                             // oldest first
-	TooOld        string                 `protobuf:"bytes,16,opt,name=too_old,json=tooOld,proto3" json:"too_old,omitempty"`           // folded: agents that report neither lost changes nor running steps
-	StoreLost     bool                   `protobuf:"varint,17,opt,name=store_lost,json=storeLost,proto3" json:"store_lost,omitempty"` // the overlord has begun an empty store
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	HeldSinceMs int64                  `protobuf:"varint,1,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"` // when the hold began; 0 if there was no hold
+	Why         string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`                                       // how the overlord detected the restore
+	Log         *AuditRecoverResponse  `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`                                       // the recovery of the audit log; absent if the log needs no new epoch
+	Jobs        []*Job                 `protobuf:"bytes,4,rep,name=jobs,proto3" json:"jobs,omitempty"`                                     // the held jobs; confirm cancels them unless they are listed in keep
+	Tokens      []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                 // the held tokens; confirm revokes them unless they are listed in keep
+	Kept        []string               `protobuf:"bytes,6,rep,name=kept,proto3" json:"kept,omitempty"`                                     // the complete ids of the jobs and tokens that are kept
+	Withdrawn   []*WithdrawnOrder      `protobuf:"bytes,7,rep,name=withdrawn,proto3" json:"withdrawn,omitempty"`
+	// identities whose revocation the overlord learnt again from the machines' revocation lists
+	Revoked []string `protobuf:"bytes,8,rep,name=revoked,proto3" json:"revoked,omitempty"`
+	// the machines whose revocation lists the overlord has seen (folded, as in web[1-3])
+	Heard string `protobuf:"bytes,9,opt,name=heard,proto3" json:"heard,omitempty"`
+	// the machines whose revocation lists the overlord has not seen (folded, as in web[1-3])
+	Unheard string `protobuf:"bytes,10,opt,name=unheard,proto3" json:"unheard,omitempty"`
+	// machines that have a newer revocation list than the overlord, but whose agents are too old to send it (folded, as
+	// in web[1-3])
+	Ahead string `protobuf:"bytes,11,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// the machines and operators that remember more lost audit records than the last recovery declared as lost
+	Late    []string         `protobuf:"bytes,12,rep,name=late,proto3" json:"late,omitempty"`
+	Done    bool             `protobuf:"varint,13,opt,name=done,proto3" json:"done,omitempty"`
+	Effects []*RestoreEffect `protobuf:"bytes,14,rep,name=effects,proto3" json:"effects,omitempty"`
+	Lost    []*LostChange    `protobuf:"bytes,15,rep,name=lost,proto3" json:"lost,omitempty"` // oldest first
+	// machines whose agents are too old to report lost changes and running steps (folded, as in web[1-3])
+	TooOld        string `protobuf:"bytes,16,opt,name=too_old,json=tooOld,proto3" json:"too_old,omitempty"`
+	StoreLost     bool   `protobuf:"varint,17,opt,name=store_lost,json=storeLost,proto3" json:"store_lost,omitempty"` // true if the overlord has started with an empty database
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,12 +290,15 @@ func (x *RecoverResponse) GetStoreLost() bool {
 	return false
 }
 
-// WithdrawnOrder waited on machines that would have started it by themselves.
+// WithdrawnOrder is an order that was withdrawn from machines on which it was waiting. They would otherwise have
+// started it by themselves.
 type WithdrawnOrder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	OrderedMs     int64                  `protobuf:"varint,2,opt,name=ordered_ms,json=orderedMs,proto3" json:"ordered_ms,omitempty"`
-	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // folded; a sub-overlord stands for its machines
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Job       string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	OrderedMs int64                  `protobuf:"varint,2,opt,name=ordered_ms,json=orderedMs,proto3" json:"ordered_ms,omitempty"`
+	// the machines on which it was waiting (folded, as in web[1-3]); the name of a sub-overlord stands for the machines
+	// below it
+	Machines      string `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,16 +354,17 @@ func (x *WithdrawnOrder) GetMachines() string {
 	return ""
 }
 
-// RestoreEffect is something that the end of the hold stops, deletes or finishes.
+// RestoreEffect is a schedule, request or rename that is stopped, deleted or finished when the restore is confirmed.
 type RestoreEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // schedule, request or rename
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the schedule's name, the request's id, or the machine's new name
-	// For a schedule: stopped (the store has it), newer (machines have a later version than the store) or lost (only
-	// machines have it). For a request: stopped. For a rename: finished.
-	State         string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
-	Machines      string `protobuf:"bytes,4,opt,name=machines,proto3" json:"machines,omitempty"` // folded; for a rename, the former name
-	Detail        string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`     // for people; it has no arguments
+	// For a schedule: stopped (the restored database has it), newer (machines have a later version than the database) or
+	// lost (only machines have it). For a request it is always stopped, and for a rename always finished.
+	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	// the affected machines (folded, as in web[1-3]); for a rename, the machine's former name
+	Machines      string `protobuf:"bytes,4,opt,name=machines,proto3" json:"machines,omitempty"`
+	Detail        string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"` // human-readable text; it never contains the arguments of a call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -419,13 +434,13 @@ func (x *RestoreEffect) GetDetail() string {
 	return ""
 }
 
-// LostChange describes an audit record that the store lacks, and that a machine remembers.
+// LostChange describes an audit record that is missing from the restored database, and that a machine remembers.
 type LostChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	Actor         string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
 	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
-	Subject       string                 `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"` // may be cut short
+	Subject       string                 `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"` // the subject of the record; it may be truncated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

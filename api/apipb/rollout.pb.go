@@ -23,17 +23,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Rolling is how far a rollout is.
+// Rolling is the progress of a rollout.
 type Rolling struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Step          uint32                 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`                      // rollout.Step: what it does, or waits for
-	UntilMs       int64                  `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // when the pause between two stages is over; 0: there is none now
-	Stage         uint64                 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"`                    // the newest that has begun, from 1; 0: none has
-	Stages        uint64                 `protobuf:"varint,4,opt,name=stages,proto3" json:"stages,omitempty"`
-	Next          uint64                 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"` // machines of the stage after it
-	Failures      uint64                 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
-	Tolerated     uint64                 `protobuf:"varint,7,opt,name=tolerated,proto3" json:"tolerated,omitempty"`              // of them
-	PausedBy      string                 `protobuf:"bytes,8,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"` // who holds it up; empty: nobody
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// a rollout.Step: 0 the next stage begins, 1 a stage is running, 2 the pause between two stages, 3 an operator must
+	// confirm the next stage, 4 paused by an operator, 5 stopped after too many failures, 6 all stages have finished
+	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// when the pause between two stages is over; 0 if the rollout is not in such a pause
+	UntilMs       int64  `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	Stage         uint64 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"` // the number of the latest stage that has begun, counted from 1; 0 if none has
+	Stages        uint64 `protobuf:"varint,4,opt,name=stages,proto3" json:"stages,omitempty"`
+	Next          uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"` // the number of machines in the next stage
+	Failures      uint64 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	Tolerated     uint64 `protobuf:"varint,7,opt,name=tolerated,proto3" json:"tolerated,omitempty"`              // the number of failures that the rollout tolerates
+	PausedBy      string `protobuf:"bytes,8,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"` // the operator who paused the rollout; empty if it is not paused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -124,10 +127,10 @@ func (x *Rolling) GetPausedBy() string {
 	return ""
 }
 
-// Rollout is everything about a job's stages.
+// Rollout describes the stages of a job, with their rules and progress.
 type Rollout struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rules         string                 `protobuf:"bytes,1,opt,name=rules,proto3" json:"rules,omitempty"` // as flags: "--canary 1,25% --max-failures 1"
+	Rules         string                 `protobuf:"bytes,1,opt,name=rules,proto3" json:"rules,omitempty"` // the rules of the rollout, written as flags: "--canary 1,25% --max-failures 1"
 	Stages        []*Stage               `protobuf:"bytes,2,rep,name=stages,proto3" json:"stages,omitempty"`
 	Now           *Rolling               `protobuf:"bytes,3,opt,name=now,proto3" json:"now,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -186,14 +189,15 @@ func (x *Rollout) GetNow() *Rolling {
 }
 
 type Stage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // folded
-	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`     // the rack or group that it is of; empty: none, or none is known
-	Machines      uint64                 `protobuf:"varint,3,opt,name=machines,proto3" json:"machines,omitempty"`
-	Answered      uint64                 `protobuf:"varint,4,opt,name=answered,proto3" json:"answered,omitempty"`
-	Failed        string                 `protobuf:"bytes,5,opt,name=failed,proto3" json:"failed,omitempty"`           // folded
-	Unreachable   string                 `protobuf:"bytes,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"` // folded
-	Skipped       string                 `protobuf:"bytes,7,opt,name=skipped,proto3" json:"skipped,omitempty"`         // folded
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Names string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // machine names (folded, as in web[1-3])
+	// the rack or group to which the machines of this stage belong; empty if there is none, or it is unknown
+	Key           string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Machines      uint64 `protobuf:"varint,3,opt,name=machines,proto3" json:"machines,omitempty"`
+	Answered      uint64 `protobuf:"varint,4,opt,name=answered,proto3" json:"answered,omitempty"`
+	Failed        string `protobuf:"bytes,5,opt,name=failed,proto3" json:"failed,omitempty"`           // machine names (folded, as in web[1-3])
+	Unreachable   string `protobuf:"bytes,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"` // machine names (folded, as in web[1-3])
+	Skipped       string `protobuf:"bytes,7,opt,name=skipped,proto3" json:"skipped,omitempty"`         // machine names (folded, as in web[1-3])
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,10 +282,13 @@ func (x *Stage) GetSkipped() string {
 }
 
 type SteerRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Pause         bool                   `protobuf:"varint,2,opt,name=pause,proto3" json:"pause,omitempty"` // no further stage begins; otherwise it goes on, and the next stage is confirmed
-	Stage         uint64                 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"` // when it goes on: the stage that may begin, as the operator was shown it; 0: whichever is next
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Job   string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	// true pauses the rollout, so that no further stage begins. False lets it continue, and confirms the next stage
+	Pause bool `protobuf:"varint,2,opt,name=pause,proto3" json:"pause,omitempty"`
+	// when continuing: the number of the stage that the operator was shown and confirms; 0 confirms whichever stage is
+	// next
+	Stage         uint64 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -59,7 +59,7 @@ func (*RosterEmpty) Descriptor() ([]byte, []int) {
 
 type ReadRosterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"` // 0: the draft
+	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"` // the serial number of the version; 0 means the draft
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,7 +103,7 @@ func (x *ReadRosterRequest) GetSerial() uint64 {
 
 type SignedRoster struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       []byte                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // an encoded RosterVersion; empty: there is none
+	Version       []byte                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // an encoded RosterVersion; empty if there is no such version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,9 +146,10 @@ func (x *SignedRoster) GetVersion() []byte {
 }
 
 type RosterStatesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	States        []byte                 `protobuf:"bytes,1,opt,name=states,proto3" json:"states,omitempty"`    // JSON: a list of states, each with its folded machines
-	Partial       bool                   `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"` // the policy may hide further machines from the caller
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// JSON: a list of states, each with the machines that are in it (folded, as in web[1-3])
+	States        []byte `protobuf:"bytes,1,opt,name=states,proto3" json:"states,omitempty"`
+	Partial       bool   `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"` // true if the policy may hide further machines from the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,20 +198,23 @@ func (x *RosterStatesResponse) GetPartial() bool {
 	return false
 }
 
-// ApprovalRequest is for an order, a schedule, or else a right for a time.
+// ApprovalRequest asks for the approval of an order, a schedule or a temporary right (just-in-time access).
 type ApprovalRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Evidence []byte                 `protobuf:"bytes,1,opt,name=evidence,proto3" json:"evidence,omitempty"` // with the approvals so far
-	Call     *CallRequest           `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`         // without evidence; only while it is needed, and not in a list
-	Schedule []byte                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"` // JSON: the signed schedule, likewise
-	Comment  string                 `protobuf:"bytes,4,opt,name=comment,proto3" json:"comment,omitempty"`
-	// The overlord sets the rest.
-	State         string   `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`   // waiting, approved, started, rejected or ended
-	Detail        string   `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"` // for people: what is missing, or why it is over
-	CreatedMs     int64    `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	ExpiresMs     int64    `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
-	Job           string   `protobuf:"bytes,9,opt,name=job,proto3" json:"job,omitempty"`
-	Summary       string   `protobuf:"bytes,10,opt,name=summary,proto3" json:"summary,omitempty"` // the overlord's words; never approve by them
+	Evidence []byte                 `protobuf:"bytes,1,opt,name=evidence,proto3" json:"evidence,omitempty"` // the signed request, with the approvals that it has so far
+	// the order, without its evidence. The overlord keeps it only while it is needed, and leaves it out of lists
+	Call *CallRequest `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	// the signed schedule as JSON. The overlord keeps it only while it is needed, and leaves it out of lists
+	Schedule []byte `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Comment  string `protobuf:"bytes,4,opt,name=comment,proto3" json:"comment,omitempty"`
+	// The overlord sets this field and all that follow.
+	State     string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`   // waiting, approved, started, rejected or ended
+	Detail    string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"` // human-readable text: what the request still needs, or why it is closed
+	CreatedMs int64  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	ExpiresMs int64  `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	Job       string `protobuf:"bytes,9,opt,name=job,proto3" json:"job,omitempty"`
+	// a description that the overlord wrote. It is not signed, so never base an approval on it
+	Summary       string   `protobuf:"bytes,10,opt,name=summary,proto3" json:"summary,omitempty"`
 	Approvers     []string `protobuf:"bytes,11,rep,name=approvers,proto3" json:"approvers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -324,9 +328,10 @@ func (x *ApprovalRequest) GetApprovers() []string {
 }
 
 type ListRequestsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`        // the beginning of an id, or the id of a job; empty: all
-	Whole         bool                   `protobuf:"varint,2,opt,name=whole,proto3" json:"whole,omitempty"` // with an id: also the call or schedule
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// only the request whose id begins with this text, or that belongs to the job with this id; empty means all
+	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Whole         bool   `protobuf:"varint,2,opt,name=whole,proto3" json:"whole,omitempty"` // with id: also return the request's order or schedule
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -420,10 +425,11 @@ func (x *ListRequestsResponse) GetRequests() []*ApprovalRequest {
 }
 
 type AnswerRequestRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Approval      []byte                 `protobuf:"bytes,2,opt,name=approval,proto3" json:"approval,omitempty"` // SSHSIG; empty: reject
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// the approving signature, in the format SSHSIG; leave it empty to reject the request
+	Approval      []byte `protobuf:"bytes,2,opt,name=approval,proto3" json:"approval,omitempty"`
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,7 +547,7 @@ func (x *ReadRequestFileRequest) GetOffset() int64 {
 
 type ReadRequestFileResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // at most 1 MiB; empty: the end
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // at most 1 MiB of the file; empty at the end of the file
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -66,14 +66,16 @@ func (x *PreviewRosterRequest) GetText() []byte {
 }
 
 type PreviewRosterResponse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Stopped         []*StoppedWork         `protobuf:"bytes,1,rep,name=stopped,proto3" json:"stopped,omitempty"`
-	Hidden          uint32                 `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"`                                            // further pieces of work, which the caller may not read
-	HasSubOverlords bool                   `protobuf:"varint,3,opt,name=has_sub_overlords,json=hasSubOverlords,proto3" json:"has_sub_overlords,omitempty"` // what was ordered at a sub-overlord is not listed
-	Granted         []*GrantedRequest      `protobuf:"bytes,4,rep,name=granted,proto3" json:"granted,omitempty"`
-	HiddenGranted   uint32                 `protobuf:"varint,5,opt,name=hidden_granted,json=hiddenGranted,proto3" json:"hidden_granted,omitempty"` // further such requests, which the caller may not read
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Stopped []*StoppedWork         `protobuf:"bytes,1,rep,name=stopped,proto3" json:"stopped,omitempty"`
+	Hidden  uint32                 `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"` // the number of further items that would stop, but that the caller may not read
+	// true if this overlord has sub-overlords; work that was ordered at a sub-overlord is not listed
+	HasSubOverlords bool              `protobuf:"varint,3,opt,name=has_sub_overlords,json=hasSubOverlords,proto3" json:"has_sub_overlords,omitempty"`
+	Granted         []*GrantedRequest `protobuf:"bytes,4,rep,name=granted,proto3" json:"granted,omitempty"`
+	// the number of further requests that would be granted, but that the caller may not read
+	HiddenGranted uint32 `protobuf:"varint,5,opt,name=hidden_granted,json=hiddenGranted,proto3" json:"hidden_granted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PreviewRosterResponse) Reset() {
@@ -141,13 +143,14 @@ func (x *PreviewRosterResponse) GetHiddenGranted() uint32 {
 	return 0
 }
 
-// GrantedRequest waits for an approval now, and would go ahead without it.
+// GrantedRequest is a request that waits for approval now, and that would go ahead without approval under the proposed
+// roster.
 type GrantedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
 	Summary       string                 `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
-	Uncertain     bool                   `protobuf:"varint,4,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // a new condition on arguments decides
+	Uncertain     bool                   `protobuf:"varint,4,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // true if the outcome depends on a new condition on the call's arguments
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -211,13 +214,15 @@ func (x *GrantedRequest) GetUncertain() bool {
 }
 
 type StoppedWork struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // schedule, rules, order or request
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`         // the schedule's name, the group of the rules, or the id of the job or request
-	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"` // who has signed it
-	Machines      string                 `protobuf:"bytes,4,opt,name=machines,proto3" json:"machines,omitempty"` // folded; where it would stop; empty for a request
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	Uncertain     bool                   `protobuf:"varint,6,opt,name=uncertain,proto3" json:"uncertain,omitempty"` // only some runs stop, or a new condition on arguments decides
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Kind     string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // schedule, rules, order or request
+	Name     string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`         // the schedule's name, the group of the rules, or the id of the job or request
+	Operator string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"` // the operator who signed it
+	// the machines on which it would stop (folded, as in web[1-3]); empty for a request
+	Machines string `protobuf:"bytes,4,opt,name=machines,proto3" json:"machines,omitempty"`
+	Reason   string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	// true if only some runs would stop, or if the outcome depends on a new condition on the call's arguments
+	Uncertain     bool `protobuf:"varint,6,opt,name=uncertain,proto3" json:"uncertain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

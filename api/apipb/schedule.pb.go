@@ -22,10 +22,12 @@ const (
 )
 
 type ListSchedulesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`        // empty: all that machines may still run, or that wait for a signature
-	Steps         bool                   `protobuf:"varint,2,opt,name=steps,proto3" json:"steps,omitempty"`     // with name: include the steps, with the right of StopSchedule
-	Compare       bool                   `protobuf:"varint,3,opt,name=compare,proto3" json:"compare,omitempty"` // resolve the typed targets now; otherwise gains and loses may be a minute old
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the schedule to return; empty means all schedules that machines may still run, or that wait for a signature
+	Name  string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Steps bool   `protobuf:"varint,2,opt,name=steps,proto3" json:"steps,omitempty"` // with name: also return the steps. This needs the same right as StopSchedule
+	// resolve the target of each schedule again now; otherwise the fields gains and loses may be up to a minute old
+	Compare       bool `protobuf:"varint,3,opt,name=compare,proto3" json:"compare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,32 +224,47 @@ func (x *StopScheduleRequest) GetName() string {
 }
 
 type Schedule struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Document      []byte                 `protobuf:"bytes,1,opt,name=document,proto3" json:"document,omitempty"` // JSON: the signed document
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`       // active, paused, blocked, lapsed, revoked, restored, ended or stopped
-	Comment       string                 `protobuf:"bytes,3,opt,name=comment,proto3" json:"comment,omitempty"`
-	Lines         []string               `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"` // each step as text, with secrets masked
-	DryRun        bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	Machines      string                 `protobuf:"bytes,6,opt,name=machines,proto3" json:"machines,omitempty"`                                                                       // folded; they run it
-	Unable        map[string]string      `protobuf:"bytes,7,rep,name=unable,proto3" json:"unable,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // folded machines by the reason why they do not
-	MayRun        string                 `protobuf:"bytes,8,opt,name=may_run,json=mayRun,proto3" json:"may_run,omitempty"`                                                             // folded; they must not run it, and have not confirmed that
-	NextMs        int64                  `protobuf:"varint,9,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
-	LeaseMs       int64                  `protobuf:"varint,10,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`   // the end of its lease
-	Missed        uint64                 `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`                    // runs that some machine has missed
-	Runs          []*ScheduleRun         `protobuf:"bytes,12,rep,name=runs,proto3" json:"runs,omitempty"`                         // at most 20, the newest first
-	PausedBy      string                 `protobuf:"bytes,13,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"` // empty: it is not paused
-	PausedMs      int64                  `protobuf:"varint,14,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"`
-	PauseReason   string                 `protobuf:"bytes,15,opt,name=pause_reason,json=pauseReason,proto3" json:"pause_reason,omitempty"`
-	PausedOn      string                 `protobuf:"bytes,16,opt,name=paused_on,json=pausedOn,proto3" json:"paused_on,omitempty"`                                                                 // folded; they run it when it is resumed
-	Gains         string                 `protobuf:"bytes,17,opt,name=gains,proto3" json:"gains,omitempty"`                                                                                       // folded; its typed target has them now, and its signature does not
-	Loses         string                 `protobuf:"bytes,18,opt,name=loses,proto3" json:"loses,omitempty"`                                                                                       // folded; its signature has them, and its typed target no longer does
-	Undecided     string                 `protobuf:"bytes,19,opt,name=undecided,proto3" json:"undecided,omitempty"`                                                                               // folded; facts or a sub-overlord's answer are missing for the typed target
-	TargetProblem string                 `protobuf:"bytes,20,opt,name=target_problem,json=targetProblem,proto3" json:"target_problem,omitempty"`                                                  // why the typed target cannot be resolved
-	RenamedOut    string                 `protobuf:"bytes,21,opt,name=renamed_out,json=renamedOut,proto3" json:"renamed_out,omitempty"`                                                           // folded; its pattern matched them until they were renamed
-	Running       string                 `protobuf:"bytes,22,opt,name=running,proto3" json:"running,omitempty"`                                                                                   // folded; their time has come, and their result has not
-	Redacted      bool                   `protobuf:"varint,23,opt,name=redacted,proto3" json:"redacted,omitempty"`                                                                                // the arguments and outputs of its runs are not kept
-	Unprotected   map[string]string      `protobuf:"bytes,24,rep,name=unprotected,proto3" json:"unprotected,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // folded machines by the protection that their older program lacks
-	Always        []uint32               `protobuf:"varint,25,rep,packed,name=always,proto3" json:"always,omitempty"`                                                                             // the numbers, from 1, of the lines whose steps have always
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Document []byte                 `protobuf:"bytes,1,opt,name=document,proto3" json:"document,omitempty"` // JSON: the signed document
+	State    string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`       // active, paused, blocked, lapsed, revoked, restored, ended or stopped
+	Comment  string                 `protobuf:"bytes,3,opt,name=comment,proto3" json:"comment,omitempty"`
+	Lines    []string               `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"` // each step as text, with secrets masked
+	DryRun   bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Machines string                 `protobuf:"bytes,6,opt,name=machines,proto3" json:"machines,omitempty"` // the machines that run the schedule (folded, as in web[1-3])
+	// the machines that cannot run the schedule: each key is a reason, and its value has the machines (folded, as in
+	// web[1-3])
+	Unable map[string]string `protobuf:"bytes,7,rep,name=unable,proto3" json:"unable,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// machines that should no longer run the schedule, but have not confirmed that they stopped (folded, as in web[1-3])
+	MayRun string `protobuf:"bytes,8,opt,name=may_run,json=mayRun,proto3" json:"may_run,omitempty"`
+	NextMs int64  `protobuf:"varint,9,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	// when the schedule's lease expires. A machine runs the schedule only while it has a valid lease, which the overlord
+	// renews
+	LeaseMs     int64          `protobuf:"varint,10,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	Missed      uint64         `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`                    // the number of runs that at least one machine has missed
+	Runs        []*ScheduleRun `protobuf:"bytes,12,rep,name=runs,proto3" json:"runs,omitempty"`                         // at most 20, the newest first
+	PausedBy    string         `protobuf:"bytes,13,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"` // the operator who paused the schedule; empty if it is not paused
+	PausedMs    int64          `protobuf:"varint,14,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"`
+	PauseReason string         `protobuf:"bytes,15,opt,name=pause_reason,json=pauseReason,proto3" json:"pause_reason,omitempty"`
+	// the machines that will run the schedule when it is resumed (folded, as in web[1-3])
+	PausedOn string `protobuf:"bytes,16,opt,name=paused_on,json=pausedOn,proto3" json:"paused_on,omitempty"`
+	// machines that match the schedule's target now, but that the schedule was not signed for (folded, as in web[1-3])
+	Gains string `protobuf:"bytes,17,opt,name=gains,proto3" json:"gains,omitempty"`
+	// machines that the schedule was signed for, but that no longer match its target (folded, as in web[1-3])
+	Loses string `protobuf:"bytes,18,opt,name=loses,proto3" json:"loses,omitempty"`
+	// machines for which it is unknown whether they match the schedule's target, because facts or a sub-overlord's answer
+	// are missing (folded, as in web[1-3])
+	Undecided     string `protobuf:"bytes,19,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	TargetProblem string `protobuf:"bytes,20,opt,name=target_problem,json=targetProblem,proto3" json:"target_problem,omitempty"` // why the schedule's target, as the operator typed it, cannot be resolved
+	// machines that matched the schedule's pattern until they were renamed (folded, as in web[1-3])
+	RenamedOut string `protobuf:"bytes,21,opt,name=renamed_out,json=renamedOut,proto3" json:"renamed_out,omitempty"`
+	// machines on which a run is due, and whose result has not arrived yet (folded, as in web[1-3])
+	Running  string `protobuf:"bytes,22,opt,name=running,proto3" json:"running,omitempty"`
+	Redacted bool   `protobuf:"varint,23,opt,name=redacted,proto3" json:"redacted,omitempty"` // true if the arguments and outputs of its runs are not stored
+	// machines whose older version of Dominion lacks a protection: each key names the protection, and its value has the
+	// machines (folded, as in web[1-3])
+	Unprotected map[string]string `protobuf:"bytes,24,rep,name=unprotected,proto3" json:"unprotected,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// the positions in lines, counted from 1, of the cleanup steps (those marked always)
+	Always        []uint32 `protobuf:"varint,25,rep,packed,name=always,proto3" json:"always,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,11 +475,13 @@ func (x *Schedule) GetAlways() []uint32 {
 }
 
 type ScheduleRun struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SlotMs        int64                  `protobuf:"varint,1,opt,name=slot_ms,json=slotMs,proto3" json:"slot_ms,omitempty"`
-	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`          // empty while results are awaited
-	Counts        *Counts                `protobuf:"bytes,3,opt,name=counts,proto3" json:"counts,omitempty"`    // with the late results; unreachable machines have missed it
-	Changed       uint64                 `protobuf:"varint,4,opt,name=changed,proto3" json:"changed,omitempty"` // machines on which something has changed, or would
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	SlotMs int64                  `protobuf:"varint,1,opt,name=slot_ms,json=slotMs,proto3" json:"slot_ms,omitempty"`
+	Job    string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"` // the id of the run's job; empty while the overlord still waits for results
+	// the totals, including results that arrived late. Machines that missed the run count as unreachable
+	Counts *Counts `protobuf:"bytes,3,opt,name=counts,proto3" json:"counts,omitempty"`
+	// the number of machines on which the run changed something, or would have in a dry run
+	Changed       uint64 `protobuf:"varint,4,opt,name=changed,proto3" json:"changed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

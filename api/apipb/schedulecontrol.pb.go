@@ -163,8 +163,8 @@ func (x *RedactScheduleRequest) GetName() string {
 
 type RedactScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Runs          uint64                 `protobuf:"varint,1,opt,name=runs,proto3" json:"runs,omitempty"`      // runs that have lost something
-	Removed       *RedactResponse        `protobuf:"bytes,2,opt,name=removed,proto3" json:"removed,omitempty"` // the sum of all runs
+	Runs          uint64                 `protobuf:"varint,1,opt,name=runs,proto3" json:"runs,omitempty"`      // the number of runs from which something was removed
+	Removed       *RedactResponse        `protobuf:"bytes,2,opt,name=removed,proto3" json:"removed,omitempty"` // what was removed, summed over all runs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -266,12 +266,14 @@ func (x *PreviewRenameRequest) GetNewName() string {
 }
 
 type PreviewRenameResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gains         []string               `protobuf:"bytes,1,rep,name=gains,proto3" json:"gains,omitempty"`       // schedules that match only the new name
-	Loses         []string               `protobuf:"bytes,2,rep,name=loses,proto3" json:"loses,omitempty"`       // schedules whose pattern matches only the old name
-	Outdates      []string               `protobuf:"bytes,3,rep,name=outdates,proto3" json:"outdates,omitempty"` // schedules on a group or a condition, which need a new signature
-	Refusal       string                 `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`   // why a schedule forbids the rename; empty: none does
-	Partial       bool                   `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`  // the top overlord could not be asked, so there may be more
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Gains []string               `protobuf:"bytes,1,rep,name=gains,proto3" json:"gains,omitempty"` // schedules that match only the new name
+	Loses []string               `protobuf:"bytes,2,rep,name=loses,proto3" json:"loses,omitempty"` // schedules whose pattern matches only the old name
+	// schedules whose target is a group or a condition, and which need a new signature after the rename
+	Outdates []string `protobuf:"bytes,3,rep,name=outdates,proto3" json:"outdates,omitempty"`
+	Refusal  string   `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"` // why a schedule forbids the rename; empty if none does
+	// true if the top overlord could not be asked, so that more schedules may be affected
+	Partial       bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

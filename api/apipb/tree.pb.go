@@ -60,7 +60,7 @@ func (*TreeSummaryRequest) Descriptor() ([]byte, []int) {
 type TreeMinionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Minions       *MinionsRequest        `protobuf:"bytes,1,opt,name=minions,proto3" json:"minions,omitempty"`
-	Groups        bool                   `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"` // with the groups of each machine
+	Groups        bool                   `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"` // also return the groups of each machine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,11 +110,15 @@ func (x *TreeMinionsRequest) GetGroups() bool {
 }
 
 type TreeMinionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Minions       []*TreeMinion          `protobuf:"bytes,1,rep,name=minions,proto3" json:"minions,omitempty"` // sorted by name; a name in conflict has one for each key
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded
-	Summary       *TreeSummary           `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
-	Silent        string                 `protobuf:"bytes,4,opt,name=silent,proto3" json:"silent,omitempty"` // folded; as in ResolveResponse
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// sorted by name. If several machines with different keys use one name, each has its own entry
+	Minions []*TreeMinion `protobuf:"bytes,1,rep,name=minions,proto3" json:"minions,omitempty"`
+	// literal names in the target that belong to no known machine (folded, as in web[1-3])
+	Unknown string       `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	Summary *TreeSummary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	// sub-overlords that did not say which of their machines are in the groups, or meet the condition (folded, as in
+	// web[1-3])
+	Silent        string `protobuf:"bytes,4,opt,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,12 +182,13 @@ func (x *TreeMinionsResponse) GetSilent() string {
 }
 
 type TreeMinion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Minion        *Minion                `protobuf:"bytes,1,opt,name=minion,proto3" json:"minion,omitempty"`
-	Via           string                 `protobuf:"bytes,2,opt,name=via,proto3" json:"via,omitempty"`                  // the path of its overlord; empty: this one
-	Unreachable   bool                   `protobuf:"varint,3,opt,name=unreachable,proto3" json:"unreachable,omitempty"` // an overlord on that path did not answer, so only the map knows the machine
-	Refusing      bool                   `protobuf:"varint,4,opt,name=refusing,proto3" json:"refusing,omitempty"`       // it is connected, and refuses every order
-	Groups        []string               `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Minion *Minion                `protobuf:"bytes,1,opt,name=minion,proto3" json:"minion,omitempty"`
+	Via    string                 `protobuf:"bytes,2,opt,name=via,proto3" json:"via,omitempty"` // the path of the machine's overlord; empty if that is this overlord
+	// true if an overlord on that path did not answer, so that the machine is known only from the stored map
+	Unreachable   bool     `protobuf:"varint,3,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Refusing      bool     `protobuf:"varint,4,opt,name=refusing,proto3" json:"refusing,omitempty"` // true if the machine is connected, but refuses every order
+	Groups        []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

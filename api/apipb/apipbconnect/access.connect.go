@@ -51,9 +51,11 @@ const (
 
 // AccessServiceClient is a client for the dominion.v1.AccessService service.
 type AccessServiceClient interface {
-	// ShowPolicy returns an operator's teams and lines. Those of others need the right overlord.policy.
+	// ShowPolicy returns an operator's teams, and the policy lines that apply to the operator. To ask about another
+	// operator, the caller needs the right overlord.policy.
 	ShowPolicy(context.Context, *connect.Request[apipb.ShowPolicyRequest]) (*connect.Response[apipb.ShowPolicyResponse], error)
-	// CheckPolicy decides a call without making it. For another operator it needs the right overlord.policy.
+	// CheckPolicy says whether the policy would allow a call, without making the call. To ask about another operator, the
+	// caller needs the right overlord.policy.
 	CheckPolicy(context.Context, *connect.Request[apipb.CheckPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error)
 	// Readmit lets a revoked name use single sign-on again. It needs the right operator.add.
 	Readmit(context.Context, *connect.Request[apipb.ReadmitRequest]) (*connect.Response[apipb.ReadmitResponse], error)
@@ -116,9 +118,11 @@ func (c *accessServiceClient) Readmit(ctx context.Context, req *connect.Request[
 
 // AccessServiceHandler is an implementation of the dominion.v1.AccessService service.
 type AccessServiceHandler interface {
-	// ShowPolicy returns an operator's teams and lines. Those of others need the right overlord.policy.
+	// ShowPolicy returns an operator's teams, and the policy lines that apply to the operator. To ask about another
+	// operator, the caller needs the right overlord.policy.
 	ShowPolicy(context.Context, *connect.Request[apipb.ShowPolicyRequest]) (*connect.Response[apipb.ShowPolicyResponse], error)
-	// CheckPolicy decides a call without making it. For another operator it needs the right overlord.policy.
+	// CheckPolicy says whether the policy would allow a call, without making the call. To ask about another operator, the
+	// caller needs the right overlord.policy.
 	CheckPolicy(context.Context, *connect.Request[apipb.CheckPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error)
 	// Readmit lets a revoked name use single sign-on again. It needs the right operator.add.
 	Readmit(context.Context, *connect.Request[apipb.ReadmitRequest]) (*connect.Response[apipb.ReadmitResponse], error)
@@ -181,10 +185,11 @@ func (UnimplementedAccessServiceHandler) Readmit(context.Context, *connect.Reque
 
 // SignOnServiceClient is a client for the dominion.v1.SignOnService service.
 type SignOnServiceClient interface {
-	// Provider says where people log in.
+	// Provider returns the OpenID Connect provider at which people log in.
 	Provider(context.Context, *connect.Request[apipb.ProviderRequest]) (*connect.Response[apipb.ProviderResponse], error)
-	// SignOn accepts each token once. A nonce in it must be the SHA-256 of csr, in base64url without padding.
-	// A dot and the challenge of Provider may follow.
+	// SignOn exchanges an ID token for a certificate. It accepts each token only once. If the token has a nonce, the
+	// nonce must be the SHA-256 of csr, in base64url without padding, optionally followed by a dot and the challenge that
+	// Provider returned.
 	SignOn(context.Context, *connect.Request[apipb.SignOnRequest]) (*connect.Response[apipb.EnrolResponse], error)
 }
 
@@ -232,10 +237,11 @@ func (c *signOnServiceClient) SignOn(ctx context.Context, req *connect.Request[a
 
 // SignOnServiceHandler is an implementation of the dominion.v1.SignOnService service.
 type SignOnServiceHandler interface {
-	// Provider says where people log in.
+	// Provider returns the OpenID Connect provider at which people log in.
 	Provider(context.Context, *connect.Request[apipb.ProviderRequest]) (*connect.Response[apipb.ProviderResponse], error)
-	// SignOn accepts each token once. A nonce in it must be the SHA-256 of csr, in base64url without padding.
-	// A dot and the challenge of Provider may follow.
+	// SignOn exchanges an ID token for a certificate. It accepts each token only once. If the token has a nonce, the
+	// nonce must be the SHA-256 of csr, in base64url without padding, optionally followed by a dot and the challenge that
+	// Provider returned.
 	SignOn(context.Context, *connect.Request[apipb.SignOnRequest]) (*connect.Response[apipb.EnrolResponse], error)
 }
 

@@ -49,13 +49,15 @@ const (
 
 // AlertServiceClient is a client for the dominion.v1.AlertService service.
 type AlertServiceClient interface {
-	// Destinations lists the stored destinations and the event hooks of the active host. It returns no secrets.
+	// Destinations lists the alert destinations in the database, and the event hooks (programs) on the active host. It
+	// returns no secrets.
 	Destinations(context.Context, *connect.Request[apipb.DestinationsRequest]) (*connect.Response[apipb.DestinationsResponse], error)
-	// SetDestination adds, replaces or changes a stored destination. Its waiting alerts stay.
+	// SetDestination adds, replaces or changes an alert destination. Alerts that are queued for the destination are kept.
 	SetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.SetDestinationResponse], error)
-	// RemoveDestination removes a stored destination and its waiting alerts.
+	// RemoveDestination removes an alert destination, and the alerts that are queued for it.
 	RemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.RemoveDestinationResponse], error)
-	// TestDestination sends a test from the overlord, and fails unless it is accepted. Empty messages are heartbeats.
+	// TestDestination sends a test alert from the overlord, and fails unless the destination accepts it. Empty messages
+	// in the stream are heartbeats.
 	TestDestination(context.Context, *connect.Request[apipb.TestDestinationRequest]) (*connect.ServerStreamForClient[apipb.TestDestinationResponse], error)
 }
 
@@ -128,13 +130,15 @@ func (c *alertServiceClient) TestDestination(ctx context.Context, req *connect.R
 
 // AlertServiceHandler is an implementation of the dominion.v1.AlertService service.
 type AlertServiceHandler interface {
-	// Destinations lists the stored destinations and the event hooks of the active host. It returns no secrets.
+	// Destinations lists the alert destinations in the database, and the event hooks (programs) on the active host. It
+	// returns no secrets.
 	Destinations(context.Context, *connect.Request[apipb.DestinationsRequest]) (*connect.Response[apipb.DestinationsResponse], error)
-	// SetDestination adds, replaces or changes a stored destination. Its waiting alerts stay.
+	// SetDestination adds, replaces or changes an alert destination. Alerts that are queued for the destination are kept.
 	SetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.SetDestinationResponse], error)
-	// RemoveDestination removes a stored destination and its waiting alerts.
+	// RemoveDestination removes an alert destination, and the alerts that are queued for it.
 	RemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.RemoveDestinationResponse], error)
-	// TestDestination sends a test from the overlord, and fails unless it is accepted. Empty messages are heartbeats.
+	// TestDestination sends a test alert from the overlord, and fails unless the destination accepts it. Empty messages
+	// in the stream are heartbeats.
 	TestDestination(context.Context, *connect.Request[apipb.TestDestinationRequest], *connect.ServerStream[apipb.TestDestinationResponse]) error
 }
 

@@ -160,8 +160,8 @@ const (
 
 // EnrolServiceClient is a client for the dominion.v1.EnrolService service.
 type EnrolServiceClient interface {
-	// Request asks for a certificate, or how an earlier request fares: the same
-	// key and name may ask any number of times.
+	// Request asks for a certificate, or for the state of an earlier request. A caller may repeat the request with the
+	// same key and name any number of times.
 	Request(context.Context, *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error)
 }
 
@@ -197,8 +197,8 @@ func (c *enrolServiceClient) Request(ctx context.Context, req *connect.Request[a
 
 // EnrolServiceHandler is an implementation of the dominion.v1.EnrolService service.
 type EnrolServiceHandler interface {
-	// Request asks for a certificate, or how an earlier request fares: the same
-	// key and name may ask any number of times.
+	// Request asks for a certificate, or for the state of an earlier request. A caller may repeat the request with the
+	// same key and name any number of times.
 	Request(context.Context, *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error)
 }
 
@@ -236,33 +236,33 @@ func (UnimplementedEnrolServiceHandler) Request(context.Context, *connect.Reques
 type FleetServiceClient interface {
 	// Status reports the overlord's health, its counts and its notices.
 	Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error)
-	// Resolve says which machines a target names now.
+	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
-	// Minions lists the machines that a target names, with their sessions.
+	// Minions lists the machines that a target matches, with the state of their connections.
 	Minions(context.Context, *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error)
-	// SetMinion changes what the overlord knows of a minion (its address).
+	// SetMinion sets the address at which the overlord connects to a machine.
 	SetMinion(context.Context, *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error)
 	// Modules returns the schemas of the methods that machines offer.
 	Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error)
-	// Ping is a session PING to each machine: no order, no job.
+	// Ping checks that each machine answers on its connection. It sends a PING message, so it needs no signed order and
+	// creates no job.
 	Ping(context.Context, *connect.Request[apipb.PingRequest]) (*connect.ServerStreamForClient[apipb.PingEvent], error)
-	// Call carries out a signed order and streams what happens. When the caller
-	// leaves, the job goes on.
+	// Call runs a signed order, and streams its progress and results. If the caller disconnects, the job continues.
 	Call(context.Context, *connect.Request[apipb.CallRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error)
-	// RollOut is Call for an order that goes over its machines in stages. It is apart so
-	// that an overlord that knows no stages does not take the order for one to all at once.
+	// RollOut is like Call, but runs the order on its machines in stages. It is a separate call so that an old overlord,
+	// which does not know stages, refuses the order instead of running it on all machines at once.
 	RollOut(context.Context, *connect.Request[apipb.RollOutRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error)
-	// Steer holds a rollout up between two stages, or lets it go on.
+	// Steer pauses a rollout between two stages, or lets it continue.
 	Steer(context.Context, *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error)
-	// Watch shows what happens in a job, and what has happened, until it is closed.
+	// Watch streams the results that a job has so far, and then follows the job until it is closed.
 	Watch(context.Context, *connect.Request[apipb.WatchRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error)
 	// Jobs lists jobs, the newest first.
 	Jobs(context.Context, *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error)
-	// Cancel stops what has not started and asks running calls to end.
+	// Cancel cancels a job. Calls that have not started are skipped, and running calls are asked to stop.
 	Cancel(context.Context, *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error)
 	// Groups lists the groups and their members.
 	Groups(context.Context, *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error)
-	// SetGroup makes a group, or changes its members.
+	// SetGroup creates a group, or changes its members.
 	SetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error)
 	// DeleteGroup removes a group.
 	DeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error)
@@ -477,33 +477,33 @@ func (c *fleetServiceClient) DeleteGroup(ctx context.Context, req *connect.Reque
 type FleetServiceHandler interface {
 	// Status reports the overlord's health, its counts and its notices.
 	Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error)
-	// Resolve says which machines a target names now.
+	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
-	// Minions lists the machines that a target names, with their sessions.
+	// Minions lists the machines that a target matches, with the state of their connections.
 	Minions(context.Context, *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error)
-	// SetMinion changes what the overlord knows of a minion (its address).
+	// SetMinion sets the address at which the overlord connects to a machine.
 	SetMinion(context.Context, *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error)
 	// Modules returns the schemas of the methods that machines offer.
 	Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error)
-	// Ping is a session PING to each machine: no order, no job.
+	// Ping checks that each machine answers on its connection. It sends a PING message, so it needs no signed order and
+	// creates no job.
 	Ping(context.Context, *connect.Request[apipb.PingRequest], *connect.ServerStream[apipb.PingEvent]) error
-	// Call carries out a signed order and streams what happens. When the caller
-	// leaves, the job goes on.
+	// Call runs a signed order, and streams its progress and results. If the caller disconnects, the job continues.
 	Call(context.Context, *connect.Request[apipb.CallRequest], *connect.ServerStream[apipb.CallEvent]) error
-	// RollOut is Call for an order that goes over its machines in stages. It is apart so
-	// that an overlord that knows no stages does not take the order for one to all at once.
+	// RollOut is like Call, but runs the order on its machines in stages. It is a separate call so that an old overlord,
+	// which does not know stages, refuses the order instead of running it on all machines at once.
 	RollOut(context.Context, *connect.Request[apipb.RollOutRequest], *connect.ServerStream[apipb.CallEvent]) error
-	// Steer holds a rollout up between two stages, or lets it go on.
+	// Steer pauses a rollout between two stages, or lets it continue.
 	Steer(context.Context, *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error)
-	// Watch shows what happens in a job, and what has happened, until it is closed.
+	// Watch streams the results that a job has so far, and then follows the job until it is closed.
 	Watch(context.Context, *connect.Request[apipb.WatchRequest], *connect.ServerStream[apipb.CallEvent]) error
 	// Jobs lists jobs, the newest first.
 	Jobs(context.Context, *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error)
-	// Cancel stops what has not started and asks running calls to end.
+	// Cancel cancels a job. Calls that have not started are skipped, and running calls are asked to stop.
 	Cancel(context.Context, *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error)
 	// Groups lists the groups and their members.
 	Groups(context.Context, *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error)
-	// SetGroup makes a group, or changes its members.
+	// SetGroup creates a group, or changes its members.
 	SetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error)
 	// DeleteGroup removes a group.
 	DeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error)
@@ -716,9 +716,9 @@ func (UnimplementedFleetServiceHandler) DeleteGroup(context.Context, *connect.Re
 
 // MapServiceClient is a client for the dominion.v1.MapService service.
 type MapServiceClient interface {
-	// Build asks every sub-overlord below for what is below it, and writes the map.
+	// Build asks every sub-overlord for the machines below it, and saves the result as the map.
 	Build(context.Context, *connect.Request[apipb.BuildMapRequest]) (*connect.ServerStreamForClient[apipb.BuildMapEvent], error)
-	// Map gives the map as it was written last, and what its building found.
+	// Map returns the map as it was last saved, with the problems that were found when it was built.
 	Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error)
 }
 
@@ -767,9 +767,9 @@ func (c *mapServiceClient) Map(ctx context.Context, req *connect.Request[apipb.M
 
 // MapServiceHandler is an implementation of the dominion.v1.MapService service.
 type MapServiceHandler interface {
-	// Build asks every sub-overlord below for what is below it, and writes the map.
+	// Build asks every sub-overlord for the machines below it, and saves the result as the map.
 	Build(context.Context, *connect.Request[apipb.BuildMapRequest], *connect.ServerStream[apipb.BuildMapEvent]) error
-	// Map gives the map as it was written last, and what its building found.
+	// Map returns the map as it was last saved, with the problems that were found when it was built.
 	Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error)
 }
 
@@ -822,7 +822,8 @@ type ClusterServiceClient interface {
 	Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error)
 	// Instances lists the cluster's instances.
 	Instances(context.Context, *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error)
-	// Each of these makes the next version, unless nothing would change.
+	// SetMaster makes a node the master of the cluster. Like every call of this service that changes the cluster data, it
+	// creates a new version of the data, unless nothing would change.
 	SetMaster(context.Context, *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error)
 	// SetCandidates chooses the machines that answer confd queries.
 	SetCandidates(context.Context, *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error)
@@ -836,7 +837,7 @@ type ClusterServiceClient interface {
 	SetInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
 	// RemoveInstance removes an instance.
 	RemoveInstance(context.Context, *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
-	// Import puts a Ganeti config.data in the place of what is there.
+	// Import replaces the cluster data with the content of a Ganeti config.data.
 	Import(context.Context, *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error)
 	// Export returns the cluster's data in Ganeti's format.
 	Export(context.Context, *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error)
@@ -1028,7 +1029,8 @@ type ClusterServiceHandler interface {
 	Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error)
 	// Instances lists the cluster's instances.
 	Instances(context.Context, *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error)
-	// Each of these makes the next version, unless nothing would change.
+	// SetMaster makes a node the master of the cluster. Like every call of this service that changes the cluster data, it
+	// creates a new version of the data, unless nothing would change.
 	SetMaster(context.Context, *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error)
 	// SetCandidates chooses the machines that answer confd queries.
 	SetCandidates(context.Context, *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error)
@@ -1042,7 +1044,7 @@ type ClusterServiceHandler interface {
 	SetInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
 	// RemoveInstance removes an instance.
 	RemoveInstance(context.Context, *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
-	// Import puts a Ganeti config.data in the place of what is there.
+	// Import replaces the cluster data with the content of a Ganeti config.data.
 	Import(context.Context, *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error)
 	// Export returns the cluster's data in Ganeti's format.
 	Export(context.Context, *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error)
@@ -1230,19 +1232,19 @@ func (UnimplementedClusterServiceHandler) RotateKey(context.Context, *connect.Re
 
 // AdminServiceClient is a client for the dominion.v1.AdminService service.
 type AdminServiceClient interface {
-	// Certs lists certificates, or the requests that wait.
+	// Certs lists certificates, or the pending certificate requests.
 	Certs(context.Context, *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error)
-	// SignCert admits a machine, an operator or an overlord that waits.
+	// SignCert signs the pending certificate request of a machine, an operator or an overlord.
 	SignCert(context.Context, *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error)
-	// RejectCert rejects a request that waits.
+	// RejectCert rejects a pending certificate request.
 	RejectCert(context.Context, *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error)
-	// RevokeCert locks a name or a key out.
+	// RevokeCert revokes all certificates of a name, or locks out one key.
 	RevokeCert(context.Context, *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error)
 	// CreateToken makes a token for enrolment.
 	CreateToken(context.Context, *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error)
 	// Tokens lists the tokens, without their secrets.
 	Tokens(context.Context, *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error)
-	// RevokeToken withdraws a token.
+	// RevokeToken revokes a token.
 	RevokeToken(context.Context, *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error)
 	// AddOperator makes an enrolment token for an operator.
 	AddOperator(context.Context, *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error)
@@ -1395,19 +1397,19 @@ func (c *adminServiceClient) RenewOperator(ctx context.Context, req *connect.Req
 
 // AdminServiceHandler is an implementation of the dominion.v1.AdminService service.
 type AdminServiceHandler interface {
-	// Certs lists certificates, or the requests that wait.
+	// Certs lists certificates, or the pending certificate requests.
 	Certs(context.Context, *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error)
-	// SignCert admits a machine, an operator or an overlord that waits.
+	// SignCert signs the pending certificate request of a machine, an operator or an overlord.
 	SignCert(context.Context, *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error)
-	// RejectCert rejects a request that waits.
+	// RejectCert rejects a pending certificate request.
 	RejectCert(context.Context, *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error)
-	// RevokeCert locks a name or a key out.
+	// RevokeCert revokes all certificates of a name, or locks out one key.
 	RevokeCert(context.Context, *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error)
 	// CreateToken makes a token for enrolment.
 	CreateToken(context.Context, *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error)
 	// Tokens lists the tokens, without their secrets.
 	Tokens(context.Context, *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error)
-	// RevokeToken withdraws a token.
+	// RevokeToken revokes a token.
 	RevokeToken(context.Context, *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error)
 	// AddOperator makes an enrolment token for an operator.
 	AddOperator(context.Context, *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error)
@@ -1560,14 +1562,15 @@ func (UnimplementedAdminServiceHandler) RenewOperator(context.Context, *connect.
 
 // AuditServiceClient is a client for the dominion.v1.AuditService service.
 type AuditServiceClient interface {
-	// List gives the records that fit, and while none does, every few seconds an
-	// empty AuditRecord, without leaf_hash: a heartbeat.
+	// List streams the audit records that match the request. While no record matches, it sends a heartbeat every few
+	// seconds: an empty AuditRecord, without leaf_hash.
 	List(context.Context, *connect.Request[apipb.AuditListRequest]) (*connect.ServerStreamForClient[apipb.AuditRecord], error)
 	// Verify checks every record, stored result and checkpoint.
 	Verify(context.Context, *connect.Request[apipb.AuditVerifyRequest]) (*connect.ServerStreamForClient[apipb.AuditVerifyEvent], error)
-	// Head gives the newest checkpoint, and the proof that it continues an older one.
+	// Head returns the newest checkpoint of the audit log, with a proof that it continues an older checkpoint.
 	Head(context.Context, *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error)
-	// Recover accepts the restored log and says so for ever. Local root only.
+	// Recover accepts an audit log that was restored from a backup, and records that decision permanently. Only root on
+	// the overlord's host may call it.
 	Recover(context.Context, *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error)
 }
 
@@ -1642,14 +1645,15 @@ func (c *auditServiceClient) Recover(ctx context.Context, req *connect.Request[a
 
 // AuditServiceHandler is an implementation of the dominion.v1.AuditService service.
 type AuditServiceHandler interface {
-	// List gives the records that fit, and while none does, every few seconds an
-	// empty AuditRecord, without leaf_hash: a heartbeat.
+	// List streams the audit records that match the request. While no record matches, it sends a heartbeat every few
+	// seconds: an empty AuditRecord, without leaf_hash.
 	List(context.Context, *connect.Request[apipb.AuditListRequest], *connect.ServerStream[apipb.AuditRecord]) error
 	// Verify checks every record, stored result and checkpoint.
 	Verify(context.Context, *connect.Request[apipb.AuditVerifyRequest], *connect.ServerStream[apipb.AuditVerifyEvent]) error
-	// Head gives the newest checkpoint, and the proof that it continues an older one.
+	// Head returns the newest checkpoint of the audit log, with a proof that it continues an older checkpoint.
 	Head(context.Context, *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error)
-	// Recover accepts the restored log and says so for ever. Local root only.
+	// Recover accepts an audit log that was restored from a backup, and records that decision permanently. Only root on
+	// the overlord's host may call it.
 	Recover(context.Context, *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error)
 }
 
@@ -1724,9 +1728,10 @@ func (UnimplementedAuditServiceHandler) Recover(context.Context, *connect.Reques
 
 // HistoryServiceClient is a client for the dominion.v1.HistoryService service.
 type HistoryServiceClient interface {
-	// LateResults gives the results of a job that came after their machines were given up.
+	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
 	LateResults(context.Context, *connect.Request[apipb.LateResultsRequest]) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
-	// Redact removes the line, the comment, the errors and the outputs of an order, and records that.
+	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
+	// log records the redaction.
 	Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error)
 }
 
@@ -1774,9 +1779,10 @@ func (c *historyServiceClient) Redact(ctx context.Context, req *connect.Request[
 
 // HistoryServiceHandler is an implementation of the dominion.v1.HistoryService service.
 type HistoryServiceHandler interface {
-	// LateResults gives the results of a job that came after their machines were given up.
+	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
 	LateResults(context.Context, *connect.Request[apipb.LateResultsRequest], *connect.ServerStream[apipb.ResultGroup]) error
-	// Redact removes the line, the comment, the errors and the outputs of an order, and records that.
+	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
+	// log records the redaction.
 	Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error)
 }
 

@@ -40,7 +40,7 @@ const (
 
 // BackupServiceClient is a client for the dominion.v1.BackupService service.
 type BackupServiceClient interface {
-	// RecordBackup puts a finished backup on the audit log.
+	// RecordBackup records a finished backup in the audit log.
 	RecordBackup(context.Context, *connect.Request[apipb.RecordBackupRequest]) (*connect.Response[apipb.RecordBackupResponse], error)
 }
 
@@ -76,7 +76,7 @@ func (c *backupServiceClient) RecordBackup(ctx context.Context, req *connect.Req
 
 // BackupServiceHandler is an implementation of the dominion.v1.BackupService service.
 type BackupServiceHandler interface {
-	// RecordBackup puts a finished backup on the audit log.
+	// RecordBackup records a finished backup in the audit log.
 	RecordBackup(context.Context, *connect.Request[apipb.RecordBackupRequest]) (*connect.Response[apipb.RecordBackupResponse], error)
 }
 

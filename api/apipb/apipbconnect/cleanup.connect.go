@@ -45,8 +45,8 @@ const (
 type CleanupServiceClient interface {
 	// ListRunningSteps lists the jobs and scheduled runs whose steps may have begun, and have no result yet.
 	ListRunningSteps(context.Context, *connect.Request[apipb.ListRunningStepsRequest]) (*connect.Response[apipb.ListRunningStepsResponse], error)
-	// CloseEvents closes events that wait for an operator, such as those of missing cleanup. It needs the right
-	// overlord.events on each machine.
+	// CloseEvents closes events that stay open until an operator closes them, such as the event about cleanup steps that
+	// did not run. It needs the right overlord.events on each machine.
 	CloseEvents(context.Context, *connect.Request[apipb.CloseEventsRequest]) (*connect.Response[apipb.CloseEventsResponse], error)
 }
 
@@ -97,8 +97,8 @@ func (c *cleanupServiceClient) CloseEvents(ctx context.Context, req *connect.Req
 type CleanupServiceHandler interface {
 	// ListRunningSteps lists the jobs and scheduled runs whose steps may have begun, and have no result yet.
 	ListRunningSteps(context.Context, *connect.Request[apipb.ListRunningStepsRequest]) (*connect.Response[apipb.ListRunningStepsResponse], error)
-	// CloseEvents closes events that wait for an operator, such as those of missing cleanup. It needs the right
-	// overlord.events on each machine.
+	// CloseEvents closes events that stay open until an operator closes them, such as the event about cleanup steps that
+	// did not run. It needs the right overlord.events on each machine.
 	CloseEvents(context.Context, *connect.Request[apipb.CloseEventsRequest]) (*connect.Response[apipb.CloseEventsResponse], error)
 }
 

@@ -39,7 +39,7 @@ const (
 
 // GroupServiceClient is a client for the dominion.v1.GroupService service.
 type GroupServiceClient interface {
-	// SetGroups is FleetService.SetGroup for several fixed groups. It changes all of them or none.
+	// SetGroups is like FleetService.SetGroup, for several static groups. It changes all of them or none.
 	SetGroups(context.Context, *connect.Request[apipb.SetGroupsRequest]) (*connect.Response[apipb.SetGroupsResponse], error)
 }
 
@@ -75,7 +75,7 @@ func (c *groupServiceClient) SetGroups(ctx context.Context, req *connect.Request
 
 // GroupServiceHandler is an implementation of the dominion.v1.GroupService service.
 type GroupServiceHandler interface {
-	// SetGroups is FleetService.SetGroup for several fixed groups. It changes all of them or none.
+	// SetGroups is like FleetService.SetGroup, for several static groups. It changes all of them or none.
 	SetGroups(context.Context, *connect.Request[apipb.SetGroupsRequest]) (*connect.Response[apipb.SetGroupsResponse], error)
 }
 

@@ -43,9 +43,10 @@ const (
 
 // InventoryServiceClient is a client for the dominion.v1.InventoryService service.
 type InventoryServiceClient interface {
-	// Inventory returns the items of one section, each value once with its machines.
+	// Inventory returns the items of one section, such as packages. Each item appears once, with the machines that have
+	// it.
 	Inventory(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
-	// Changes returns the newest changes, the oldest of them first.
+	// Changes returns the most recent changes of the inventory, in order of time.
 	Changes(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
 }
 
@@ -95,9 +96,10 @@ func (c *inventoryServiceClient) Changes(ctx context.Context, req *connect.Reque
 
 // InventoryServiceHandler is an implementation of the dominion.v1.InventoryService service.
 type InventoryServiceHandler interface {
-	// Inventory returns the items of one section, each value once with its machines.
+	// Inventory returns the items of one section, such as packages. Each item appears once, with the machines that have
+	// it.
 	Inventory(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
-	// Changes returns the newest changes, the oldest of them first.
+	// Changes returns the most recent changes of the inventory, in order of time.
 	Changes(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
 }
 

@@ -43,7 +43,7 @@ const (
 type LabelServiceClient interface {
 	// Labels lists the labels that were set at this overlord.
 	Labels(context.Context, *connect.Request[apipb.LabelsRequest]) (*connect.Response[apipb.LabelsResponse], error)
-	// SetLabels makes all of its changes, or none. It needs the right groups.set.
+	// SetLabels sets and removes labels. It makes all of the requested changes or none, and needs the right groups.set.
 	SetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.SetLabelsResponse], error)
 }
 
@@ -94,7 +94,7 @@ func (c *labelServiceClient) SetLabels(ctx context.Context, req *connect.Request
 type LabelServiceHandler interface {
 	// Labels lists the labels that were set at this overlord.
 	Labels(context.Context, *connect.Request[apipb.LabelsRequest]) (*connect.Response[apipb.LabelsResponse], error)
-	// SetLabels makes all of its changes, or none. It needs the right groups.set.
+	// SetLabels sets and removes labels. It makes all of the requested changes or none, and needs the right groups.set.
 	SetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.SetLabelsResponse], error)
 }
 

@@ -48,11 +48,14 @@ const (
 type MaintenanceServiceClient interface {
 	// ListMaintenance lists the maintenance that is in force at this overlord.
 	ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
-	// BeginMaintenance needs the right overlord.maintenance on each machine. It replaces the caller's own maintenance of
-	// the same machines. Others stay in force beside the new one; before level 4 it replaced them too.
+	// BeginMaintenance puts machines into maintenance. It needs the right overlord.maintenance on each machine. The new
+	// maintenance replaces one that the caller has set for the same machines. Any other maintenance stays in force as
+	// well; below API level 4, it is replaced too.
 	BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error)
-	// EndMaintenance needs the same right, and returns what it has ended. From level 4 on it prefers a maintenance that
-	// all the machines share, and the caller's own, and then leaves the others.
+	// EndMaintenance takes machines out of maintenance, and returns the maintenance that it removed. It needs the right
+	// overlord.maintenance on each machine. From API level 4 on, a machine can have several periods of maintenance. The
+	// call then prefers to remove one that covers all the given machines, and one that the caller has set. The other
+	// periods stay in force.
 	EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
 }
 
@@ -115,11 +118,14 @@ func (c *maintenanceServiceClient) EndMaintenance(ctx context.Context, req *conn
 type MaintenanceServiceHandler interface {
 	// ListMaintenance lists the maintenance that is in force at this overlord.
 	ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
-	// BeginMaintenance needs the right overlord.maintenance on each machine. It replaces the caller's own maintenance of
-	// the same machines. Others stay in force beside the new one; before level 4 it replaced them too.
+	// BeginMaintenance puts machines into maintenance. It needs the right overlord.maintenance on each machine. The new
+	// maintenance replaces one that the caller has set for the same machines. Any other maintenance stays in force as
+	// well; below API level 4, it is replaced too.
 	BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error)
-	// EndMaintenance needs the same right, and returns what it has ended. From level 4 on it prefers a maintenance that
-	// all the machines share, and the caller's own, and then leaves the others.
+	// EndMaintenance takes machines out of maintenance, and returns the maintenance that it removed. It needs the right
+	// overlord.maintenance on each machine. From API level 4 on, a machine can have several periods of maintenance. The
+	// call then prefers to remove one that covers all the given machines, and one that the caller has set. The other
+	// periods stay in force.
 	EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
 }
 

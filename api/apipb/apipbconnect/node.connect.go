@@ -69,11 +69,11 @@ type NodeServiceClient interface {
 	AddNode(context.Context, *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error)
 	// SetNodes changes the settings of nodes.
 	SetNodes(context.Context, *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error)
-	// ApproveNodes lets waiting nodes be provisioned.
+	// ApproveNodes approves nodes that wait for approval, so that they can be provisioned.
 	ApproveNodes(context.Context, *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error)
 	// DeleteNodes removes nodes.
 	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
-	// ReplaceNode puts a node on other hardware.
+	// ReplaceNode moves a node to other hardware.
 	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
 }
 
@@ -176,11 +176,11 @@ type NodeServiceHandler interface {
 	AddNode(context.Context, *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error)
 	// SetNodes changes the settings of nodes.
 	SetNodes(context.Context, *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error)
-	// ApproveNodes lets waiting nodes be provisioned.
+	// ApproveNodes approves nodes that wait for approval, so that they can be provisioned.
 	ApproveNodes(context.Context, *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error)
 	// DeleteNodes removes nodes.
 	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
-	// ReplaceNode puts a node on other hardware.
+	// ReplaceNode moves a node to other hardware.
 	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
 }
 
@@ -277,12 +277,12 @@ func (UnimplementedNodeServiceHandler) ReplaceNode(context.Context, *connect.Req
 
 // NodeControlServiceClient is a client for the dominion.v1.NodeControlService service.
 type NodeControlServiceClient interface {
-	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
-	// error lists the first ten problems.
+	// ImportNodes adds and updates many nodes in one transaction. If any node is refused, the call changes nothing, and
+	// the error lists the first ten problems.
 	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
 	// Power asks the BMCs of nodes for their power state, or changes it.
 	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
-	// Boots returns the progress of the boots that run or have just ended.
+	// Boots returns the progress of network boots that are running or have just finished.
 	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 
@@ -343,12 +343,12 @@ func (c *nodeControlServiceClient) Boots(ctx context.Context, req *connect.Reque
 
 // NodeControlServiceHandler is an implementation of the dominion.v1.NodeControlService service.
 type NodeControlServiceHandler interface {
-	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
-	// error lists the first ten problems.
+	// ImportNodes adds and updates many nodes in one transaction. If any node is refused, the call changes nothing, and
+	// the error lists the first ten problems.
 	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
 	// Power asks the BMCs of nodes for their power state, or changes it.
 	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
-	// Boots returns the progress of the boots that run or have just ended.
+	// Boots returns the progress of network boots that are running or have just finished.
 	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 

@@ -42,9 +42,9 @@ const (
 
 // PowerServiceClient is a client for the dominion.v1.PowerService service.
 type PowerServiceClient interface {
-	// StreamPower is NodeControlService.Power with one result for each node as soon as its BMC has finished. The first
-	// message says that the action has begun, and at least one follows each second. If the caller leaves, the overlord
-	// finishes the nodes that it has begun with, and skips the others.
+	// StreamPower is like NodeControlService.Power, but sends the result of each node as soon as its BMC has finished.
+	// The first message confirms that the action has begun, and at least one message follows each second. If the caller
+	// disconnects, the overlord finishes the action on the nodes where it has begun, and skips the others.
 	StreamPower(context.Context, *connect.Request[apipb.StreamPowerRequest]) (*connect.ServerStreamForClient[apipb.StreamPowerResponse], error)
 }
 
@@ -80,9 +80,9 @@ func (c *powerServiceClient) StreamPower(ctx context.Context, req *connect.Reque
 
 // PowerServiceHandler is an implementation of the dominion.v1.PowerService service.
 type PowerServiceHandler interface {
-	// StreamPower is NodeControlService.Power with one result for each node as soon as its BMC has finished. The first
-	// message says that the action has begun, and at least one follows each second. If the caller leaves, the overlord
-	// finishes the nodes that it has begun with, and skips the others.
+	// StreamPower is like NodeControlService.Power, but sends the result of each node as soon as its BMC has finished.
+	// The first message confirms that the action has begun, and at least one message follows each second. If the caller
+	// disconnects, the overlord finishes the action on the nodes where it has begun, and skips the others.
 	StreamPower(context.Context, *connect.Request[apipb.StreamPowerRequest], *connect.ServerStream[apipb.StreamPowerResponse]) error
 }
 

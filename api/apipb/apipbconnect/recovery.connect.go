@@ -41,7 +41,8 @@ const (
 
 // RecoveryServiceClient is a client for the dominion.v1.RecoveryService service.
 type RecoveryServiceClient interface {
-	// Recover says what a restore has left to decide, and with confirm it ends the hold.
+	// Recover reports what must be decided after a restore. With confirm, it also confirms the restore, which lifts the
+	// hold.
 	Recover(context.Context, *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error)
 }
 
@@ -77,7 +78,8 @@ func (c *recoveryServiceClient) Recover(ctx context.Context, req *connect.Reques
 
 // RecoveryServiceHandler is an implementation of the dominion.v1.RecoveryService service.
 type RecoveryServiceHandler interface {
-	// Recover says what a restore has left to decide, and with confirm it ends the hold.
+	// Recover reports what must be decided after a restore. With confirm, it also confirms the restore, which lifts the
+	// hold.
 	Recover(context.Context, *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error)
 }
 

@@ -61,21 +61,24 @@ const (
 
 // RosterServiceClient is a client for the dominion.v1.RosterService service.
 type RosterServiceClient interface {
-	// ReadRoster returns one version, or the draft.
+	// ReadRoster returns one version of the roster, or the draft of the next version.
 	ReadRoster(context.Context, *connect.Request[apipb.ReadRosterRequest]) (*connect.Response[apipb.SignedRoster], error)
-	// ProposeRoster keeps the next version as the draft, or adds signatures to it. With its quorums it is in force.
+	// ProposeRoster stores the next version of the roster as the draft, or adds signatures to the draft. The draft comes
+	// into force as soon as it has all the signatures that it needs.
 	ProposeRoster(context.Context, *connect.Request[apipb.SignedRoster]) (*connect.Response[apipb.SignedRoster], error)
-	// ForgetRoster removes the roster from this overlord, and from no machine. Only root on its host may.
+	// ForgetRoster removes the roster from this overlord; the machines keep theirs. Only root on the overlord's host may
+	// call it.
 	ForgetRoster(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterEmpty], error)
-	// RosterStates returns what the machines of the whole tree have said about their rosters.
+	// RosterStates returns what each machine has reported about its roster, including the machines below sub-overlords.
 	RosterStates(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterStatesResponse], error)
-	// AskApproval keeps a request for up to 24 hours.
+	// AskApproval stores a request for approval, for up to 24 hours.
 	AskApproval(context.Context, *connect.Request[apipb.ApprovalRequest]) (*connect.Response[apipb.ApprovalRequest], error)
-	// ListRequests returns the caller's own requests, and those that she can approve, oldest first.
+	// ListRequests returns the caller's own requests, and those that the caller can approve, oldest first.
 	ListRequests(context.Context, *connect.Request[apipb.ListRequestsRequest]) (*connect.Response[apipb.ListRequestsResponse], error)
-	// AnswerRequest approves or rejects. The overlord starts an approved order, unless its author does within 3 s.
+	// AnswerRequest approves or rejects a request. The author of an approved order has 3 s to start it; after that, the
+	// overlord starts it.
 	AnswerRequest(context.Context, *connect.Request[apipb.AnswerRequestRequest]) (*connect.Response[apipb.ApprovalRequest], error)
-	// ReadRequestFile returns a script, a manifest or a file that a waiting order names.
+	// ReadRequestFile returns a script, manifest or file that belongs to an order that waits for approval.
 	ReadRequestFile(context.Context, *connect.Request[apipb.ReadRequestFileRequest]) (*connect.Response[apipb.ReadRequestFileResponse], error)
 }
 
@@ -198,21 +201,24 @@ func (c *rosterServiceClient) ReadRequestFile(ctx context.Context, req *connect.
 
 // RosterServiceHandler is an implementation of the dominion.v1.RosterService service.
 type RosterServiceHandler interface {
-	// ReadRoster returns one version, or the draft.
+	// ReadRoster returns one version of the roster, or the draft of the next version.
 	ReadRoster(context.Context, *connect.Request[apipb.ReadRosterRequest]) (*connect.Response[apipb.SignedRoster], error)
-	// ProposeRoster keeps the next version as the draft, or adds signatures to it. With its quorums it is in force.
+	// ProposeRoster stores the next version of the roster as the draft, or adds signatures to the draft. The draft comes
+	// into force as soon as it has all the signatures that it needs.
 	ProposeRoster(context.Context, *connect.Request[apipb.SignedRoster]) (*connect.Response[apipb.SignedRoster], error)
-	// ForgetRoster removes the roster from this overlord, and from no machine. Only root on its host may.
+	// ForgetRoster removes the roster from this overlord; the machines keep theirs. Only root on the overlord's host may
+	// call it.
 	ForgetRoster(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterEmpty], error)
-	// RosterStates returns what the machines of the whole tree have said about their rosters.
+	// RosterStates returns what each machine has reported about its roster, including the machines below sub-overlords.
 	RosterStates(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterStatesResponse], error)
-	// AskApproval keeps a request for up to 24 hours.
+	// AskApproval stores a request for approval, for up to 24 hours.
 	AskApproval(context.Context, *connect.Request[apipb.ApprovalRequest]) (*connect.Response[apipb.ApprovalRequest], error)
-	// ListRequests returns the caller's own requests, and those that she can approve, oldest first.
+	// ListRequests returns the caller's own requests, and those that the caller can approve, oldest first.
 	ListRequests(context.Context, *connect.Request[apipb.ListRequestsRequest]) (*connect.Response[apipb.ListRequestsResponse], error)
-	// AnswerRequest approves or rejects. The overlord starts an approved order, unless its author does within 3 s.
+	// AnswerRequest approves or rejects a request. The author of an approved order has 3 s to start it; after that, the
+	// overlord starts it.
 	AnswerRequest(context.Context, *connect.Request[apipb.AnswerRequestRequest]) (*connect.Response[apipb.ApprovalRequest], error)
-	// ReadRequestFile returns a script, a manifest or a file that a waiting order names.
+	// ReadRequestFile returns a script, manifest or file that belongs to an order that waits for approval.
 	ReadRequestFile(context.Context, *connect.Request[apipb.ReadRequestFileRequest]) (*connect.Response[apipb.ReadRequestFileResponse], error)
 }
 

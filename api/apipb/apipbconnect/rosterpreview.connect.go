@@ -40,8 +40,8 @@ const (
 
 // RosterPreviewServiceClient is a client for the dominion.v1.RosterPreviewService service.
 type RosterPreviewServiceClient interface {
-	// PreviewRoster lists this overlord's work that the version in force allows, and another text would not. Whoever may
-	// read the roster may ask.
+	// PreviewRoster lists the work at this overlord that the current roster allows, and that the proposed roster would
+	// stop. Anybody who may read the roster may call it.
 	PreviewRoster(context.Context, *connect.Request[apipb.PreviewRosterRequest]) (*connect.Response[apipb.PreviewRosterResponse], error)
 }
 
@@ -78,8 +78,8 @@ func (c *rosterPreviewServiceClient) PreviewRoster(ctx context.Context, req *con
 
 // RosterPreviewServiceHandler is an implementation of the dominion.v1.RosterPreviewService service.
 type RosterPreviewServiceHandler interface {
-	// PreviewRoster lists this overlord's work that the version in force allows, and another text would not. Whoever may
-	// read the roster may ask.
+	// PreviewRoster lists the work at this overlord that the current roster allows, and that the proposed roster would
+	// stop. Anybody who may read the roster may call it.
 	PreviewRoster(context.Context, *connect.Request[apipb.PreviewRosterRequest]) (*connect.Response[apipb.PreviewRosterResponse], error)
 }
 

@@ -48,9 +48,11 @@ const (
 type ScheduleServiceClient interface {
 	// ListSchedules lists the newest version of each schedule.
 	ListSchedules(context.Context, *connect.Request[apipb.ListSchedulesRequest]) (*connect.Response[apipb.ListSchedulesResponse], error)
-	// SetSchedule needs the rights of the steps, and overlord.schedules to replace another operator's schedule.
+	// SetSchedule creates or replaces a schedule. The caller needs the rights for all its steps, and also
+	// overlord.schedules to replace another operator's schedule.
 	SetSchedule(context.Context, *connect.Request[apipb.SetScheduleRequest]) (*connect.Response[apipb.Schedule], error)
-	// StopSchedule also cancels its runs. For another operator's schedule it needs overlord.schedules.
+	// StopSchedule stops a schedule, and cancels its runs. To stop another operator's schedule, the caller needs the
+	// right overlord.schedules.
 	StopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.Schedule], error)
 }
 
@@ -113,9 +115,11 @@ func (c *scheduleServiceClient) StopSchedule(ctx context.Context, req *connect.R
 type ScheduleServiceHandler interface {
 	// ListSchedules lists the newest version of each schedule.
 	ListSchedules(context.Context, *connect.Request[apipb.ListSchedulesRequest]) (*connect.Response[apipb.ListSchedulesResponse], error)
-	// SetSchedule needs the rights of the steps, and overlord.schedules to replace another operator's schedule.
+	// SetSchedule creates or replaces a schedule. The caller needs the rights for all its steps, and also
+	// overlord.schedules to replace another operator's schedule.
 	SetSchedule(context.Context, *connect.Request[apipb.SetScheduleRequest]) (*connect.Response[apipb.Schedule], error)
-	// StopSchedule also cancels its runs. For another operator's schedule it needs overlord.schedules.
+	// StopSchedule stops a schedule, and cancels its runs. To stop another operator's schedule, the caller needs the
+	// right overlord.schedules.
 	StopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.Schedule], error)
 }
 

@@ -49,13 +49,17 @@ const (
 
 // ScheduleControlServiceClient is a client for the dominion.v1.ScheduleControlService service.
 type ScheduleControlServiceClient interface {
-	// PauseSchedule lets runs finish, and starts no more. For another operator's schedule it needs overlord.schedules.
+	// PauseSchedule pauses a schedule: runs that have begun finish, and no new run starts. To pause another operator's
+	// schedule, the caller needs the right overlord.schedules.
 	PauseSchedule(context.Context, *connect.Request[apipb.PauseScheduleRequest]) (*connect.Response[apipb.Schedule], error)
-	// ResumeSchedule needs overlord.schedules and the rights of the steps for another operator's schedule.
+	// ResumeSchedule resumes a paused schedule. To resume another operator's schedule, the caller needs the right
+	// overlord.schedules, and the rights for all its steps.
 	ResumeSchedule(context.Context, *connect.Request[apipb.ResumeScheduleRequest]) (*connect.Response[apipb.Schedule], error)
-	// RedactSchedule is HistoryService.Redact for all past and coming runs of a schedule. It needs audit.redact.
+	// RedactSchedule is like HistoryService.Redact, for all past and future runs of a schedule. It needs the right
+	// audit.redact.
 	RedactSchedule(context.Context, *connect.Request[apipb.RedactScheduleRequest]) (*connect.Response[apipb.RedactScheduleResponse], error)
-	// PreviewRename names the schedules that a machine would lose or gain. It needs agent.rename on both names.
+	// PreviewRename lists the schedules that a machine would start or stop running if it were renamed. The caller needs
+	// the right agent.rename on both the old and the new name.
 	PreviewRename(context.Context, *connect.Request[apipb.PreviewRenameRequest]) (*connect.Response[apipb.PreviewRenameResponse], error)
 }
 
@@ -129,13 +133,17 @@ func (c *scheduleControlServiceClient) PreviewRename(ctx context.Context, req *c
 // ScheduleControlServiceHandler is an implementation of the dominion.v1.ScheduleControlService
 // service.
 type ScheduleControlServiceHandler interface {
-	// PauseSchedule lets runs finish, and starts no more. For another operator's schedule it needs overlord.schedules.
+	// PauseSchedule pauses a schedule: runs that have begun finish, and no new run starts. To pause another operator's
+	// schedule, the caller needs the right overlord.schedules.
 	PauseSchedule(context.Context, *connect.Request[apipb.PauseScheduleRequest]) (*connect.Response[apipb.Schedule], error)
-	// ResumeSchedule needs overlord.schedules and the rights of the steps for another operator's schedule.
+	// ResumeSchedule resumes a paused schedule. To resume another operator's schedule, the caller needs the right
+	// overlord.schedules, and the rights for all its steps.
 	ResumeSchedule(context.Context, *connect.Request[apipb.ResumeScheduleRequest]) (*connect.Response[apipb.Schedule], error)
-	// RedactSchedule is HistoryService.Redact for all past and coming runs of a schedule. It needs audit.redact.
+	// RedactSchedule is like HistoryService.Redact, for all past and future runs of a schedule. It needs the right
+	// audit.redact.
 	RedactSchedule(context.Context, *connect.Request[apipb.RedactScheduleRequest]) (*connect.Response[apipb.RedactScheduleResponse], error)
-	// PreviewRename names the schedules that a machine would lose or gain. It needs agent.rename on both names.
+	// PreviewRename lists the schedules that a machine would start or stop running if it were renamed. The caller needs
+	// the right agent.rename on both the old and the new name.
 	PreviewRename(context.Context, *connect.Request[apipb.PreviewRenameRequest]) (*connect.Response[apipb.PreviewRenameResponse], error)
 }
 

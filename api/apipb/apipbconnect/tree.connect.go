@@ -47,11 +47,11 @@ const (
 type TreeServiceClient interface {
 	// Summary counts the machines, and compares them with the map. It waits only a second for a sub-overlord.
 	Summary(context.Context, *connect.Request[apipb.TreeSummaryRequest]) (*connect.Response[apipb.TreeSummary], error)
-	// Resolve is FleetService.Resolve for the whole tree. It ignores delegate, map and method.
+	// Resolve is like FleetService.Resolve, for the whole tree. It ignores the fields delegate, map and method.
 	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
-	// Minions is FleetService.Minions for the whole tree. It ignores certs.
+	// Minions is like FleetService.Minions, for the whole tree. It ignores the field certs.
 	Minions(context.Context, *connect.Request[apipb.TreeMinionsRequest]) (*connect.Response[apipb.TreeMinionsResponse], error)
-	// Ping is FleetService.Ping for the whole tree. Each machine is pinged by its own overlord.
+	// Ping is like FleetService.Ping, for the whole tree. Each machine is pinged by its own overlord.
 	Ping(context.Context, *connect.Request[apipb.PingRequest]) (*connect.ServerStreamForClient[apipb.PingEvent], error)
 }
 
@@ -128,11 +128,11 @@ func (c *treeServiceClient) Ping(ctx context.Context, req *connect.Request[apipb
 type TreeServiceHandler interface {
 	// Summary counts the machines, and compares them with the map. It waits only a second for a sub-overlord.
 	Summary(context.Context, *connect.Request[apipb.TreeSummaryRequest]) (*connect.Response[apipb.TreeSummary], error)
-	// Resolve is FleetService.Resolve for the whole tree. It ignores delegate, map and method.
+	// Resolve is like FleetService.Resolve, for the whole tree. It ignores the fields delegate, map and method.
 	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
-	// Minions is FleetService.Minions for the whole tree. It ignores certs.
+	// Minions is like FleetService.Minions, for the whole tree. It ignores the field certs.
 	Minions(context.Context, *connect.Request[apipb.TreeMinionsRequest]) (*connect.Response[apipb.TreeMinionsResponse], error)
-	// Ping is FleetService.Ping for the whole tree. Each machine is pinged by its own overlord.
+	// Ping is like FleetService.Ping, for the whole tree. Each machine is pinged by its own overlord.
 	Ping(context.Context, *connect.Request[apipb.PingRequest], *connect.ServerStream[apipb.PingEvent]) error
 }
 

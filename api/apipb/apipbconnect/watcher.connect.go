@@ -40,8 +40,9 @@ const (
 
 // WatcherServiceClient is a client for the dominion.v1.WatcherService service.
 type WatcherServiceClient interface {
-	// Heartbeat says that the caller is alive, however slowly it reads. Without it, a caller that reads nothing for
-	// 45 s loses its stream, and the job goes on. The error is "not found" once that stream has ended.
+	// Heartbeat tells the overlord that the caller is still there, even if it reads the output slowly. Without
+	// heartbeats, the overlord closes the stream of a caller that has read nothing for 45 s; the job continues. Once the
+	// stream is closed, Heartbeat fails with "not found".
 	Heartbeat(context.Context, *connect.Request[apipb.HeartbeatRequest]) (*connect.Response[apipb.HeartbeatResponse], error)
 }
 
@@ -77,8 +78,9 @@ func (c *watcherServiceClient) Heartbeat(ctx context.Context, req *connect.Reque
 
 // WatcherServiceHandler is an implementation of the dominion.v1.WatcherService service.
 type WatcherServiceHandler interface {
-	// Heartbeat says that the caller is alive, however slowly it reads. Without it, a caller that reads nothing for
-	// 45 s loses its stream, and the job goes on. The error is "not found" once that stream has ended.
+	// Heartbeat tells the overlord that the caller is still there, even if it reads the output slowly. Without
+	// heartbeats, the overlord closes the stream of a caller that has read nothing for 45 s; the job continues. Once the
+	// stream is closed, Heartbeat fails with "not found".
 	Heartbeat(context.Context, *connect.Request[apipb.HeartbeatRequest]) (*connect.Response[apipb.HeartbeatResponse], error)
 }
 
