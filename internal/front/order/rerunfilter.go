@@ -2,6 +2,7 @@ package order
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -36,12 +37,12 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		tell = mistake.Note
 	}
 
-	e, lacksSome := errors.AsType[*MissingError](CheckRepeats(&job, schema, args, true))
-	if lacksSome && !r.DryRun && deletesSpared(e) {
+	if !r.DryRun && deletesSpared(earlier, schema.Name, args) {
 		return call.Errorf(call.Invalid, "job %s had --exclude-files, or may have had, "+
-			"so this copy would delete the files that the earlier copy excluded; give the patterns again, "+
+			"so this copy would delete the files that the earlier copy excluded; give all its patterns again, "+
 			"or name the machines without --rerun", job.ID)
 	}
+	e, lacksSome := errors.AsType[*MissingError](CheckRepeats(&job, schema, args, true))
 	if lacksSome && len(e.Missing) > 0 {
 		tell(ctx, fmt.Sprintf("%v, and --rerun only selects machines; "+
 			"for the whole command, see: dominion job show %s", e, job.ID))
@@ -60,12 +61,23 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 	return nil
 }
 
-// deletesSpared reports whether a copy deletes without the patterns that its job had, or may have had.
-func deletesSpared(e *MissingError) bool {
-	const field = "spare"
-	isSpare := func(a Argument) bool { return a.Name == field }
-	return e.Method == callargs.MethodPut && slices.Equal(e.Given.Find("delete").Values, []string{"true"}) &&
-		(slices.ContainsFunc(e.Missing, isSpare) || slices.Contains(e.Unknown, field))
+// deletesSpared reports whether a copy deletes without one of the patterns that its job had, or may have had.
+func deletesSpared(earlier Terms, method string, args []byte) bool {
+	var given struct {
+		Delete bool     `json:"delete"`
+		Spare  []string `json:"spare"`
+	}
+	if method != callargs.MethodPut || json.Unmarshal(args, &given) != nil || !given.Delete {
+		return false
+	}
+
+	isSpare := func(a Argument) bool { return a.Name == "spare" }
+	if !slices.ContainsFunc(earlier.Arguments, isSpare) {
+		return !earlier.IsComplete && len(given.Spare) == 0
+	}
+	patterns := earlier.Find("spare").Values
+	isLacking := func(pattern string) bool { return !slices.Contains(given.Spare, pattern) }
+	return patterns == nil || slices.ContainsFunc(patterns, isLacking)
 }
 
 // isOtherWork reports whether an argument begins with another word, as it does for another program or file. A later

@@ -6,6 +6,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	"dominion/internal/text/shellword"
 )
@@ -18,8 +19,8 @@ func CheckSpared(patterns []string, source, to string) error {
 			return fmt.Errorf("%s is one pattern, not a list; give each by itself, or write [,] for a comma",
 				shellword.Quote(pattern))
 		}
-		if strings.TrimSpace(pattern) != pattern {
-			return fmt.Errorf("%q begins or ends with white space; remove it, or write [ ] for a space", pattern)
+		if strings.ContainsFunc(strings.ReplaceAll(pattern, "[ ]", ""), unicode.IsSpace) {
+			return fmt.Errorf("%q has white space; give each pattern by itself, or write [ ] for a space", pattern)
 		}
 
 		name := filepath.Base(source)
