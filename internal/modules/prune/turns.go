@@ -1,13 +1,17 @@
 package prune
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/sys/statefile"
+	"dominion/internal/trust/pki"
 )
 
 // Limits of what Turns remembers of copies that have ended. Orders that have waited for a machine arrive together, in
@@ -18,17 +22,54 @@ const (
 )
 
 // Turns keeps a copy that deletes apart from all other copies into the same files, which it would take for extra ones.
-// The zero value is ready.
+// The zero value is ready, and forgets all copies at a restart.
 type Turns struct {
 	mu     sync.Mutex
 	copies []*turn // copies is in the order of arrival.
+	save   func([]savedTurn)
+}
+
+// FileTurns has the recent copies, as of the last time that one with delete began or finished.
+var FileTurns = statefile.DeclareJSON[[]savedTurn]("copies", statefile.StartAfresh, statefile.OfIdentity)
+
+type savedTurn struct {
+	Copy
+	EndedAt time.Time `json:"ended,omitzero"`
+}
+
+// KeepIn restores the copies from a state directory, and saves them there from now on.
+func (t *Turns) KeepIn(dir *pki.Dir, log *slog.Logger) {
+	for _, saved := range FileTurns.Restore(dir, log) {
+		restored := &turn{Copy: saved.Copy, done: make(chan struct{}), endedAt: cmp.Or(saved.EndedAt, time.Now())}
+		close(restored.done)
+		t.copies = append(t.copies, restored)
+	}
+
+	t.save = func(turns []savedTurn) {
+		if err := FileTurns.Write(dir, turns); err != nil { // A deployment may be what frees the disk.
+			log.Warn("recent copies not saved; after a restart, an older copy may follow a newer one", "error", err)
+		}
+	}
+}
+
+// saveAfter saves all copies if the one that has changed deletes. Other copies are frequent, and are spared the sync.
+func (t *Turns) saveAfter(changed Copy) {
+	if !changed.Deletes || t.save == nil {
+		return
+	}
+
+	turns := make([]savedTurn, len(t.copies))
+	for i, c := range t.copies {
+		turns[i] = savedTurn{c.Copy, c.endedAt}
+	}
+	t.save(turns)
 }
 
 // A Copy is what Turns needs to know of one.
 type Copy struct {
-	Job     call.JobID
-	Path    string // Path has no links.
-	Deletes bool
+	Job     call.JobID `json:"job"`
+	Path    string     `json:"path"` // Path has no links.
+	Deletes bool       `json:"deletes,omitempty"`
 }
 
 type turn struct {
@@ -94,6 +135,7 @@ func (t *Turns) add(c Copy) (own *turn, earlier []*turn, _ error) {
 
 	own = &turn{Copy: c, done: make(chan struct{})}
 	t.copies = append(t.copies, own)
+	t.saveAfter(c)
 	return own, earlier, nil
 }
 
@@ -102,4 +144,5 @@ func (t *Turns) end(own *turn) {
 	defer t.mu.Unlock()
 	own.endedAt = time.Now()
 	close(own.done)
+	t.saveAfter(own.Copy)
 }

@@ -1,11 +1,13 @@
 package prune
 
 import (
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/trust/pki"
 )
 
 func TestCopyThatDeletesRunsAloneAndNeverAfterANewerOne(t *testing.T) {
@@ -46,6 +48,36 @@ func TestCopyThatDeletesRunsAloneAndNeverAfterANewerOne(t *testing.T) {
 			time.Sleep(2 * endedLife)
 			if _, err := AwaitTurn(ctx, older); err != nil {
 				t.Errorf("%s: much later, as with --at, the older gets %v", name, err)
+			}
+		})
+	}
+}
+
+func TestOlderCopyIsRefusedAfterARestart(t *testing.T) {
+	for _, finishes := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			dir, err := pki.OpenDir(t.TempDir() + "/state")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer dir.Close()
+			awaitAfterRestart := func(ordered time.Time) (func(), error) {
+				turns := new(Turns)
+				turns.KeepIn(dir, slog.New(slog.DiscardHandler))
+				return AwaitTurn(WithTurns(t.Context(), turns), Copy{Job: call.NewJobID(ordered), Path: "/a", Deletes: true})
+			}
+
+			older := time.Now()
+			end, _ := awaitAfterRestart(older.Add(time.Second))
+			if finishes {
+				end()
+			}
+			if _, err := awaitAfterRestart(older); err == nil {
+				t.Errorf("the older copy runs; the newer one had finished: %t", finishes)
+			}
+			time.Sleep(2 * endedLife)
+			if _, err := awaitAfterRestart(older); finishes && err != nil {
+				t.Errorf("much later, as with --at, the older gets %v", err)
 			}
 		})
 	}
