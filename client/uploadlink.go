@@ -166,7 +166,7 @@ func (u *uploads) sendPaced(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		stopSending()
 		cancel(err)
-		return nil, err
+		return nil, context.Cause(ctx) // After a cancellation, the transport may return the error of the body.
 	}
 	resp.Body = &answerBody{ReadCloser: resp.Body, cancel: cancel}
 	return resp, nil
