@@ -97,7 +97,9 @@ and give @FILE in its place.`,
 			return cli.Usagef("%v", err)
 		}
 		if name == "" {
-			reportReplacedHook(ctx, p.listed.GetDestinations(), to.Describe(words[0], ""))
+			// A description leaves out the secret part of a URL, so two chat channels look the same.
+			trustsDescription := to.Kind() == notify.Mail || slices.Contains(h.a.Words, "hook")
+			reportReplacedHook(ctx, p.listed.GetDestinations(), to.Describe(words[0], ""), trustsDescription)
 		}
 		if err := p.refuseMistakes(ctx); err != nil {
 			return err
