@@ -136,7 +136,7 @@ func (a *app) scheduleShowCmd() *cobra.Command {
 	}
 }
 
-func (a *app) scheduleStopCmd() *cobra.Command {
+func (a *app) scheduleStopCmd() (cmd *cobra.Command) {
 	return &cobra.Command{
 		Use: "remove NAME", Aliases: []string{"stop"}, Short: "Remove a schedule, and cancel its runs",
 		Long: `Remove takes a schedule off its machines, cancels its runs and deletes its
@@ -160,7 +160,10 @@ need the right overlord.schedules.`,
 				hint := a.AddressHints("to stop it too: dominion job cancel " + j.ID.String())
 				a.Note("dominion schedule remove: a run that was started by hand continues; %s", hint)
 			}
-			return a.showWithdrawal("stopped", s)
+			if cmd.CalledAs() == "stop" { // Released scripts read this word.
+				return a.showWithdrawal("stopped", s)
+			}
+			return a.showWithdrawal("removed", s)
 		}),
 	}
 }
