@@ -205,6 +205,7 @@ func parseCommand(line string) (*cobra.Command, error) {
 		return nil, nil
 	}
 	words := args
+	root.InitDefaultHelpCmd()
 	c, args, err := root.Find(args)
 	if err != nil || c.DisableFlagParsing {
 		return nil, err
