@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -48,10 +49,10 @@ func explainUsageError(cmd *cobra.Command, words []string, err error) string {
 	case cmd.Root().Name() != "dominion" || text == "":
 		return text
 	case !hasRun:
-		return cmp.Or(explainGuess(cmd, words), text)
+		return cmp.Or(explainGuess(cmd, words), text+adviseOnForm(cmd, text))
 	}
 
-	if advice := adviseOnTarget(cmd); advice != "" {
+	if advice := cmp.Or(adviseOnSequence(cmd), adviseOnTarget(cmd)); advice != "" {
 		return text + "; " + advice
 	}
 	return text
@@ -79,6 +80,39 @@ func explainGuess(cmd *cobra.Command, words []string) string {
 		return unknownCommand(cmd, rest[0], false).Error()
 	}
 	return ""
+}
+
+// adviseOnForm returns a second line with the right form of cmd, for a message that only points to the help.
+func adviseOnForm(cmd *cobra.Command, message string) string {
+	if !strings.HasSuffix(message, cmd.CommandPath()+" --help") || strings.Contains(message, "did you mean") {
+		return ""
+	}
+
+	name, words := getCommandWords(cmd), cmd.Flags().Args()
+	switch {
+	case name == "call" && len(words) > 1 && guess.Method(words, true) != "":
+		return fmt.Sprintf("\n%s is no built-in method; %s", words[1], guess.Method(words, true))
+	case guess.Form(name) != "":
+		return "\n" + guess.Form(name)
+	case takesArguments(cmd):
+		return "\nusage: " + cmd.Parent().CommandPath() + " " + cmd.Use
+	}
+	return ""
+}
+
+// adviseOnSequence returns advice if cmd takes a file and then a target, and has got them in the other sequence.
+func adviseOnSequence(cmd *cobra.Command) string {
+	words := cmd.Flags().Args()
+	if !strings.HasPrefix(cmd.Use, cmd.Name()+" FILE TARGET") || len(words) < 2 {
+		return ""
+	}
+
+	_, firstErr := os.Stat(words[0])
+	_, secondErr := os.Stat(words[1])
+	if firstErr == nil || secondErr != nil {
+		return ""
+	}
+	return "the file comes first: " + cmd.CommandPath() + " FILE TARGET"
 }
 
 // verbChoice matches the verbs of an [Operand] in a usage line.

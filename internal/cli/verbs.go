@@ -53,7 +53,7 @@ func (o *Operand) guard(a *App, cmd *cobra.Command) {
 	}
 	cmd.RunE = func(cmd *cobra.Command, words []string) (err error) {
 		if o.beginsWithVerb(cmd, words) {
-			if words, err = o.readVerb(a, cmd, words); err != nil {
+			if words, err = o.readVerb(a, cmd, words, check(cmd, words) == nil); err != nil {
 				return Ran(err)
 			}
 			if err := check(cmd, words); err != nil {
@@ -81,13 +81,20 @@ func (o *Operand) beginsWithVerb(cmd *cobra.Command, words []string) bool {
 	return isOwn || slices.Contains(listVerbs, verb) || slices.Contains(otherVerbs, verb)
 }
 
-// readVerb returns the arguments that were meant, or refuses the verb.
-func (o *Operand) readVerb(a *App, cmd *cobra.Command, words []string) ([]string, error) {
+// readVerb returns the arguments that were meant, or refuses the verb. mayBeName says that the command would take
+// words if the verb were a name.
+func (o *Operand) readVerb(a *App, cmd *cobra.Command, words []string, mayBeName bool) ([]string, error) {
 	verb := words[0]
 	flag, isOwn := o.Verbs[strings.ToLower(verb)]
-	if o.Exists != nil && (!isOwn || len(words) == 1) {
+	if o.Exists != nil && mayBeName && (!isOwn || len(words) == 1) {
 		if exists, err := o.Exists(a, cmd, verb); exists || err != nil {
 			return words, err
+		}
+	}
+
+	for _, other := range o.Verbs {
+		if isOwn && other != "" && other != flag && cmd.Flags().Changed(other) {
+			return nil, Usagef("%s and --%s contradict each other; give only one", verb, other)
 		}
 	}
 

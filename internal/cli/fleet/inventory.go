@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/cli/guess"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/text/phrase"
@@ -198,7 +200,8 @@ func (a *app) askInventory(
 		r.Sections = words[1:2]
 	}
 	if err := inventory.CheckSections(r.Sections...); err != nil {
-		return cli.Usagef("%v; the target comes first, as in: %s '*' packages openssl", err, cmd.CommandPath())
+		advice := "the target comes first, as in: " + cmd.CommandPath() + " '*' packages openssl"
+		return cli.Usagef("%v; %s", err, cmp.Or(guess.InventorySection(words[1]), advice))
 	}
 	if err := which.settle(a, cmd); err != nil {
 		return err
@@ -227,10 +230,17 @@ func (a *app) askInventory(
 	for _, line := range gaps.Describe() {
 		tell("%s", line)
 	}
-	if a.tellFurtherDown(ctx, cmd.CommandPath(), tree); gaps.IsIncomplete() {
-		return cli.QuietExit(cli.ExitIncomplete)
+	a.tellFurtherDown(ctx, cmd.CommandPath(), tree)
+	if !gaps.IsIncomplete() {
+		return nil
 	}
-	return nil
+
+	if advice := guess.InventorySection(which.target); advice != "" {
+		tell("%s", advice)
+	} else if slices.Contains(inventory.Sections(), which.target) {
+		tell("the target comes first, as in: %s '*' %s", cmd.CommandPath(), which.target)
+	}
+	return cli.QuietExit(cli.ExitIncomplete)
 }
 
 // buildResolveRequest keeps the machines that the condition cannot judge, so that the answer names them as unknown.

@@ -28,7 +28,7 @@ func (a *app) minionsCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "machines [list | show] [TARGET]",
 		Aliases: []string{"minions", "machine", "hosts", "agents"},
-		Short:   "List the machines, or show, rename or remove one",
+		Short:   "List machines, show their facts, rename or remove one",
 		Long: `List the enrolled machines with their state, agent version and address. Without
 TARGET, all machines are listed. "dominion machines show" also prints their
 groups, labels and facts.

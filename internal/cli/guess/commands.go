@@ -1,6 +1,7 @@
 package guess
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -71,7 +72,7 @@ var topCommands = []row{
 // subcommands has the guessed subcommands, by the command before them.
 var subcommands = map[string][]row{
 	"alert": {
-		{"silence mute ack", "maintenance set TARGET --for 2h"},
+		{"silence mute ack acknowledge", "maintenance set TARGET --for 2h"},
 		{"rule rules", "rule list"},
 	},
 	"audit":  {{"log logs search tail", "audit list"}},
@@ -95,7 +96,7 @@ var subcommands = map[string][]row{
 		{"active running", "job list --open"},
 	},
 	"login":    {{"remove delete rm", "logout CONTEXT"}},
-	"machines": {{"add create new join enrol enroll register", addMachine}},
+	"machines": {{"add create new join enrol enroll register", addMachine}, {"facts grains", "machines show TARGET"}},
 	"minion": {
 		{"list ls status", "machines"},
 		{"show info", "machines show TARGET"},
@@ -132,10 +133,8 @@ func Command(words []string) string {
 	if len(words) == 0 {
 		return ""
 	}
-	if advice := translateLine(words); advice != "" {
-		return formatAdvice(advice)
-	}
-	return formatAdvice(fillOneValue(findAdvice(topCommands, words[0]), words[1:]))
+	advice := cmp.Or(translateLine(words), fillOneValue(findAdvice(topCommands, words[0]), words[1:]))
+	return formatAdvice(keepDryRun(advice, words))
 }
 
 // Subcommand returns advice for the words after a command, of which the first is none of its subcommands, or "".
@@ -157,10 +156,10 @@ func isSentence(advice string) bool {
 
 // ListAdvice returns the advice of all tables as users read it, so that a test can try each command.
 func ListAdvice() (all []string) {
-	for _, rows := range slices.AppendSeq([][]row{topCommands, methods}, maps.Values(subcommands)) {
+	for _, rows := range slices.AppendSeq([][]row{topCommands, methods, states, beginnings}, maps.Values(subcommands)) {
 		for _, r := range rows {
 			all = append(all, formatAdvice(r.advice))
 		}
 	}
-	return all
+	return append(slices.AppendSeq(all, maps.Values(forms)), showFacts)
 }

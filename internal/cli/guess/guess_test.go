@@ -49,24 +49,38 @@ func TestLinesOfOtherToolsAreTranslated(t *testing.T) {
 	})
 }
 
+func TestSuggestionIsNeverTheOppositeAction(t *testing.T) {
+	checkCommands(t, map[string]string{
+		"web -m package -a name=nginx__state=absent":  "call TARGET package.remove PACKAGE",
+		"web -m user -a name=bob__state=absent":       "call TARGET user.remove NAME",
+		"web -m service -a name=nginx__state=stopped": "call TARGET service.stop SERVICE",
+		"salt-key -a web1":                            "cert sign NAME",
+		"salt-key -d web1":                            "machines remove NAME",
+		"ansible web --list-hosts":                    "machines TARGET",
+		"get nodes":                                   "machines",
+	})
+}
+
 func TestSuggestionHasPlaceholdersIfAWordWouldBeLost(t *testing.T) {
 	const run, install = "run TARGET --shell -- COMMAND", "call TARGET package.install PACKAGE"
 	checkCommands(t, map[string]string{
-		"* pkg.install nginx test=True":    install,
-		"* pkg.install test=True":          install,
-		"* pkg.upgrade nginx":              "call TARGET package.upgrade",
-		"* service.stop nginx test=True":   "call TARGET service.stop",
+		"* pkg.install nginx test=True":    install + " --dry-run",
+		"* pkg.install test=True":          install + " --dry-run",
+		"* pkg.upgrade nginx":              "call TARGET package.upgrade refresh=true",
+		"* service.stop nginx test=True":   "call TARGET service.stop --dry-run",
 		"* system.reboot -b 1":             "call TARGET reboot.now",
 		"all -m apt -a name=nginx":         install,
-		"all -m reboot --check":            "call TARGET reboot.now",
+		"all -m reboot --check":            "call TARGET reboot.now --dry-run",
 		"all -a reboot --limit web1":       run,
 		"all -a rm__-r__cache__chdir=/srv": run,
 		"all -a rm__/srv/*":                run,
 		"all:!db -a reboot":                run,
+		"-w web[12] reboot":                run,
+		"all -a reboot --check":            "run TARGET --shell --dry-run -- COMMAND",
 		"-a -x db1 reboot":                 run,
 		"-a reboot -x db1":                 run,
 		"-w web1 -w web2 uptime":           run,
-		"reboot web1 --dry-run":            "call TARGET reboot.now",
+		"reboot web1 --dry-run":            "call TARGET reboot.now --dry-run",
 	})
 }
 

@@ -12,8 +12,17 @@ import (
 var builtInMethod = lazyregexp.New(
 	`^(test|service|package|file|disk|user|group|network|sysctl|mount|facts|process|log|reboot)\.[a-z_]+$`)
 
+var (
+	stateArgument = lazyregexp.New(`\bstate=["']?(\w+)`)
+	// clush reads [12] as the number 12, and a target as one of the characters 1 and 2.
+	bracketedNumber = lazyregexp.New(`\[\d\d+\]`)
+)
+
 // translateLine returns the command for a whole line of Salt, Ansible or clush, with or without that program's name.
 func translateLine(words []string) string {
+	if advice := translateFirstWords(words); advice != "" {
+		return advice
+	}
 	if slices.Contains([]string{"salt", "salt-run", "ansible", "clush", "pdsh"}, words[0]) && len(words) > 1 {
 		words = words[1:]
 	}
@@ -21,7 +30,7 @@ func translateLine(words []string) string {
 	switch {
 	case strings.HasPrefix(words[0], "-"):
 		return translateClush(words)
-	case slices.Contains(words, "-m"), len(words) > 2 && words[1] == "-a":
+	case slices.Contains(words, "-m"), len(words) > 2 && slices.Contains(words[1:], "-a"):
 		return translateAnsible(words)
 	case builtInMethod().MatchString(words[0]):
 		return "call TARGET " + words[0]
@@ -31,6 +40,27 @@ func translateLine(words []string) string {
 		return translateSalt(words)
 	}
 	return ""
+}
+
+// beginnings has the lines that their first two words decide, joined by a colon.
+var beginnings = []row{
+	{"salt-key:-a salt-key:--accept", "cert sign NAME"},
+	{"salt-key:-d salt-key:--delete", "machines remove NAME"},
+	{"salt-key:-r salt-key:--reject", "cert reject NAME"},
+	{"get:nodes get:machines get:hosts get:minions", "machines"},
+	{"get:jobs", "job list"},
+}
+
+func translateFirstWords(words []string) string {
+	switch {
+	case len(words) < 2:
+		return ""
+	case slices.Contains(words, "--list-hosts"):
+		return "machines TARGET"
+	case words[0] == "ssh" && len(words) > 2:
+		return "run TARGET --shell -- COMMAND"
+	}
+	return findAdvice(beginnings, words[0]+":"+words[1])
 }
 
 // translateSalt reads TARGET FUNCTION [VALUE]...
@@ -63,6 +93,12 @@ func translateAnsible(words []string) string {
 			arguments, rest = rest[1], rest[1:]
 		default:
 			isUnderstood = false
+		}
+	}
+
+	if m := stateArgument().FindStringSubmatch(arguments); m != nil {
+		if advice := findAdvice(states, strings.TrimPrefix(module, "ansible.builtin.")+"="+m[1]); advice != "" {
+			return advice
 		}
 	}
 
@@ -107,7 +143,7 @@ func translateClush(words []string) string {
 	switch {
 	case len(targets) == 0:
 		return ""
-	case len(targets) > 1 || slices.ContainsFunc(words, isClushOption):
+	case len(targets) > 1 || bracketedNumber().MatchString(targets[0]) || slices.ContainsFunc(words, isClushOption):
 		return template
 	}
 	return fillValues(template, []string{targets[0], strings.Join(words, " ")})

@@ -11,8 +11,8 @@ var methods = []row{
 	{"grains.setval grains.set", "label set TARGET KEY=VALUE"},
 	{"pkg.install apt yum dnf package", "call TARGET package.install PACKAGE"},
 	{"pkg.remove pkg.purge", "call TARGET package.remove PACKAGE"},
-	{"pkg.upgrade", "call TARGET package.upgrade"},
-	{"pkg.list_upgrades", "call TARGET package.pending"},
+	{"pkg.upgrade", "call TARGET package.upgrade refresh=true"},
+	{"pkg.list_upgrades", "call TARGET package.pending refresh=true"},
 	{"pkg.list_pkgs package_facts", "call TARGET package.list"},
 	{"pkg.version", "call TARGET package.installed PACKAGE"},
 	{"service systemd systemd_service", "call TARGET service.restart SERVICE"},
@@ -48,10 +48,23 @@ var methods = []row{
 	{"pillar.items pillar.get", "for data about machines: dominion label list"},
 }
 
+// states has the modules of Ansible whose argument state chooses another method, as MODULE=STATE.
+var states = []row{
+	{"apt=absent yum=absent dnf=absent package=absent", "call TARGET package.remove PACKAGE"},
+	{"apt=latest yum=latest dnf=latest package=latest", "call TARGET package.upgrade PACKAGE"},
+	{"service=started systemd=started systemd_service=started", "call TARGET service.start SERVICE"},
+	{"service=stopped systemd=stopped systemd_service=stopped", "call TARGET service.stop SERVICE"},
+	{"service=reloaded systemd=reloaded systemd_service=reloaded", "call TARGET service.reload SERVICE"},
+	{"user=absent", "call TARGET user.remove NAME"},
+	{"authorized_key=absent", "modules user.key_remove"},
+	{"lineinfile=absent", "modules file"},
+	{"cron=absent", "schedule remove NAME"},
+}
+
 // Method returns advice for a call of a method that does not exist, or "". words are the target, the method and its
 // values. With hasFlags, the advice has placeholders.
 func Method(words []string, hasFlags bool) string {
-	return formatAdvice(translateMethod(words, hasFlags))
+	return formatAdvice(keepDryRun(translateMethod(words, hasFlags), words))
 }
 
 func translateMethod(words []string, hasFlags bool) string {

@@ -28,6 +28,10 @@ func Target(word string) string {
 	if m := loginName().FindStringSubmatch(word); m != nil {
 		return "to act as another user, write: " + m[2] + " --user " + m[1]
 	}
+	if strings.Contains(word, ",!") || strings.Contains(word, ",&") {
+		return "leave out the comma before ! and &: " +
+			shellword.Quote(strings.NewReplacer(",!", "!", ",&", "&").Replace(word))
+	}
 	if ansiblePattern().MatchString(word) {
 		return "join targets with a comma, ! or &, and write a group as @NAME: '@web,@db!web3'"
 	}

@@ -32,6 +32,23 @@ func fillValues(advice string, values []string) string {
 	})
 }
 
+// keepDryRun adds --dry-run to advice for an order if words ask for a dry run, in the way of any tool.
+func keepDryRun(advice string, words []string) string {
+	asksDryRun := func(word string) bool {
+		return slices.Contains([]string{"--check", "--dry-run", "--noop", "test=true"}, strings.ToLower(word)) ||
+			word == "-C"
+	}
+	command, _, _ := strings.Cut(advice, " ")
+	if !slices.Contains([]string{"call", "run", "copy", "script"}, command) || !slices.ContainsFunc(words, asksDryRun) {
+		return advice
+	}
+
+	if flags, rest, found := strings.Cut(advice, " -- "); found {
+		return flags + " --dry-run -- " + rest
+	}
+	return advice + " --dry-run"
+}
+
 // isOption reports whether a word is a flag, or a keyword argument such as Salt's test=True.
 func isOption(word string) bool {
 	first, _, _ := strings.Cut(word, " ")

@@ -29,7 +29,7 @@ func (a *app) eventsCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "events [TARGET]", Aliases: []string{"event"},
-		Short: "Show problems, such as machines that are offline",
+		Short: "Show problems and open alerts, such as offline machines",
 		Long: `Events shows the newest events, in order of time. A machine raises an event when
 one of its monitoring rules changes to another state: ok, warning, unknown or
 critical. The overlord raises an event when a machine is offline. To create

@@ -177,6 +177,9 @@ for a group takes precedence over a rule for '*'.`,
 
 		ValidArgsFunction: a.CompleteGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			if words[1] == "*" || strings.HasPrefix(words[1], "@") {
+				return cli.Usagef("the group comes first: dominion rule set GROUP NAME --when CONDITION")
+			}
 			if len(outside) > 0 {
 				if r.When+r.Critical != "" {
 					return cli.Usagef("--outside needs a rule of its own, without --when and --critical")

@@ -13,9 +13,9 @@ import (
 
 // logFlags choose the lines of dominion logs.
 type logFlags struct {
-	lines                 int
-	since, grep, priority string
-	boot                  bool
+	lines                       int
+	unit, since, grep, priority string
+	boot                        bool
 }
 
 func (a *app) logsCmd() *cobra.Command {
@@ -42,7 +42,10 @@ so you need the right to call that method.
 		ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		method, err := own.buildCall(cmd, append(words, "")[1], time.Now())
+		if own.unit != "" && len(words) > 1 {
+			return cli.Usagef("give either --unit or %q, not both", words[1])
+		}
+		method, err := own.buildCall(cmd, append(words, own.unit)[1], time.Now())
 		if err != nil {
 			return err
 		}
@@ -54,6 +57,7 @@ so you need the right to call that method.
 	fl := cmd.Flags()
 	fl.IntVarP(&own.lines, "lines", "n", 100, "show the newest `N` lines of each machine, at most 100000")
 	fl.BoolVarP(&f.follow, "follow", "f", false, "print new lines as they come, until Ctrl-C or for at most 24h")
+	fl.StringVarP(&own.unit, "unit", "u", "", "only journal entries of `UNIT`, as in journalctl")
 	fl.StringVar(&own.since, "since", "", "only journal entries since `TIME`: 2h, today, 04:00 (default: any time)")
 	fl.StringVar(&own.grep, "grep", "", "only journal entries that match `REGEXP`")
 	fl.StringVarP(&own.priority, "priority", "p", "", "only journal entries of `LEVEL` or worse: err, warning, info")
@@ -65,7 +69,7 @@ so you need the right to call that method.
 func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) ([]string, error) {
 	lines := "lines=" + strconv.Itoa(f.lines)
 	if strings.HasPrefix(source, "/") {
-		for _, name := range []string{"since", "grep", "priority", "boot"} {
+		for _, name := range []string{"unit", "since", "grep", "priority", "boot"} {
 			if cmd.Flags().Changed(name) {
 				return nil, cli.Usagef("--%s is only for the journal; leave it out, or name a unit in place of the file", name)
 			}

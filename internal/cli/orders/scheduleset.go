@@ -17,6 +17,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/cli/guess"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/order"
 	"dominion/internal/text/input"
@@ -225,7 +226,8 @@ func (f *scheduleFlags) readWork(
 
 	switch {
 	case (f.file == "") == (len(words) == 0), dash >= 0 && dash != 2:
-		return nil, cli.Usagef("after the name and one target, give either -- COMMAND, a method, or --steps FILE")
+		return nil, cli.Usagef("after the name and one target, give either -- COMMAND, a method, or --steps FILE; %s",
+			guess.Form("schedule set"))
 	case dash < 0 && hasCommandFlag:
 		return nil, cli.Usagef("--shell, --user, --dir, --env, --login and --stdin go with a command after --")
 	case cmd.Flags().Changed("timeout") && (f.file != "" || f.timeout <= 0):
