@@ -72,7 +72,9 @@ var topCommands = []row{
 // subcommands has the guessed subcommands, by the command before them.
 var subcommands = map[string][]row{
 	"alert": {
-		{"silence mute ack acknowledge", "maintenance set TARGET --for 2h"},
+		{"silence mute", "maintenance set TARGET --for 2h"},
+		{"ack acknowledge resolve close", "there is no acknowledgement, and an event closes when its cause is gone; " +
+			"to silence a machine: dominion maintenance set TARGET --for 2h"},
 		{"rule rules", "rule list"},
 	},
 	"audit":  {{"log logs search tail", "audit list"}},
