@@ -36,7 +36,8 @@ func (c *Client) plan() (plan, error) {
 	}
 	text := m.Append(nil)
 	if len(text) > delegation.MaxFile {
-		return plan{}, call.Errorf(call.Invalid, "map %s: written out it has %d bytes, more than %d", c.opt.MapFile, len(text), delegation.MaxFile)
+		return plan{}, call.Errorf(call.Invalid, "the map %s is too large to send: it takes %d bytes, more than %d",
+			c.opt.MapFile, len(text), delegation.MaxFile)
 	}
 	return plan{text: text, m: m}, nil
 }

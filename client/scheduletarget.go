@@ -45,8 +45,8 @@ func (c *Client) resolveAgain(ctx context.Context, old Schedule) (*retargeting, 
 
 	today := nameset.Sort(slices.Concat(r.Names, r.Unknown))
 	if len(today) == 0 {
-		return nil, call.Errorf(call.NoMatch, "%s was set for %s, which no machine is known to match", old.Name,
-			old.TypedTarget)
+		return nil, call.Errorf(call.NoMatch, "the schedule %s was not signed again: its target %s now matches no "+
+			"known machine", old.Name, old.TypedTarget)
 	}
 	return &retargeting{
 		found: r, gains: nameset.Subtract(today, signed), loses: nameset.Subtract(signed, today), undecided: undecided,

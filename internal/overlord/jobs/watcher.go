@@ -21,7 +21,7 @@ const (
 // errSilent ends the stream of a watcher that was dropped. Clients answer its code by watching again, and tell
 // their users that live output is lost.
 var errSilent = call.Errorf(call.Unavailable,
-	"this command took no output for %s, so the job went on without it", watcherSilence)
+	"this command took no output for %s, so it missed some live output; the job was not interrupted", watcherSilence)
 
 // liveWatcher sends events to the operator who gets a job's live output. The machines write at that operator's
 // pace, so a silent one must not be waited for. A blocked write alone cannot tell a closed laptop from a pager;

@@ -22,7 +22,8 @@ func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.S
 			return job.Whom{}, call.Errorf(call.Invalid, "names: %v", err)
 		}
 		if len(names) != count {
-			return job.Whom{}, call.Errorf(call.BadOrder, "the %d machines sent are not the %d of the order", len(names), count)
+			return job.Whom{}, call.Errorf(call.BadOrder, "the parent sent %d machine names, but the order was signed for %d",
+				len(names), count)
 		}
 		return job.Whom{Names: names, Reach: req.Reach, Part: true, Via: req.Via}, nil
 	})

@@ -28,7 +28,7 @@ func (k *Keeper) Inherit(ctx context.Context, raw []byte) (schedules.Receipt, er
 	var offer schedules.Offer
 	if json.Unmarshal(raw, &offer) != nil || len(offer.Grants) > schedules.Max ||
 		len(offer.Documents) > len(offer.Grants) {
-		return schedules.Receipt{}, call.Errorf(call.Invalid, "the offer cannot be read, or has too many schedules")
+		return schedules.Receipt{}, call.Errorf(call.Invalid, "the parent's list of schedules is unreadable or too long")
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
