@@ -142,7 +142,7 @@ func TestScopeOfAnOrderHasItsRoutes(t *testing.T) {
 		want       string
 	}{
 		{"web[", "top", call.Invalid, "names: "},
-		{"web[1,2]", "top", call.BadOrder, "the 2 machines sent are not the 1"},
+		{"web[1,2]", "top", call.BadOrder, "sent 2 machine names, but the order was signed for 1"},
 		{"web1", "\xff", call.Invalid, "the routes cannot be read"},
 	} {
 		_, _, err := s.ScopeBelow(&fleetpb.Delegate{Names: tt.names, Via: []string{tt.via}}, 1)

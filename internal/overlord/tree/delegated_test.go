@@ -113,7 +113,7 @@ func TestBadOrderStartsNoJob(t *testing.T) {
 		{func(d *fleetpb.Delegate) { d.Reach.Name = "low" }, call.Invalid, "is for overlord/low"},
 		{func(d *fleetpb.Delegate) { d.Order = []byte("damaged") }, call.BadOrder, ""},
 		{func(d *fleetpb.Delegate) { d.Signature = s.order("m1").Signature }, call.BadOrder, "signature"},
-		{func(d *fleetpb.Delegate) { d.Names = "m1,nobody" }, call.BadOrder, "the 2 machines sent are not the 1"},
+		{func(d *fleetpb.Delegate) { d.Names = "m1,nobody" }, call.BadOrder, "sent 2 machine names, but the order was signed for 1"},
 		{func(d *fleetpb.Delegate) { d.Cancel = true }, call.Cancelled, "had not begun here"},
 		{func(d *fleetpb.Delegate) {
 			d.Refused = slices.Repeat([]*fleetpb.Refusal{{}}, jobs.MaxRefusals+1)
