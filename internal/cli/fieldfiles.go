@@ -96,8 +96,10 @@ func RefuseFalseDryRun(schema module.Schema, words []string, dash int) error {
 		if name == "dryrun" && !hasValue && order.HasDryRun(schema) {
 			return Usagef("%s alone makes no dry run; give --dry-run. If it is meant as a value, put -- before it", word)
 		}
-		if _, isField := schema.Field("test"); word == "test=True" && !isField && schema.Effect != module.Read {
-			return Usagef("Salt's %s makes no dry run here; give --dry-run. If it is meant as a value, put -- before it", word)
+		_, hasTestField := schema.Field("test")
+		isForeign := strings.EqualFold(word, "test=true") && !hasTestField || name == "checkmode" && hasValue
+		if isForeign && schema.Effect != module.Read {
+			return Usagef("%s makes no dry run here; give --dry-run. If it is meant as a value, put -- before it", word)
 		}
 		if yes, err := input.Bool(value); name == "dryrun" && yes && err == nil && !order.HasDryRun(schema) {
 			return Usagef("%s has no dry run; --dry-run lists its machines. If %s is meant as a value, put -- before it", schema.Name, word)

@@ -22,6 +22,8 @@ var flags = []struct {
 		"directories need no flag; to keep the source's owner and mode, give --owner"}},
 	{"--exclude-from --include --include-from --ignore", FlagAdvice{"exclude-files",
 		"to leave out files, give --exclude-files PATTERN for each pattern"}},
+	{"--delete-excluded --delete-after --delete-before --delete-during --del", FlagAdvice{"delete",
+		"there is only --delete, which deletes last and spares excluded files"}},
 	{"--delete", FlagAdvice{"exclude-files", "only copy can delete files; fetch never does"}},
 	{"-r -R -a --recursive --archive -p -z --compress -v -P --progress", FlagAdvice{"exclude-files",
 		"leave it out: directories, compression and progress need no flag"}},

@@ -54,6 +54,7 @@ func TestSuggestionIsNeverTheOppositeAction(t *testing.T) {
 		"web -m package -a name=nginx__state=absent":  "call TARGET package.remove PACKAGE",
 		"web -m user -a name=bob__state=absent":       "call TARGET user.remove NAME",
 		"web -m service -a name=nginx__state=stopped": "call TARGET service.stop SERVICE",
+		"web -m service -a name=nginx__enabled=no":    "call TARGET service.disable SERVICE",
 		"salt-key -a web1":                            "cert sign NAME",
 		"salt-key -d web1":                            "machines remove NAME",
 		"ansible web --list-hosts":                    "machines TARGET",

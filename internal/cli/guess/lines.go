@@ -13,7 +13,7 @@ var builtInMethod = lazyregexp.New(
 	`^(test|service|package|file|disk|user|group|network|sysctl|mount|facts|process|log|reboot)\.[a-z_]+$`)
 
 var (
-	stateArgument = lazyregexp.New(`\bstate=["']?(\w+)`)
+	stateArgument = lazyregexp.New(`\b(?:state|enabled)=["']?(\w+)`)
 	// clush reads [12] as the number 12, and a target as one of the characters 1 and 2.
 	bracketedNumber = lazyregexp.New(`\[\d\d+\]`)
 )

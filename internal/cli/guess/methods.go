@@ -48,13 +48,17 @@ var methods = []row{
 	{"pillar.items pillar.get", "for data about machines: dominion label list"},
 }
 
-// states has the modules of Ansible whose argument state chooses another method, as MODULE=STATE.
+// states has the modules of Ansible whose argument state or enabled chooses another method, as MODULE=VALUE.
 var states = []row{
+	{"apt=removed yum=removed dnf=removed package=removed", "call TARGET package.remove PACKAGE"},
 	{"apt=absent yum=absent dnf=absent package=absent", "call TARGET package.remove PACKAGE"},
 	{"apt=latest yum=latest dnf=latest package=latest", "call TARGET package.upgrade PACKAGE"},
 	{"service=started systemd=started systemd_service=started", "call TARGET service.start SERVICE"},
 	{"service=stopped systemd=stopped systemd_service=stopped", "call TARGET service.stop SERVICE"},
 	{"service=reloaded systemd=reloaded systemd_service=reloaded", "call TARGET service.reload SERVICE"},
+	{"service=yes service=true systemd=yes systemd=true", "call TARGET service.enable SERVICE"},
+	{"service=no service=false systemd=no systemd=false", "call TARGET service.disable SERVICE"},
+	{"file=absent", "call TARGET file.remove PATH"},
 	{"user=absent", "call TARGET user.remove NAME"},
 	{"authorized_key=absent", "modules user.key_remove"},
 	{"lineinfile=absent", "modules file"},

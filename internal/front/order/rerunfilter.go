@@ -37,10 +37,8 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		tell = mistake.Note
 	}
 
-	if !r.DryRun && deletesSpared(earlier, schema.Name, args) {
-		return call.Errorf(call.Invalid, "job %s had --exclude-files, or may have had, "+
-			"so this copy would delete the files that the earlier copy excluded; give all its patterns again, "+
-			"or name the machines without --rerun", job.ID)
+	if err := checkSpared(earlier, schema.Name, args); err != nil && !r.DryRun {
+		return call.Errorf(call.Invalid, "job %s %v", job.ID, err)
 	}
 	e, lacksSome := errors.AsType[*MissingError](CheckRepeats(&job, schema, args, true))
 	if lacksSome && len(e.Missing) > 0 {
@@ -61,23 +59,28 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 	return nil
 }
 
-// deletesSpared reports whether a copy deletes without one of the patterns that its job had, or may have had.
-func deletesSpared(earlier Terms, method string, args []byte) bool {
+// checkSpared refuses a copy that deletes without one of the patterns that its job had, or may have had.
+func checkSpared(earlier Terms, method string, args []byte) error {
 	var given struct {
 		Delete bool     `json:"delete"`
 		Spare  []string `json:"spare"`
 	}
 	if method != callargs.MethodPut || json.Unmarshal(args, &given) != nil || !given.Delete {
-		return false
+		return nil //nolint:nilerr // The order reports invalid arguments.
 	}
 
-	isSpare := func(a Argument) bool { return a.Name == "spare" }
-	if !slices.ContainsFunc(earlier.Arguments, isSpare) {
-		return !earlier.IsComplete && len(given.Spare) == 0
-	}
+	hadSome := slices.ContainsFunc(earlier.Arguments, func(a Argument) bool { return a.Name == "spare" })
 	patterns := earlier.Find("spare").Values
 	isLacking := func(pattern string) bool { return !slices.Contains(given.Spare, pattern) }
-	return patterns == nil || slices.ContainsFunc(patterns, isLacking)
+	switch {
+	case patterns == nil && (hadSome || !earlier.IsComplete):
+		return errors.New("does not show all its arguments, so its --exclude-files cannot be compared with yours; " +
+			"name the machines without --rerun")
+	case slices.ContainsFunc(patterns, isLacking):
+		return errors.New("had --exclude-files, so this copy would delete files that the earlier copy excluded; " +
+			"give all its patterns again, or name the machines without --rerun")
+	}
+	return nil
 }
 
 // isOtherWork reports whether an argument begins with another word, as it does for another program or file. A later

@@ -15,9 +15,11 @@ import (
 // they miss. source is the absolute path of the local directory, and to that on the machine.
 func CheckSpared(patterns []string, source, to string) error {
 	for _, pattern := range patterns {
-		if strings.Contains(strings.ReplaceAll(pattern, "[,]", ""), ",") {
-			return fmt.Errorf("%s is one pattern, not a list; give each by itself, or write [,] for a comma",
-				shellword.Quote(pattern))
+		for _, separator := range []string{",", ";", "|"} {
+			if strings.Contains(strings.ReplaceAll(pattern, "["+separator+"]", ""), separator) {
+				return fmt.Errorf("%s is one pattern, not a list; give each by itself, or write [%s] for that character",
+					shellword.Quote(pattern), separator)
+			}
 		}
 		if strings.ContainsFunc(strings.ReplaceAll(pattern, "[ ]", ""), unicode.IsSpace) {
 			return fmt.Errorf("%q has white space; give each pattern by itself, or write [ ] for a space", pattern)
