@@ -18,15 +18,23 @@ var flags = []struct {
 	words  string
 	advice FlagAdvice
 }{
-	{"-a --archive -p --perms", FlagAdvice{"owner",
-		"directories need no flag; to keep the source's owner and mode, give --owner"}},
-	{"--exclude-from --include --include-from --ignore", FlagAdvice{"exclude-files",
-		"to leave out files, give --exclude-files PATTERN for each pattern"}},
-	{"--delete-excluded --delete-after --delete-before --delete-during --del", FlagAdvice{"delete",
-		"there is only --delete, which deletes last and spares excluded files"}},
+	{"-a --archive -p --perms", FlagAdvice{
+		"owner",
+		"directories need no flag; to keep the source's owner and mode, give --owner",
+	}},
+	{"--exclude-from --include --include-from --ignore", FlagAdvice{
+		"exclude-files",
+		"to leave out files, give --exclude-files PATTERN for each pattern",
+	}},
+	{"--delete-excluded --delete-after --delete-before --delete-during --del", FlagAdvice{
+		"delete",
+		"there is only --delete, which deletes last and spares excluded files",
+	}},
 	{"--delete", FlagAdvice{"exclude-files", "only copy can delete files; fetch never does"}},
-	{"-r -R -a --recursive --archive -p -z --compress -v -P --progress", FlagAdvice{"exclude-files",
-		"leave it out: directories, compression and progress need no flag"}},
+	{"-r -R -a --recursive --archive -p -z --compress -v -P --progress", FlagAdvice{
+		"exclude-files",
+		"leave it out: directories, compression and progress need no flag",
+	}},
 	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{Flag: "dry-run"}},
 	{"--tail --last", FlagAdvice{Flag: "lines"}},
 	{"--live --tail --watch", FlagAdvice{Flag: "follow"}},
@@ -46,18 +54,26 @@ var flags = []struct {
 	{"--background --detach -d -B", FlagAdvice{Flag: "async"}},
 	{"--yes -y --assume-yes", FlagAdvice{"yes-count", "to skip the question, give --yes-count N"}},
 	{"--hostfile -i --inventory", FlagAdvice{Flag: "hosts-from"}},
-	{"-G --grain --fact --filter --selector --label --tag", FlagAdvice{"where",
-		`give a condition, such as --where 'labels.env == "prod"' or --where 'facts.os == "debian"'`}},
-	{"-w -g -L -H --host --hosts --target --targets --group --machine --machines --all -a", FlagAdvice{"where",
-		"name the machines without a flag: web1,web2 or '@web', or '*' for all"}},
+	{"-G --grain --fact --filter --selector --label --tag", FlagAdvice{
+		"where",
+		`give a condition, such as --where 'labels.env == "prod"' or --where 'facts.os == "debian"'`,
+	}},
+	{"-w -g -L -H --host --hosts --target --targets --group --machine --machines --all -a", FlagAdvice{
+		"where",
+		"name the machines without a flag: web1,web2 or '@web', or '*' for all",
+	}},
 	{"--down --disconnected --unreachable", FlagAdvice{Flag: "offline"}},
 	{"--reason --message -m", FlagAdvice{Flag: "comment"}},
 	{"--comment --message -m", FlagAdvice{Flag: "reason"}},
 	{"--user --actor --by --who", FlagAdvice{Flag: "operator"}},
-	{"--status --online --connected --up", FlagAdvice{"offline",
-		"the column STATE shows that; to list only machines that are offline, give --offline"}},
-	{"--at --time --daily --schedule --when", FlagAdvice{"cron",
-		"give the times as in a crontab, such as --cron '0 3 * * *'"}},
+	{"--status --online --connected --up", FlagAdvice{
+		"offline",
+		"the column STATE shows that; to list only machines that are offline, give --offline",
+	}},
+	{"--at --time --daily --schedule --when", FlagAdvice{
+		"cron",
+		"give the times as in a crontab, such as --cron '0 3 * * *'",
+	}},
 	{"--last --after --from", FlagAdvice{Flag: "since"}},
 	{"--duration", FlagAdvice{Flag: "for"}},
 	{"--expires --expiry --duration", FlagAdvice{Flag: "ttl"}},

@@ -44,8 +44,10 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 		return outcome{}, err
 	}
 	words := appendFlags([]string{"maintenance", "set", machines}, "--for", text, "--reason", reason)
-	q := Question{c.commandLine(words...),
-		"block changes and silence alerts on these machines, and drop their waiting orders"}
+	q := Question{
+		c.commandLine(words...),
+		"block changes and silence alerts on these machines, and drop their waiting orders",
+	}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {
 		return outcome{}, err
