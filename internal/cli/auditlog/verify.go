@@ -26,7 +26,8 @@ everything that it had at your last verification.
 
 With --fleet, the command also reads the whole log, computes its root hash, and
 compares the log with the signed log that each machine keeps itself. Run this on
-an operator's computer, so that you need not trust the overlord's host.
+an operator's computer, because an attacker who controls the overlord's host
+could also tamper with a check that runs there.
 
 Some differences are expected. Calls that were lost when the overlord was
 restored from a backup are listed as explained, once the restore is confirmed.

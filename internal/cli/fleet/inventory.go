@@ -170,7 +170,7 @@ except updates, lists, sources and unfinished.
 	f.StringVar(&span.Since, "since", "", "only changes since `TIME`: 2h, 7d, yesterday, 2027-01-05 (default: any time)")
 	f.StringVar(&span.Until, "until", "",
 		"only changes before `TIME`; a time without a date means today, or the first such time after --since")
-	f.BoolVar(&r.Outside, "outside", false, "only changes made outside Dominion, while no job ran")
+	f.BoolVar(&r.Outside, "outside", false, "only changes that are attributed to no job")
 	f.Uint32Var(&r.Limit, "limit", 1000, "show the newest `N` changes, at most 10000")
 	which.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)

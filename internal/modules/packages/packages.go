@@ -24,7 +24,7 @@ var Module = module.Module{
 		"waits up to 10 minutes for it. A call that times out or is cancelled at that point fails, and lists the " +
 		"unfinished changes in the field running. Until they are done, package.list shows the field busy. A " +
 		"package counts as installed only when dpkg has fully configured it. If a crash has left packages partly " +
-		"installed, the next install or upgrade completes them. An unreachable repository causes an error only " +
+		"installed, the next install or upgrade completes them. An unreachable repository causes an error " +
 		"when its package list is fetched. That happens with refresh=true, and in package.pending and " +
 		"package.upgrade when dnf or zypper finds that the list has expired. A package that is on hold in apt is " +
 		"never changed: a call that names it changes the other packages, and then fails. A package name may " +
