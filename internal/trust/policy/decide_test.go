@@ -126,7 +126,7 @@ func TestWeakConditionsGetAWarning(t *testing.T) {
 - {teams: a, methods: file.write, targets: a, when: 'args.path.startsWith("/srv/")'}
 - {teams: a, methods: file.write, targets: a, when: 'args.path == "/etc/motd"'}
 - {teams: a, methods: command.*, targets: a, when: 'args.argv == ["id"]'}`).Unknown(testSchemas, nil)
-	if len(got) != 2 || !strings.Contains(got[0], "line 2: a part of a path") || !strings.Contains(got[1], "line 4") {
+	if len(got) != 2 || !strings.Contains(got[0], "line 2: a condition on a part of a path") || !strings.Contains(got[1], "line 4") {
 		t.Errorf("the warnings are %q", got)
 	}
 }
