@@ -19,7 +19,7 @@ func (m machine) task(want string, steps ...string) {
 		ours, _, _ := strings.Cut(step, " -- ")
 		words := strings.Fields(ours)
 		found := append(regexp.MustCompile(`--[a-z-]+|-o\b`).FindAllString(ours, -1), "\n  "+words[0]+" ")
-		help := "dominion --help; dominion " + ours + " --help"
+		help := "dominion help --all; dominion " + ours + " --help"
 
 		if words[0] == "call" {
 			help, found = help+"; sudo dominion modules", append(found, words[2])

@@ -43,7 +43,7 @@ func makeRandomPattern(r *rand.Rand) string {
 	var names []string
 	for range 1 + r.IntN(5)/2 {
 		names = append(names, choose("a", "b", "ab", "*.log", "*", "**", "***", "?", "??", "a*", "*b", "a**", "**b",
-			"[ab]", "[!a]", "[a-c]*", "[[:digit:]]*", `\[a]`, "[a]", ".*", "é", "1 x"))
+			"[ab]", "[!a]", "[a-c]*", "[[:digit:]]*", `\[a]`, "[a]", ".*", "é", "1[ ]x"))
 	}
 	return choose("", "", "/") + strings.Join(names, "/") + choose("", "", "", "/")
 }
