@@ -233,7 +233,7 @@ func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 	c.root.do("map build")
 	u.do("login --sso --for 6s --token-file", c.signToken("ann", nil))
 	job := u.do("run low-1 --delegate --async --timeout 1h --shell --", ran.held()).word()
-	u.run("events", "--follow").exits(1).tells("ended", "dominion login --sso")
+	u.run("events", "--follow").exits(1).tells("has expired", "dominion login --sso")
 	c.overlord.kill()
 	c.up()
 	ran.release()

@@ -295,9 +295,9 @@ func (f *twoTeams) tryConsole() {
 const localCommands = `backup boot completion confd config console demo help import install links login logout man
 	minion nodescript overlord provisiond reload restore setup store version vnfs`
 
-const remoteCommands = `audit call cert changes check cluster connect copy events fetch forward group hook inventory job
-	label maintenance map minions module modules move node operator pin ping policy recover rule run schedule script shell
-	ssh-config status steps token upgrade watch whoami approve reject request roster`
+const remoteCommands = `alert audit call cert changes check cluster connect copy events fetch forward group inventory job
+	label logs machines maintenance map module modules move node operator pin ping policy recover rule run schedule script
+	shell ssh-config status steps token upgrade watch whoami approve reject request roster`
 
 // listCommands finds subcommands by their descriptions in the completion.
 func (f *twoTeams) listCommands(parent string) (names []string) {
