@@ -63,12 +63,12 @@ until grep -q 'web1.*line="command.run journalctl' log && grep -q 'web2.*line="c
 sudo sh -c "kill -INT $(cat pid)"; wait $! || test $? = 130; ! grep 'minions failed\|skipped' log`)
 	server.task("starts at", "run 'web*' --at 23:00 -- true")
 	server.task("name,facts.os\nweb1,debian\nweb2,debian", "machines --fields name,facts.os -o csv")
-	server.task("added mail", "rule set '*' full --when 'disk.exists(d, disk[d].percent >= 0)'", "hook add mail oncall@example.org")
+	server.task("added mail", "rule set '*' full --when 'disk.exists(d, disk[d].percent >= 0)'", "alert add mail oncall@example.org")
 	server.await("sudo journalctl -u dominion-overlord | grep 'mail to oncall.*refused'") // there is no mail server here
 
 	server.run("sudo dominion group set web web1,web2; sudo dominion run web2 --async -- reboot")
 	server.await("sudo dominion status | grep 'AWAY *web2'")
-	server.task("web2  lost", "machines --away")
+	server.task("web2  lost", "machines --offline")
 	server.task("reboot", "job list web2 --grep reboot")
 	spare := add(t, n, "spare")
 	spare.run(strings.TrimSpace(server.line("sudo dominion token create --name web2 --replace --install"))+" -s -- --name web2", "web2 has joined")
