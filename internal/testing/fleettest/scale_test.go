@@ -82,19 +82,18 @@ func (r *scaleRig) measureWork() {
 		time.Sleep(budget.Size(30*time.Second, 0))
 		return 0
 	})
-	for _, c := range []struct {
-		name, words, want string
-		rounds            int
-	}{
-		{"order", order + " -- uname", "6.1.0", 3},
-		{"order with a condition", order + " --where facts.memory_gb>0 -- uname", "6.1.0", 3},
-		{"rollout in 10 stages", order + " --batch 10% -- uname", "6.1.0", 1},
-		{"`minions`", "minions" + r.flags, fmt.Sprintf("m%04d", r.machines), 3},
-		{"`status`", "status" + r.flags, fmt.Sprintf("%d connected", r.machines+len(r.tree.Top.Below)), 3},
-	} {
-		r.measure(c.name, c.rounds, func() int64 { return r.run(c.words, c.want) })
+	measureCommand := func(name, words, want string, rounds int) {
+		r.measure(name, rounds, func() int64 { return r.run(words, want) })
 	}
+
+	// The lists come first. On a slow host, an order can starve the simulated machines until their sessions break.
+	measureCommand("`status`", "status"+r.flags, fmt.Sprintf("%d connected", r.machines+len(r.tree.Top.Below)), 3)
 	r.measureConsole()
+	measureCommand("`machines`", "machines"+r.flags, fmt.Sprintf("m%04d", r.machines), 3)
+
+	measureCommand("order", order+" -- uname", "6.1.0", 3)
+	measureCommand("order with a condition", order+" --where facts.memory_gb>0 -- uname", "6.1.0", 3)
+	measureCommand("rollout in 10 stages", order+" --batch 10% -- uname", "6.1.0", 1)
 }
 
 func (r *scaleRig) command(words string) *exec.Cmd {
