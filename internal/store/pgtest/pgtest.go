@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/freeport"
+	"dominion/internal/testing/fleettest/wait"
 )
 
 // Server is a PostgreSQL server that ends with the test. Whoever comes from this
@@ -227,6 +228,9 @@ func (s *Server) run(name string, args ...string) string {
 	cmd.WaitDelay = time.Second // a server that was started may hold them
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		log, _ := os.ReadFile(filepath.Join(s.Dir, "log")) // there may be none
+		if ctx.Err() != nil {
+			s.t.Fatalf("%s%s did not finish within a minute\n%s\n%s", wait.TimedOut, name, out.Bytes(), log)
+		}
 		s.t.Fatalf("%s: %v\n%s\n%s", name, err, out.Bytes(), log)
 	}
 	return strings.TrimSpace(out.String())

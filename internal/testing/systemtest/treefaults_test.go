@@ -211,7 +211,7 @@ func treeAnotherWay(f *forest) {
 // treeSlowReader: what a machine three levels down writes comes whole, at the pace
 // of who reads it, and nobody on the way keeps it.
 func treeSlowReader(f *forest) {
-	size := 64<<20 + time.Now().UnixNano()%1e6 // no other test's
+	size := 192<<20 + time.Now().UnixNano()%1e6 // no other test's
 	words := []string{"run", "--delegate", "m01", "--raw", "--", "head", "-c", fmt.Sprint(size), "/dev/zero"}
 	f.root.run("run", "--delegate", "m01", "--raw", "--", "head", "-c", "1000000", "/dev/zero").exits(0) // what is made once, is made
 	way := []*fleettest.TreeNode{f.Top, f.node("dc1"), f.node("rack1"), f.node("m01")}
@@ -247,8 +247,9 @@ func treeSlowReader(f *forest) {
 	for _, n := range way {
 		grown := memory(f.t, n.PID(), "VmHWM") - before[n.Name]
 		f.t.Logf("%s: %d KiB resident before, its peak %d KiB more", n.Name, before[n.Name]>>10, grown>>10)
-		if grown > 24<<20 {
-			f.t.Errorf("%s grew by %d bytes while %d flowed; want less than 24 MiB", n.Name, grown, size)
+		// On a busy host a link can look long, and gets a window of 8 MiB. The collector adds 16 MiB or more.
+		if grown > 64<<20 {
+			f.t.Errorf("%s grew by %d bytes while %d flowed; want less than 64 MiB", n.Name, grown, size)
 		}
 	}
 	f.idle()

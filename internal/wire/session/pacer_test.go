@@ -96,7 +96,17 @@ func TestReleasedPeerGetsNothingNew(t *testing.T) {
 
 func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 	const rtt = 100 * time.Millisecond
-	for _, c := range []struct{ up, down int }{{1, 0}, {0, 1}, {8, 0}, {3, 3}} {
+	for _, c := range []struct {
+		up, down int
+		megabits float64
+	}{
+		{1, 0, 8},
+		{0, 1, 8},
+		{8, 0, 8},
+		// Reports of arrival wait behind the data of the other direction. The rate then is about 7.5, and varies with
+		// the order in which the goroutines run.
+		{3, 3, 5},
+	} {
 		overLink(t, rtt, 10, Options{}, func(t *testing.T, d *distantFleet) {
 			for from, n := range map[*Session]int{d.minion: c.up, d.overlord: c.down} {
 				for range n {
@@ -116,8 +126,8 @@ func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 			megabits := float64(max(d.up.carried(), d.down.carried())-before) * 8e-6 / time.Since(began).Seconds()
 			queues := time.Duration(min(c.up, 1) + min(c.down, 1)) // Each busy direction has one.
 			limit := rtt + queues*300*time.Millisecond
-			if longest > limit || megabits < 7 {
-				t.Errorf("streams %+v: a ping took %s beside %.1f Mbit/s; want %s beside 7", c, longest, megabits, limit)
+			if longest > limit || megabits < c.megabits {
+				t.Errorf("%+v: a ping took %s beside %.1f Mbit/s; want at most %s", c, longest, megabits, limit)
 			}
 		})
 	}

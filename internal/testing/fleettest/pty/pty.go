@@ -3,6 +3,7 @@ package pty
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -26,6 +27,9 @@ type Terminal struct {
 func Open(t *testing.T) *Terminal {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
+	if errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("all pseudo-terminals are in use, so some test does not close its own: %v", err)
+	}
 	if err != nil {
 		t.Skipf("SKIPPED no pseudo-terminals here: %v", err)
 	}
@@ -85,5 +89,6 @@ func (p *Terminal) Screen() string {
 func (p *Terminal) Close() string {
 	p.TTY.Close() // a second close does no harm
 	<-p.done
+	p.master.Close() // Linux has only 4,096 terminals, and one test may open more.
 	return p.Screen()
 }
