@@ -333,7 +333,9 @@ func clean(s string) string {
 func (b *builder) addAnswer(r result, path Path) {
 	b.observe(Event{Kind: Answered, Path: path, Machines: len(r.answer.Machines), Took: r.took})
 	s := r.site
-	for _, m := range r.answer.Machines {
+	sites := make([]site, len(r.answer.Machines))
+	s.below = slices.Grow(s.below, len(sites))
+	for i, m := range r.answer.Machines {
 		m.Name = strings.ToLower(m.Name)
 		node := Node{Name: m.Name, Fingerprint: m.Fingerprint, Overlord: m.Overlord, Life: Alive}
 		host := ancestor{s.node.Name, s.node.Fingerprint}.isHost(&node)
@@ -345,7 +347,8 @@ func (b *builder) addAnswer(r result, path Path) {
 			b.observe(Event{Kind: CutOff, Path: cut.Path, Problem: cut.String()})
 			continue
 		}
-		below := &site{node: node, above: s, branch: s.branch, depth: s.depth + 1}
+		below := &sites[i]
+		*below = site{node: node, above: s, branch: s.branch, depth: s.depth + 1}
 		s.below = append(s.below, below)
 		b.nodes++
 		if s.branch != nil {
@@ -393,18 +396,22 @@ func (b *builder) check(r result) error {
 	if b.nodes+len(list) > MaxNodes || r.site.branch != nil && r.site.branch.nodes+len(list) > branchNodes {
 		return call.Errorf(call.TooMany, "its answer of %d machines does not fit into the map", len(list))
 	}
-	seen := make(map[string]bool, len(list))
-	for _, m := range list {
+	names := make([]string, len(list))
+	for i, m := range list {
 		name, err := call.ParseName(m.Name)
 		if err != nil {
 			return call.Errorf(call.Invalid, "its answer is malformed: %v", err)
 		}
-		if seen[name] {
-			return call.Errorf(call.Invalid, "its answer is malformed: it names %q twice", name)
-		}
-		seen[name] = true
+		names[i] = name
 		if len(m.Fingerprint) > maxFingerprint || strings.ContainsFunc(m.Fingerprint, func(r rune) bool { return r <= ' ' || r > '~' }) {
 			return call.Errorf(call.Invalid, "its answer is malformed: the key fingerprint of %q", name)
+		}
+	}
+
+	slices.Sort(names) // Overlords send sorted lists, so this costs less than a set.
+	for i := 1; i < len(names); i++ {
+		if names[i] == names[i-1] {
+			return call.Errorf(call.Invalid, "its answer is malformed: it names %q twice", names[i])
 		}
 	}
 	return nil

@@ -35,7 +35,11 @@ type place struct {
 // for a map read from a file, which holds no keys, if the caller knows its conflicts. Such a machine still
 // serves as a hop for its subtree.
 func (m Map) Index(barred ...string) *Index {
-	ix := &Index{direct: m.Direct()}
+	count := countPlaces(m.Self.Below)
+	ix := &Index{
+		direct: m.Direct(), places: make([]place, 0, count), names: make([]string, 0, count),
+		first: make([]int32, 0, count+1),
+	}
 	ix.add(m.Self.Below, -1, -1, 1)
 	ix.order = make([]int32, len(ix.places))
 	for i := range ix.order {
@@ -63,6 +67,14 @@ func (m Map) Index(barred ...string) *Index {
 		ix.bar(strings.ToLower(name))
 	}
 	return ix
+}
+
+func countPlaces(nodes []Node) int {
+	count := len(nodes)
+	for i := range nodes {
+		count += countPlaces(nodes[i].Below)
+	}
+	return count
 }
 
 func (ix *Index) add(nodes []Node, above, hop, depth int32) {
