@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // shape validates a value of Ganeti's configuration as its daemon does, and returns it as the daemon would
@@ -343,7 +344,7 @@ func size(v value) (value, error) {
 	if v.kind != text {
 		return whole(v)
 	}
-	m := sizeText.FindStringSubmatch(v.text)
+	m := sizeText().FindStringSubmatch(v.text)
 	if m == nil {
 		return v, wrong(v, "size")
 	}
@@ -355,7 +356,9 @@ func size(v value) (value, error) {
 	return integer(n << shift), nil
 }
 
-var sizeText = regexp.MustCompile(`^ *(-?[0-9]+) *(?:([MmGgTt])(?:[Ii]?[Bb])?)?$`)
+var sizeText = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^ *(-?[0-9]+) *(?:([MmGgTt])(?:[Ii]?[Bb])?)?$`)
+})
 
 // jobID is a non-negative integer, as a number or a string.
 func jobID(v value) (value, error) {
