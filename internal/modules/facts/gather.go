@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shirou/gopsutil/v4/cpu"
 	"github.com/shirou/gopsutil/v4/disk"
 	"github.com/shirou/gopsutil/v4/host"
 	"github.com/shirou/gopsutil/v4/mem"
@@ -108,12 +107,12 @@ func parseRelease(b []byte) (id, version string) {
 
 func (f *Facts) cpu(ctx context.Context) error {
 	f.CPU.Count = runtime.NumCPU()
-	list, err := cpu.InfoWithContext(ctx)
+	models, err := listCPUModels(ctx)
 	if err != nil {
 		return err
 	}
-	if len(list) > 0 {
-		f.CPU = CPU{Model: truncate.Bytes(list[0].ModelName, maxText), Count: len(list)}
+	if len(models) > 0 {
+		f.CPU = CPU{Model: truncate.Bytes(models[0], maxText), Count: len(models)}
 	}
 	return nil
 }
