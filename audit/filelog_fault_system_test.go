@@ -3,12 +3,14 @@
 package audit
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"dominion/call"
+	"dominion/internal/sys/diskfree"
 	"dominion/internal/testing/fleettest/smalldisk"
 )
 
@@ -41,5 +43,32 @@ func TestFileLogFullDisk(t *testing.T) {
 	}
 	if err := l.Verify(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestFileLogUsesItsReserveWhenANewFileIsDue(t *testing.T) {
+	large := &MinionRecord{Detail: strings.Repeat("x", 10_000)}
+	for _, beforeFull := range []int{0, 7} { // The sixth record is due to begin a new file.
+		dir := smalldisk.New(t, "512k")
+		l := openLog(t, filepath.Join(dir, "log"), FileLogOptions{Segment: 50_000})
+		if err := diskfree.Reserve(filepath.Join(dir, "log", fileName(0)), 200_000); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 15 {
+			if i == beforeFull && os.WriteFile(filepath.Join(dir, "ballast"), make([]byte, 1<<20), 0o600) == nil {
+				t.Fatal("the disk is not full")
+			}
+			if _, err := l.Append(large); err != nil {
+				t.Fatalf("record %d, on a disk that is full since record %d: %v", i, beforeFull, err)
+			}
+		}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+
+		l = openLog(t, filepath.Join(dir, "log"), FileLogOptions{Segment: 50_000})
+		if err := errors.Join(l.Verify(), l.Close()); err != nil || l.Size() != 15 {
+			t.Errorf("%d records are left: %v", l.Size(), err)
+		}
 	}
 }

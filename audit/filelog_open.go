@@ -8,9 +8,11 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
 )
 
@@ -129,6 +131,9 @@ func (l *FileLog) note(what, file string, offset, bytes int64) {
 	l.notes = append(l.notes, fmt.Sprintf("%s: %s at byte %d, %d bytes", what, file, offset, bytes))
 }
 
+// errNoRoom is returned before any header is written, so that the old file is the last one even after a crash.
+var errNoRoom = errors.New("no room for a new file")
+
 // begin starts a new file after the leaves of t. The caller holds turn, unless l is not shared yet.
 func (l *FileLog) begin(t *Tree) error {
 	header, err := appendHeader(nil, l.id, t)
@@ -136,7 +141,7 @@ func (l *FileLog) begin(t *Tree) error {
 		return err
 	}
 	name := fileName(t.Size())
-	f, err := l.dir.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := l.createFile(name)
 	if err != nil {
 		return err
 	}
@@ -156,10 +161,28 @@ func (l *FileLog) begin(t *Tree) error {
 	return nil
 }
 
-// rotate starts a new file and removes the oldest ones beyond Keep.
+// createFile returns an empty file, which has the reserve of the current one.
+func (l *FileLog) createFile(name string) (*os.File, error) {
+	f, err := l.dir.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	if errors.Is(err, syscall.ENOSPC) {
+		return nil, fmt.Errorf("%w: %w", errNoRoom, err)
+	}
+	if err != nil || l.file == nil {
+		return f, err
+	}
+	if err := diskfree.InheritReserve(f, l.file); err != nil {
+		return nil, errors.Join(errNoRoom, err, f.Close(), l.dir.Remove(name))
+	}
+	return f, nil
+}
+
+// rotate starts a new file and removes the oldest ones beyond Keep. On a full disk it keeps the current file, whose
+// reserve may still take records.
 func (l *FileLog) rotate(t *Tree) error {
 	old := l.file
-	if err := l.begin(t); err != nil {
+	if err := l.begin(t); errors.Is(err, errNoRoom) {
+		return nil
+	} else if err != nil {
 		return call.Errorf(call.Unavailable, "begin a new file of the audit log of this machine: %v", err)
 	}
 	err := old.Close()

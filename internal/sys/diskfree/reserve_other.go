@@ -2,7 +2,13 @@
 
 package diskfree
 
-import "errors"
+import (
+	"errors"
+	"os"
+)
 
 // Reserve needs Linux.
 func Reserve(string, int64) error { return errors.ErrUnsupported }
+
+// InheritReserve does nothing, since no file has a reserve.
+func InheritReserve(_, _ *os.File) error { return nil }

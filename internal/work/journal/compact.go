@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
 )
 
@@ -50,6 +51,9 @@ func (j *Journal) rewrite() error {
 		w.frame = newMemoRecord(memo).append(w.frame)
 	}
 	if err = w.all(h, entries, names); err == nil {
+		err = diskfree.InheritReserve(f, j.file)
+	}
+	if err == nil {
 		err = j.synced(f)
 	}
 	if err == nil {
