@@ -170,7 +170,8 @@ func (fl *download) fetchOnce(ctx context.Context, buf []byte) error {
 		n, err := src.Read(buf[:min(int64(len(buf)), fl.size-fl.have)])
 		late.Stop() // a slow disk does not count against the source
 		if n > 0 {
-			if disk := fl.s.opt.Disk; disk != nil && disk.Spare() < int64(n) { // the disk has filled up since launch checked
+			// The disk may have filled up since launch, which has checked the size of the whole store.
+			if fl.s.opt.Disk != nil && fl.s.spare(fl.have) < int64(n) {
 				return &writeError{noRoom("the rest of the disk stays free")}
 			}
 			if err := WriteSparse(fl.file, buf[:n], fl.have); err != nil {

@@ -21,6 +21,19 @@ type earlyWriter interface {
 	WriteBehind(upload *os.File, from, to int64)
 }
 
+// sizeAwareDisk is a Disk whose answer depends on how many bytes the store has already.
+type sizeAwareDisk interface {
+	SpareFor(used int64) int64
+}
+
+// spare returns how many more bytes the disk takes from a store that has used bytes.
+func (s *Store) spare(used int64) int64 {
+	if disk, ok := s.opt.Disk.(sizeAwareDisk); ok {
+		return disk.SpareFor(used)
+	}
+	return s.opt.Disk.Spare()
+}
+
 // ErrNoRoom means that a limit is reached and nothing more can be evicted. An error that wraps it also
 // wraps a *call.Error with code Busy.
 var ErrNoRoom = errors.New("no space for files")
@@ -43,7 +56,7 @@ func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 	s.oldUploads(uploadLife)
 	most, bound := s.opt.Max, ""
 	if s.opt.Disk != nil && more > 0 {
-		if disk := max(s.used+s.opt.Disk.Spare(), 0); disk < most {
+		if disk := max(s.used+s.spare(s.used), 0); disk < most {
 			most, bound = disk, ", and the rest of the disk stays free"
 		}
 	}
@@ -70,7 +83,7 @@ func (s *Store) CanHold(size int64) bool {
 	defer s.mu.Unlock()
 	most := s.opt.Max
 	if s.opt.Disk != nil {
-		most = min(most, s.used+s.opt.Disk.Spare())
+		most = min(most, s.used+s.spare(s.used))
 	}
 	for _, f := range s.files {
 		if s.isNeeded(f) {

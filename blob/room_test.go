@@ -48,3 +48,20 @@ func TestFetchLeavesTheDiskFree(t *testing.T) {
 		t.Errorf("Fetch = %v; want no room", err)
 	}
 }
+
+// allowance is a full disk that lets the store have a fixed size.
+type allowance int64
+
+func (allowance) Spare() int64                { return -1 }
+func (a allowance) SpareFor(used int64) int64 { return int64(a) - used }
+
+func TestDiskMayGrantAnAllowanceToASmallStore(t *testing.T) {
+	s := open(t, t.TempDir(), blob.Options{Disk: allowance(400)})
+	if !s.CanHold(300) || s.CanHold(301) {
+		t.Errorf("CanHold(300) = %t, CanHold(301) = %t; want three quarters of 400", s.CanHold(300), s.CanHold(301))
+	}
+	_, d := random(1, 401)
+	if _, err := s.Fetch(t.Context(), d, 401, nil); !errors.Is(err, blob.ErrNoRoom) {
+		t.Errorf("Fetch = %v; want no room", err)
+	}
+}

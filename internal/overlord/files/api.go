@@ -180,7 +180,7 @@ func ownerOf(r *http.Request) string {
 func explainNoRoom(err error) error {
 	switch {
 	case errors.Is(err, blob.ErrNoRoom): // Busy would make the client send it all again.
-		return call.Errorf(call.Failed, "the overlord dropped the file: %s; free some space there, or see blobs in overlord.yaml", call.DetailOf(err))
+		return call.Errorf(call.Failed, "the overlord dropped the file: %s; free some space there, or set blobs.max and blobs.keep_free in overlord.yaml", call.DetailOf(err))
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return call.Errorf(call.Failed, "the overlord's disk is full; free some space there")
 	}

@@ -1,7 +1,6 @@
 package files
 
 import (
-	"cmp"
 	"math"
 	"os"
 
@@ -9,7 +8,11 @@ import (
 	"dominion/internal/sys/fileop"
 )
 
-const keepFreeLeast = 1 << 30 // bytes kept free for the store; a tenth of the disk if that is more
+const (
+	keepFreeLeast = 1 << 30 // bytes kept free for the store; a tenth of the disk if that is more
+	// smallCache is what the cache may take out of that tenth, so that settings and upgrades still reach the machines.
+	smallCache = 512 << 20
+)
 
 // blobDisk is the disk that holds the blob store.
 type blobDisk struct {
@@ -21,10 +24,20 @@ type blobDisk struct {
 func (blobDisk) WriteBehind(upload *os.File, from, to int64) { fileop.WriteBehind(upload, from, to) }
 
 // Spare implements blob.Disk.
-func (d blobDisk) Spare() int64 {
+func (d blobDisk) Spare() int64 { return d.SpareFor(smallCache) }
+
+// SpareFor returns how many more bytes a cache of used bytes may write.
+func (d blobDisk) SpareFor(used int64) int64 {
 	free, total, ok := diskfree.Of(d.dir)
 	if !ok {
 		return math.MaxInt64 / 2
 	}
-	return free - cmp.Or(d.keepFree, max(total/10, keepFreeLeast))
+	return d.computeSpare(free, total, used)
+}
+
+func (d blobDisk) computeSpare(free, total, used int64) int64 {
+	if d.keepFree != 0 {
+		return free - d.keepFree
+	}
+	return min(free-keepFreeLeast, max(free-total/10, smallCache-used))
 }
