@@ -255,7 +255,15 @@ func (r *Run) Awaits(machine string) bool {
 func (r *Run) Cancel() (running, skipped []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.markCancelledLocked() // This comes first, because the driver checks it before it resends a call.
+
+	// A machine may obey the cancellation, and answer, before the loop below reaches it.
+	wasRunning := make([]bool, len(r.state))
+	for i := range wasRunning {
+		at := r.callState(i)
+		wasRunning[i] = at > call.Planned && at < call.Finished
+	}
+
+	r.markCancelledLocked() // This comes before any result, because the driver checks it before it resends a call.
 	for i, name := range r.Plan.Machines() {
 		switch {
 		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)): // the sender will skip it
@@ -265,7 +273,7 @@ func (r *Run) Cancel() (running, skipped []string) {
 			}
 			r.addLocked(i, res)
 			skipped = append(skipped, name)
-		case r.callState(i) < call.Finished:
+		case wasRunning[i] || r.callState(i) < call.Finished:
 			running = append(running, name)
 		}
 	}
