@@ -13,6 +13,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/modules/logs"
+	"dominion/internal/modules/textdiff"
 	"dominion/internal/sys/tail"
 	"dominion/internal/text/private"
 	"dominion/internal/text/truncate"
@@ -276,6 +277,7 @@ func (c *workerPool) cancelAll(cause error) []*Work {
 // perform runs one method and returns its result, or nil if the result comes after a restart. The method
 // limits its own output; the frame's limits apply on top of that.
 func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
+	ctx = textdiff.WithOrder(ctx, w.verdict.salt)
 	if w.verdict.steps != nil {
 		return a.performSteps(ctx, w)
 	}

@@ -99,6 +99,10 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 	if !p.reports() || !c.content {
 		return nil
 	}
+	if textdiff.IsPrivate(p.ctx) {
+		c.noDiff = "a private order"
+		return nil
+	}
 	if len(p.out.Diff) >= textdiff.Max || p.compared >= maxCompared {
 		c.noDiff = "too many changes"
 		return nil

@@ -25,7 +25,7 @@ type Result struct {
 	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
 	Size    int64  `json:"size" doc:"the file's new size in bytes"`
 	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; missing for append with in_place"`
-	Diff    string `json:"diff,omitempty" doc:"unified diff of a text up to 4 MiB; with dry_run or diff only"`
+	Diff    string `json:"diff,omitempty" doc:"unified diff of a text up to 4 MiB; with dry_run or diff only, and not in a private order"`
 	DiffCut uint64 `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
 	nextstart.Notice
 }
@@ -102,7 +102,7 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	}
 	other := large || !bytes.Equal(old, content)
 	out.Changed = out.Created || other || d.differs(e.info)
-	if (show.Diff || show.DryRun) && other && !large {
+	if (show.Diff || show.DryRun) && other && !large && !textdiff.IsPrivate(ctx) {
 		out.Diff, out.DiffCut = textdiff.Unified(e.place.Path(), old, content)
 	}
 	if !out.Changed || show.DryRun {

@@ -226,8 +226,10 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 	if !out.Changed {
 		return out, nil
 	}
-	diff, _ := textdiff.Unified(s.fstab, old, content)
-	out.Diff = masked(diff)
+	if !textdiff.IsPrivate(ctx) {
+		diff, _ := textdiff.Unified(s.fstab, old, content)
+		out.Diff = masked(diff)
+	}
 	if dry {
 		return out, nil
 	}

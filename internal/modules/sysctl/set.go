@@ -36,7 +36,7 @@ type Set struct {
 	Diff    string `json:"diff,omitempty" doc:"the changes to the file of persistent values"`
 }
 
-func (k kernel) set(_ context.Context, _ *module.Env, in setIn) (Set, error) {
+func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 	if strings.ContainsAny(in.Value, "\x00\n\r") {
 		return Set{}, call.Errorf(call.Invalid, "field value: wants one line without zero bytes")
 	}
@@ -67,7 +67,7 @@ func (k kernel) set(_ context.Context, _ *module.Env, in setIn) (Set, error) {
 	}
 	if in.Persist {
 		var kept bool
-		if kept, out.Diff, err = k.keep(file, &in.Value, in.DryRun); err != nil {
+		if kept, out.Diff, err = k.keep(ctx, file, &in.Value, in.DryRun); err != nil {
 			return out, err
 		}
 		out.Changed = out.Changed || kept
@@ -93,19 +93,19 @@ type forgetIn struct {
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
-func (k kernel) forget(_ context.Context, _ *module.Env, in forgetIn) (Set, error) {
+func (k kernel) forget(ctx context.Context, _ *module.Env, in forgetIn) (Set, error) {
 	file, shown, err := file(in.Name)
 	if err != nil {
 		return Set{}, err
 	}
 	out := Set{Name: shown}
-	out.Changed, out.Diff, err = k.keep(file, nil, in.DryRun)
+	out.Changed, out.Diff, err = k.keep(ctx, file, nil, in.DryRun)
 	return out, err
 }
 
 // keep stores a parameter in the file of persistent values, or removes it if value is nil. It creates a
 // missing file, but not its directory.
-func (k kernel) keep(name string, value *string, dry bool) (changed bool, diff string, err error) {
+func (k kernel) keep(ctx context.Context, name string, value *string, dry bool) (changed bool, diff string, err error) {
 	old, err := place.ReadFile(k.kept, maxKept)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, "", err
@@ -114,7 +114,9 @@ func (k kernel) keep(name string, value *string, dry bool) (changed bool, diff s
 	if bytes.Equal(old, content) {
 		return false, "", nil
 	}
-	diff, _ = textdiff.Unified(k.kept, old, content)
+	if !textdiff.IsPrivate(ctx) {
+		diff, _ = textdiff.Unified(k.kept, old, content)
+	}
 	if dry {
 		return true, diff, nil
 	}

@@ -3,10 +3,12 @@ package textdiff
 
 import (
 	"bytes"
+	"context"
 	"unicode/utf8"
 
 	"github.com/rogpeppe/go-internal/diff"
 
+	"dominion/call"
 	"dominion/module"
 )
 
@@ -29,3 +31,17 @@ func Unified(name string, before, after []byte) (text string, cut uint64) {
 	_, _ = kept.Write(all)
 	return string(bytes.ToValidUTF8(kept.Bytes(), nil)), kept.Cut()
 }
+
+type privateKey struct{}
+
+// WithOrder returns the context for the methods of the order that has this salt.
+func WithOrder(ctx context.Context, salt []byte) context.Context {
+	if !call.Private(salt) {
+		return ctx
+	}
+	return context.WithValue(ctx, privateKey{}, true)
+}
+
+// IsPrivate reports whether a method runs for a private order. It must then show no diff of a file's content: the diff
+// would repeat the arguments in the answer, which is stored.
+func IsPrivate(ctx context.Context) bool { return ctx.Value(privateKey{}) != nil }

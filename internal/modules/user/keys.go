@@ -225,7 +225,7 @@ func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, c
 			out.Keys++
 		}
 	}
-	if dry {
+	if dry && !textdiff.IsPrivate(ctx) {
 		out.Diff, _ = textdiff.Unified(file, before, after)
 	}
 	if out.Changed && !dry {
