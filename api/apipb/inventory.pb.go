@@ -26,8 +26,8 @@ type InventoryRequest struct {
 	// the machines to include. With delegate, they are resolved as in TreeService.Resolve. If absent, all machines of
 	// this overlord are included
 	Machines *ResolveRequest `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
-	// Inventory needs one section. For Changes, an empty list means all sections except updates, lists, sources and
-	// unfinished
+	// Inventory needs one section. For Changes, an empty list means all sections except updates, security, lists,
+	// sources and unfinished
 	Sections []string `protobuf:"bytes,2,rep,name=sections,proto3" json:"sections,omitempty"`
 	// only items whose names match this glob, with * and ?; separate several globs by commas. Empty means all items
 	Pattern string `protobuf:"bytes,3,opt,name=pattern,proto3" json:"pattern,omitempty"`

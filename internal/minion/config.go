@@ -409,7 +409,7 @@ func (s *settings) setInventory(c Config) error {
 		s.inventorySkip = slices.Concat(c.InventorySkip, []string{inventory.Sources, inventory.Unfinished})
 	}
 	if slices.Contains(c.InventorySkip, inventory.Updates) {
-		s.inventorySkip = slices.Concat(s.inventorySkip, []string{inventory.Lists})
+		s.inventorySkip = slices.Concat(s.inventorySkip, []string{inventory.Lists, inventory.Security})
 	}
 	return nil
 }

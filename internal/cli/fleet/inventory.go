@@ -22,6 +22,7 @@ const sectionsHelp = `  packages    installed packages and their versions
   sources     the source packages of those, as named in security advisories
   unfinished  packages that are half-installed or not configured
   updates     available updates, according to the machine's package lists
+  security    those of the updates that have a security fix
   lists       the date of those lists, and whether the repositories are frozen
               at one release, so that they get no updates
   reboot      whether an installed package needs a reboot
@@ -137,7 +138,7 @@ changes something. Each change is shown with the jobs that ran since the
 previous scan. If no job ran, it is marked "outside Dominion" (drift).
 
 SECTION is one of the following. Without SECTION, the command lists all of them
-except updates, lists, sources and unfinished.
+except updates, security, lists, sources and unfinished.
 
 ` + sectionsHelp,
 		Example: `  # See what has changed since yesterday

@@ -57,7 +57,7 @@ func (c *Console) showInventory(ctx context.Context, r *request) (view, error) {
 		d.Problem = describeError(err)
 	} else {
 		d.takeResponse(resp.Msg)
-		if d.Section == inventory.Updates && !d.History {
+		if inventory.DependsOnLists(d.Section) && !d.History {
 			doc := document.InventoryOf(d.Section, resp.Msg)
 			d.Gaps = append(doc.AskLists(ctx, c.conn.Inventory, ask), d.Gaps...)
 		}

@@ -16,7 +16,7 @@ import (
 type Inventory struct {
 	Section string          `json:"section"`
 	Items   []InventoryItem `json:"items"`
-	Lists   *PackageLists   `json:"lists,omitempty"` // Only the section updates has them.
+	Lists   *PackageLists   `json:"lists,omitempty"` // Only the sections updates and security have them.
 	InventoryGaps
 }
 

@@ -23,12 +23,12 @@ type PackageLists struct {
 	Undated []string `json:"undated"`
 }
 
-// AskLists completes the section updates, which has answered asked, by the section lists. It returns the reasons why
-// updates may be missing.
+// AskLists completes the section updates or security, which has answered asked, by the section lists. It returns the
+// reasons why updates may be missing.
 func (d *Inventory) AskLists(
 	ctx context.Context, overlord apipbconnect.InventoryServiceClient, asked *apipb.InventoryRequest,
 ) (doubts []string) {
-	if d.Section != inventory.Updates {
+	if !inventory.DependsOnLists(d.Section) {
 		return nil
 	}
 

@@ -26,6 +26,7 @@ const (
 	Sources    = "sources"
 	Unfinished = "unfinished"
 	Lists      = "lists"
+	Security   = "security"
 )
 
 // The items of Lists.
@@ -39,17 +40,22 @@ const OldLists = 7 * 24 * time.Hour
 
 // Sections lists all sections.
 func Sections() []string {
-	return []string{Packages, Updates, Reboot, Kernel, Services, Ports, Users, Keys, Files, Sources, Unfinished, Lists}
+	return []string{
+		Packages, Updates, Reboot, Kernel, Services, Ports, Users, Keys, Files, Sources, Unfinished, Lists, Security,
+	}
 }
 
 // IsPackageDetail reports whether a section says more about Packages or Updates. Release 0.3.0 lacks these sections.
 func IsPackageDetail(section string) bool {
-	return section == Sources || section == Unfinished || section == Lists
+	return section == Sources || section == Unfinished || section == Lists || section == Security
 }
+
+// DependsOnLists reports whether a section is only as current as the machine's package lists.
+func DependsOnLists(section string) bool { return section == Updates || section == Security }
 
 // HasVersions reports whether each value of a section is a list of versions.
 func HasVersions(section string) bool {
-	return section == Packages || section == Updates || section == Sources
+	return section == Packages || section == Sources || DependsOnLists(section)
 }
 
 // CheckSections returns an error that lists the sections if one of names is none.
@@ -64,6 +70,11 @@ func CheckSections(names ...string) error {
 
 // ErrUnsettled is the error of a source that an order is still changing. The agent looks again later.
 var ErrUnsettled = errors.New("an order is still changing it")
+
+// LastingError is the error of a source that would fail again until its stamp changes. The agent does not retry it.
+type LastingError string
+
+func (e LastingError) Error() string { return string(e) }
 
 // Source reads one section on a machine. Its functions are never called at the same time.
 type Source struct {

@@ -21,6 +21,7 @@ type source struct {
 	stamp   string // It is from before the last reading. If it is empty, the next look reads.
 	problem string
 	looked  bool // This process has ended a look.
+	mayPass bool // mayPass reports whether another reading with the same stamp may end the problem.
 
 	busySince time.Time     // It is zero unless a goroutine looks.
 	next      chan struct{} // It is closed after the look that has been asked for and has not begun. It may be nil.
@@ -50,7 +51,7 @@ func (o *Observer) startLooks(ctx context.Context, how reach) (ends []<-chan str
 		if s.next == nil {
 			s.next = make(chan struct{})
 		}
-		s.reread = s.reread || how == forcedSources || how == allSources && s.problem != ""
+		s.reread = s.reread || how == forcedSources || how == allSources && s.mayPass
 		if s.busySince.IsZero() {
 			s.busySince = time.Now()
 			go o.lookWhileAsked(context.WithoutCancel(ctx), s) // Others may wait for the look; see also Run.
@@ -163,6 +164,9 @@ func (o *Observer) setProblemLocked(s *source, err error) {
 	if err != nil {
 		problem = truncate.Line(mask.Text(call.DetailOf(err)), inventory.MaxProblem)
 	}
+	_, isLasting := errors.AsType[inventory.LastingError](err)
+	s.mayPass = err != nil && !isLasting
+
 	if problem != s.problem || !s.looked {
 		s.problem, s.looked = problem, true
 		o.version++

@@ -110,6 +110,32 @@ func TestUpdatesFollowFetchedListsWithinSeconds(t *testing.T) {
 	})
 }
 
+func TestLastingProblemIsReadAgainOnlyAfterAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fetches, lasting, passing atomic.Int64
+		failing := func(section string, reads *atomic.Int64, err error) inventory.Source {
+			return inventory.Source{
+				Section: section, Stamp: func() string { return fmt.Sprint(fetches.Load()) },
+				Read: func(context.Context) (map[string]string, error) { reads.Add(1); return nil, err },
+			}
+		}
+		h := new(host)
+		h.start(t, Options{Sources: []inventory.Source{
+			failing(inventory.Security, &lasting, inventory.LastingError("no such repository")),
+			failing(inventory.Updates, &passing, context.DeadlineExceeded),
+		}})
+		defer h.stop()
+
+		time.Sleep(time.Hour)
+		fetches.Add(1)
+		time.Sleep(time.Hour)
+		if lasting.Load() != 2 || passing.Load() < 12 {
+			t.Errorf("%d readings of the lasting problem, %d of the other; want 2 and 12",
+				lasting.Load(), passing.Load())
+		}
+	})
+}
+
 func TestJobsOutlastRestartsAndUnreadableSources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := new(host)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 
 	sections "dominion/internal/machine/inventory"
 )
@@ -30,12 +31,22 @@ func Sources(stat sections.StatFunc) []sections.Source {
 	stampDatabase := func() string { return StampDatabase(stat) }
 	stampLists := func() string { return here.stampLists(stat) }
 	stampUpdates := func() string { return stampDatabase() + stampLists() }
+
+	var turn sync.Mutex // A second dnf would fail at the lock of the first.
+	readInTurn := func(security bool) func(context.Context) (map[string]string, error) {
+		return func(ctx context.Context) (map[string]string, error) {
+			turn.Lock()
+			defer turn.Unlock()
+			return here.readUpdates(ctx, security)
+		}
+	}
 	return []sections.Source{
 		{Section: sections.Packages, Stamp: stampDatabase, Read: here.readVersions},
 		{Section: sections.Sources, Stamp: stampDatabase, Read: here.readSources},
 		{Section: sections.Unfinished, Stamp: stampDatabase, Read: here.readUnfinished},
 		{Section: sections.Lists, Stamp: stampLists, Read: here.readLists},
-		{Section: sections.Updates, Stamp: stampUpdates, Read: here.readUpdates, Slow: true},
+		{Section: sections.Updates, Stamp: stampUpdates, Read: readInTurn(false), Slow: true},
+		{Section: sections.Security, Stamp: stampUpdates, Read: readInTurn(true), Slow: true},
 	}
 }
 
@@ -120,8 +131,9 @@ func (m machine) readUnfinished(ctx context.Context) (map[string]string, error) 
 	return states, err
 }
 
-// readUpdates uses the lists that the machine has, and never fetches any.
-func (m machine) readUpdates(ctx context.Context) (map[string]string, error) {
+// readUpdates uses the lists that the machine has, and never fetches any. With security, it returns only the
+// updates that have a security fix.
+func (m machine) readUpdates(ctx context.Context, security bool) (map[string]string, error) {
 	m.cacheOnly = true
 	mgr, err := m.manager(nil)
 	if err != nil {
@@ -132,7 +144,7 @@ func (m machine) readUpdates(ctx context.Context) (map[string]string, error) {
 		return nil, err
 	}
 
-	o, err := mgr.available(ctx, all, false)
+	o, err := mgr.available(ctx, all, security)
 	switch {
 	case err != nil && mgr.locked(err):
 		return nil, sections.ErrUnsettled
@@ -140,6 +152,8 @@ func (m machine) readUpdates(ctx context.Context) (map[string]string, error) {
 		return nil, err
 	case mgr.describeLists().describeAge(mgr.name()) == noLists:
 		return nil, errors.New("apt has no package lists; fetch them with package.pending refresh=true")
+	case security && o.warning != "": // An empty section would say that nothing is pending.
+		return nil, sections.LastingError("no repository of this machine marks its security updates")
 	}
 	versions := make(map[string]string, len(o.updates))
 	for _, u := range o.updates {

@@ -87,6 +87,9 @@ func TestFleetOldLists(t *testing.T) {
 	r.says(t, "pending", args{}, `"warning":"apt has no package lists`)
 	r.wantNoUpdates(t, PendingIn{Refresh: true})
 	r.says(t, "pending", args{"security": true}, "no list of a security suite")
+	if got, err := r.readUpdates(t.Context(), true); err == nil || !strings.Contains(err.Error(), "marks its security") {
+		t.Errorf("without a security suite, the section security is %v, %v; want it unknown", got, err)
+	}
 	old := time.Date(2020, 2, 3, 12, 0, 0, 0, time.UTC)
 	lists, _ := filepath.Glob(r.root + "/var/lib/apt/lists/*Packages*")
 	must(t, os.Chtimes(lists[0], old, old))
@@ -178,11 +181,17 @@ func TestFleetSecurity(t *testing.T) {
 		if err != nil || len(got.Updates) != 1 || got.Updates[0].Name != "ssl" || len(got.Held) > 0 || got.Warning != "" {
 			t.Errorf("pending: %+v, %v; want ssl alone", got, err)
 		}
+		if got, err := r.readUpdates(t.Context(), true); err != nil || len(got) != 1 || got["ssl"] == "" {
+			t.Errorf("the section security is %v, %v; want ssl alone", got, err)
+		}
 		change := `"changes":[{"name":"ssl","arch":"` + r.arch() + `","from":"1` + r.rel + `","to":"3` + r.rel + `"}]` + succeeds
 		r.says(t, "upgrade", names("web").and("security"), `"changed":false`+succeeds)
 		r.says(t, "upgrade", args{"security": true, "dry_run": true}, change)
 		r.says(t, "upgrade", args{"security": true}, change)
 		r.wantNoUpdates(t, PendingIn{Security: true})
+		if got, err := r.readUpdates(t.Context(), true); err != nil || len(got) != 0 {
+			t.Errorf("after the upgrade, the section security is %v, %v; want it empty", got, err)
+		}
 		if marks, _ := os.ReadFile(r.root + "/var/lib/apt/extended_states"); name == "apt" && !strings.Contains(string(marks), "Auto-Installed: 1") {
 			t.Errorf("ssl is not marked as a dependency any more: %s", marks)
 		}

@@ -42,7 +42,7 @@ func TestFleetZypperTellsWhatItLeavesOut(t *testing.T) {
 	for _, name := range []string{"broken", "locked", "ssl", "old"} {
 		r.add(t, pkg{name, "1", ""})
 	}
-	if _, err := r.readUpdates(t.Context()); err == nil || len(r.globLists(zypperLists...)) > 0 {
+	if _, err := r.readUpdates(t.Context(), false); err == nil || len(r.globLists(zypperLists...)) > 0 {
 		t.Errorf("without lists, readUpdates() gives %v; want an error, and nothing fetched", err)
 	}
 	r.says(t, "install", names("broken", "locked", "ssl", "old"), succeeds)
@@ -58,7 +58,7 @@ func TestFleetZypperTellsWhatItLeavesOut(t *testing.T) {
 		`"reason":"dependencies"},{"name":"locked"`, `"reason":"hold"}]`+succeeds)
 
 	unlock := r.lock(t) // The inventory needs no lock, and so takes none.
-	got, err := r.readUpdates(t.Context())
+	got, err := r.readUpdates(t.Context(), false)
 	if unlock(); err != nil || fmt.Sprint(got) != "map[broken:2-1 locked:2-1 old:2-1 ssl:2-1]" {
 		t.Errorf("readUpdates() = %v, %v", got, err)
 	}
@@ -88,7 +88,7 @@ func TestFleetZypperInstallsNothingFromASkippedRepository(t *testing.T) {
 	r.add(t, pkg{"one", "2", ""})
 	addToOther(t, pkg{"two", "2", ""}, extras{})
 	r.says(t, "pending", args{"refresh": true}, succeeds)
-	if got, err := r.readUpdates(t.Context()); err != nil || len(got) != 2 {
+	if got, err := r.readUpdates(t.Context(), false); err != nil || len(got) != 2 {
 		t.Errorf("readUpdates() = %v, %v", got, err)
 	}
 

@@ -54,6 +54,7 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			s.root.ends(3, "inventory * files -o csv").prints("3fc4ccfe7458", "m02,,,,").
 				tells("unknown: m02: the agent is too old", "away or silent: m01")
 			s.root.ends(3, "inventory m01 ports").tells("inventory_skip")
+			s.root.ends(3, "inventory m01 security").tells("inventory_skip")
 
 			s.minion("m01", "--config", s.write("off.yaml", "inventory: off"))
 			s.root.sees("inventory m01 files -o csv", "inventory: off")

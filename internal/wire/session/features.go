@@ -11,7 +11,7 @@ const (
 	FeatureConditions = "conditions" // its own policy may have teams and conditions
 	FeatureRoster     = "roster"     // it can have a roster, and passes evidence on
 	FeatureStrings    = "strings"    // its conditions have the string functions and version()
-	FeatureSources    = "sources"    // its inventory has the sections sources, unfinished and lists
+	FeatureSources    = "sources"    // its inventory has the sections sources, unfinished, security and lists
 	FeatureRuleStops  = "rule_stops" // MethodRules may carry a rules.Stops
 )
 
