@@ -457,8 +457,9 @@ func (x *SetDestinationRequest) GetOnly() []string {
 type SetDestinationResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Destination   *Destination           `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"`
-	Replaced      string                 `protobuf:"bytes,2,opt,name=replaced,proto3" json:"replaced,omitempty"` // a description of the destination before this call; empty if it is new
-	Dropped       []string               `protobuf:"bytes,3,rep,name=dropped,proto3" json:"dropped,omitempty"`   // the secrets that were deleted because they belonged to the old address
+	Replaced      string                 `protobuf:"bytes,2,opt,name=replaced,proto3" json:"replaced,omitempty"`    // a description of the destination before this call; empty if it is new
+	Dropped       []string               `protobuf:"bytes,3,rep,name=dropped,proto3" json:"dropped,omitempty"`      // the secrets that were deleted because they belonged to the old address
+	Unchanged     bool                   `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"` // true if the caller had already set the destination like this, so nothing was stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,6 +513,13 @@ func (x *SetDestinationResponse) GetDropped() []string {
 		return x.Dropped
 	}
 	return nil
+}
+
+func (x *SetDestinationResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 type RemoveDestinationRequest struct {
@@ -732,11 +740,12 @@ const file_apipb_alert_proto_rawDesc = "" +
 	"\x15SetDestinationRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\bsettings\x18\x02 \x01(\v2 .dominion.v1.DestinationSettingsR\bsettings\x12\x12\n" +
-	"\x04only\x18\x03 \x03(\tR\x04only\"\x8a\x01\n" +
+	"\x04only\x18\x03 \x03(\tR\x04only\"\xa8\x01\n" +
 	"\x16SetDestinationResponse\x12:\n" +
 	"\vdestination\x18\x01 \x01(\v2\x18.dominion.v1.DestinationR\vdestination\x12\x1a\n" +
 	"\breplaced\x18\x02 \x01(\tR\breplaced\x12\x18\n" +
-	"\adropped\x18\x03 \x03(\tR\adropped\".\n" +
+	"\adropped\x18\x03 \x03(\tR\adropped\x12\x1c\n" +
+	"\tunchanged\x18\x04 \x01(\bR\tunchanged\".\n" +
 	"\x18RemoveDestinationRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"W\n" +
 	"\x19RemoveDestinationResponse\x12:\n" +

@@ -900,6 +900,7 @@ type MachineClass struct {
 	InMaintenance bool                   `protobuf:"varint,8,opt,name=in_maintenance,json=inMaintenance,proto3" json:"in_maintenance,omitempty"`
 	AgentVersion  string                 `protobuf:"bytes,9,opt,name=agent_version,json=agentVersion,proto3" json:"agent_version,omitempty"`
 	Groups        []string               `protobuf:"bytes,10,rep,name=groups,proto3" json:"groups,omitempty"`
+	Ephemeral     bool                   `protobuf:"varint,11,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1002,6 +1003,13 @@ func (x *MachineClass) GetGroups() []string {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *MachineClass) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 type TreeSummary struct {
@@ -1411,6 +1419,7 @@ type ResolveRequest struct {
 	Among string `protobuf:"bytes,8,opt,name=among,proto3" json:"among,omitempty"`
 	// the method that the caller is about to order, so that the response includes its schema; may be empty
 	Method        string `protobuf:"bytes,9,opt,name=method,proto3" json:"method,omitempty"`
+	Connected     bool   `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"` // list all offline machines in ResolveResponse.offline, not only ephemeral ones
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1508,6 +1517,13 @@ func (x *ResolveRequest) GetMethod() string {
 	return ""
 }
 
+func (x *ResolveRequest) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
+}
+
 type ResolveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Names string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // the known machines that the target matches (folded, as in web[1-3])
@@ -1539,7 +1555,11 @@ type ResolveResponse struct {
 	// human-readable hints about labels that the condition uses and that no machine has
 	LabelHints []string `protobuf:"bytes,15,rep,name=label_hints,json=labelHints,proto3" json:"label_hints,omitempty"`
 	// the maintenance of machines in names. A client should leave those machines out of an order that changes something
-	Maintenance   []*Maintenance `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
+	Maintenance []*Maintenance `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
+	// the ephemeral machines in names that are offline (folded, as in web[1-3]). A client should leave them out of an
+	// order, unless the operator has named them
+	Offline       string `protobuf:"bytes,17,opt,name=offline,proto3" json:"offline,omitempty"`
+	Connected     bool   `protobuf:"varint,18,opt,name=connected,proto3" json:"connected,omitempty"` // true if offline has all offline machines, as ResolveRequest.connected asks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1691,6 +1711,20 @@ func (x *ResolveResponse) GetMaintenance() []*Maintenance {
 		return x.Maintenance
 	}
 	return nil
+}
+
+func (x *ResolveResponse) GetOffline() string {
+	if x != nil {
+		return x.Offline
+	}
+	return ""
+}
+
+func (x *ResolveResponse) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
 }
 
 // Maintenance is a period in which machines get no orders that change something, and raise no alerts.
@@ -1950,6 +1984,7 @@ type Minion struct {
 	Maintenance *Maintenance `protobuf:"bytes,17,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	// true if the agent is known to support string functions such as trim() and split() in conditions
 	HasStringFunctions bool `protobuf:"varint,18,opt,name=has_string_functions,json=hasStringFunctions,proto3" json:"has_string_functions,omitempty"`
+	Ephemeral          bool `protobuf:"varint,19,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"` // true if the machine is retired when it stays offline
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2106,6 +2141,13 @@ func (x *Minion) GetMaintenance() *Maintenance {
 func (x *Minion) GetHasStringFunctions() bool {
 	if x != nil {
 		return x.HasStringFunctions
+	}
+	return false
+}
+
+func (x *Minion) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
 	}
 	return false
 }
@@ -4566,7 +4608,8 @@ type SetGroupResponse struct {
 	Unknown string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // given names that belong to no machine and no node (folded, as in web[1-3])
 	// true if the group's condition uses labels and no facts, so that a policy can use the group
 	ByLabels      bool     `protobuf:"varint,3,opt,name=by_labels,json=byLabels,proto3" json:"by_labels,omitempty"`
-	Hints         []string `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"` // human-readable hints about labels in the condition that may be mistyped
+	Hints         []string `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`          // human-readable hints about labels in the condition that may be mistyped
+	Unchanged     bool     `protobuf:"varint,5,opt,name=unchanged,proto3" json:"unchanged,omitempty"` // true if the group was already like this, so that nothing was stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4627,6 +4670,13 @@ func (x *SetGroupResponse) GetHints() []string {
 		return x.Hints
 	}
 	return nil
+}
+
+func (x *SetGroupResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 type DeleteGroupRequest struct {
@@ -7275,7 +7325,11 @@ type CreateTokenRequest struct {
 	Replace  bool                   `protobuf:"varint,5,opt,name=replace,proto3" json:"replace,omitempty"`
 	Networks []string               `protobuf:"bytes,6,rep,name=networks,proto3" json:"networks,omitempty"` // CIDR; empty means any
 	// labels to give to each machine that enrols with the token. This needs the right groups.set, and API level 3
-	Labels        map[string]string `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Labels map[string]string `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// if not 0, the machines are ephemeral: each is retired when it has been offline for this long. This needs API level 4
+	EphemeralMs uint64 `protobuf:"varint,8,opt,name=ephemeral_ms,json=ephemeralMs,proto3" json:"ephemeral_ms,omitempty"`
+	// with ephemeral_ms: the id of an earlier ephemeral token. The new one may take the names of that token's machines
+	Succeeds      string `protobuf:"bytes,9,opt,name=succeeds,proto3" json:"succeeds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7359,6 +7413,20 @@ func (x *CreateTokenRequest) GetLabels() map[string]string {
 	return nil
 }
 
+func (x *CreateTokenRequest) GetEphemeralMs() uint64 {
+	if x != nil {
+		return x.EphemeralMs
+	}
+	return 0
+}
+
+func (x *CreateTokenRequest) GetSucceeds() string {
+	if x != nil {
+		return x.Succeeds
+	}
+	return ""
+}
+
 type CreateTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -7423,6 +7491,9 @@ type Token struct {
 	Networks      []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
 	CreatedBy     string                 `protobuf:"bytes,9,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	EphemeralMs   uint64                 `protobuf:"varint,11,opt,name=ephemeral_ms,json=ephemeralMs,proto3" json:"ephemeral_ms,omitempty"` // how long its machines may be offline before they are retired; 0 means for ever
+	Pool          string                 `protobuf:"bytes,12,opt,name=pool,proto3" json:"pool,omitempty"`                                   // with ephemeral_ms: the id of the first of the tokens that succeed each other
+	CreatedMs     int64                  `protobuf:"varint,13,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7527,6 +7598,27 @@ func (x *Token) GetLabels() map[string]string {
 	return nil
 }
 
+func (x *Token) GetEphemeralMs() uint64 {
+	if x != nil {
+		return x.EphemeralMs
+	}
+	return 0
+}
+
+func (x *Token) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *Token) GetCreatedMs() int64 {
+	if x != nil {
+		return x.CreatedMs
+	}
+	return 0
+}
+
 type TokensRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7564,9 +7656,11 @@ func (*TokensRequest) Descriptor() ([]byte, []int) {
 }
 
 type TokensResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tokens        []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	Install       *Install               `protobuf:"bytes,2,opt,name=install,proto3" json:"install,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Tokens  []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Install *Install               `protobuf:"bytes,2,opt,name=install,proto3" json:"install,omitempty"`
+	// ephemeral tokens that have expired or were revoked, but that a new token can still succeed
+	Former        []*Token `protobuf:"bytes,3,rep,name=former,proto3" json:"former,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7611,6 +7705,13 @@ func (x *TokensResponse) GetTokens() []*Token {
 func (x *TokensResponse) GetInstall() *Install {
 	if x != nil {
 		return x.Install
+	}
+	return nil
+}
+
+func (x *TokensResponse) GetFormer() []*Token {
+	if x != nil {
+		return x.Former
 	}
 	return nil
 }
@@ -8986,7 +9087,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aclasses\x18\x02 \x03(\v2\x19.dominion.v1.MachineClassR\aclasses\x122\n" +
 	"\asummary\x18\x03 \x01(\v2\x18.dominion.v1.TreeSummaryR\asummary\x12\x1d\n" +
 	"\n" +
-	"label_keys\x18\x04 \x03(\tR\tlabelKeys\"\xaa\x02\n" +
+	"label_keys\x18\x04 \x03(\tR\tlabelKeys\"\xc8\x02\n" +
 	"\fMachineClass\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x10\n" +
 	"\x03via\x18\x02 \x01(\tR\x03via\x12\x1c\n" +
@@ -8998,7 +9099,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0ein_maintenance\x18\b \x01(\bR\rinMaintenance\x12#\n" +
 	"\ragent_version\x18\t \x01(\tR\fagentVersion\x12\x16\n" +
 	"\x06groups\x18\n" +
-	" \x03(\tR\x06groups\"\xc3\x01\n" +
+	" \x03(\tR\x06groups\x12\x1c\n" +
+	"\tephemeral\x18\v \x01(\bR\tephemeral\"\xc3\x01\n" +
 	"\vTreeSummary\x12\x14\n" +
 	"\x05below\x18\x01 \x01(\x04R\x05below\x127\n" +
 	"\toverlords\x18\x02 \x03(\v2\x19.dominion.v1.TreeOverlordR\toverlords\x12-\n" +
@@ -9027,7 +9129,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1c\n" +
 	"\tconnected\x18\x03 \x01(\bR\tconnected\x12\x19\n" +
-	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\xe2\x01\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\x80\x02\n" +
 	"\x0eResolveRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x14\n" +
@@ -9037,7 +9139,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05where\x18\x06 \x01(\tR\x05where\x12\x16\n" +
 	"\x06narrow\x18\a \x01(\bR\x06narrow\x12\x14\n" +
 	"\x05among\x18\b \x01(\tR\x05among\x12\x16\n" +
-	"\x06method\x18\t \x01(\tR\x06method\"\xb3\x04\n" +
+	"\x06method\x18\t \x01(\tR\x06method\x12\x1c\n" +
+	"\tconnected\x18\n" +
+	" \x01(\bR\tconnected\"\xeb\x04\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -9058,7 +9162,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bdelegate\x18\x0e \x01(\bR\bdelegate\x12\x1f\n" +
 	"\vlabel_hints\x18\x0f \x03(\tR\n" +
 	"labelHints\x12:\n" +
-	"\vmaintenance\x18\x10 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\"\x93\x01\n" +
+	"\vmaintenance\x18\x10 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x12\x18\n" +
+	"\aoffline\x18\x11 \x01(\tR\aoffline\x12\x1c\n" +
+	"\tconnected\x18\x12 \x01(\bR\tconnected\"\x93\x01\n" +
 	"\vMaintenance\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x19\n" +
@@ -9076,7 +9182,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0fMinionsResponse\x12-\n" +
 	"\aminions\x18\x01 \x03(\v2\x13.dominion.v1.MinionR\aminions\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x1a\n" +
-	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\x9f\x05\n" +
+	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\xbd\x05\n" +
 	"\x06Minion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x19\n" +
@@ -9097,7 +9203,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06cloned\x18\x0f \x01(\bR\x06cloned\x127\n" +
 	"\x06labels\x18\x10 \x03(\v2\x1f.dominion.v1.Minion.LabelsEntryR\x06labels\x12:\n" +
 	"\vmaintenance\x18\x11 \x01(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x120\n" +
-	"\x14has_string_functions\x18\x12 \x01(\bR\x12hasStringFunctions\x1a9\n" +
+	"\x14has_string_functions\x18\x12 \x01(\bR\x12hasStringFunctions\x12\x1c\n" +
+	"\tephemeral\x18\x13 \x01(\bR\tephemeral\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"I\n" +
@@ -9302,12 +9409,13 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aREPLACE\x10\x00\x12\a\n" +
 	"\x03ADD\x10\x01\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x02\"\x89\x01\n" +
+	"\x06REMOVE\x10\x02\"\xa7\x01\n" +
 	"\x10SetGroupResponse\x12(\n" +
 	"\x05group\x18\x01 \x01(\v2\x12.dominion.v1.GroupR\x05group\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x1b\n" +
 	"\tby_labels\x18\x03 \x01(\bR\bbyLabels\x12\x14\n" +
-	"\x05hints\x18\x04 \x03(\tR\x05hints\"(\n" +
+	"\x05hints\x18\x04 \x03(\tR\x05hints\x12\x1c\n" +
+	"\tunchanged\x18\x05 \x01(\bR\tunchanged\"(\n" +
 	"\x12DeleteGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
 	"\x13DeleteGroupResponse\"y\n" +
@@ -9523,7 +9631,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
 	"\x14SchedulesMayRunEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -9531,13 +9639,15 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\alife_ms\x18\x04 \x01(\x04R\x06lifeMs\x12\x18\n" +
 	"\areplace\x18\x05 \x01(\bR\areplace\x12\x1a\n" +
 	"\bnetworks\x18\x06 \x03(\tR\bnetworks\x12C\n" +
-	"\x06labels\x18\a \x03(\v2+.dominion.v1.CreateTokenRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\a \x03(\v2+.dominion.v1.CreateTokenRequest.LabelsEntryR\x06labels\x12!\n" +
+	"\fephemeral_ms\x18\b \x01(\x04R\vephemeralMs\x12\x1a\n" +
+	"\bsucceeds\x18\t \x01(\tR\bsucceeds\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
 	"\x13CreateTokenResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12&\n" +
-	"\x04info\x18\x02 \x01(\v2\x12.dominion.v1.TokenR\x04info\"\xce\x02\n" +
+	"\x04info\x18\x02 \x01(\v2\x12.dominion.v1.TokenR\x04info\"\xa4\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9551,14 +9661,19 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\n" +
 	"created_by\x18\t \x01(\tR\tcreatedBy\x126\n" +
 	"\x06labels\x18\n" +
-	" \x03(\v2\x1e.dominion.v1.Token.LabelsEntryR\x06labels\x1a9\n" +
+	" \x03(\v2\x1e.dominion.v1.Token.LabelsEntryR\x06labels\x12!\n" +
+	"\fephemeral_ms\x18\v \x01(\x04R\vephemeralMs\x12\x12\n" +
+	"\x04pool\x18\f \x01(\tR\x04pool\x12\x1d\n" +
+	"\n" +
+	"created_ms\x18\r \x01(\x03R\tcreatedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x0f\n" +
-	"\rTokensRequest\"l\n" +
+	"\rTokensRequest\"\x98\x01\n" +
 	"\x0eTokensResponse\x12*\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x12.dominion.v1.TokenR\x06tokens\x12.\n" +
-	"\ainstall\x18\x02 \x01(\v2\x14.dominion.v1.InstallR\ainstall\"8\n" +
+	"\ainstall\x18\x02 \x01(\v2\x14.dominion.v1.InstallR\ainstall\x12*\n" +
+	"\x06former\x18\x03 \x03(\v2\x12.dominion.v1.TokenR\x06former\"8\n" +
 	"\aInstall\x12\x14\n" +
 	"\x05hosts\x18\x01 \x03(\tR\x05hosts\x12\x17\n" +
 	"\akey_pin\x18\x02 \x01(\tR\x06keyPin\"$\n" +
@@ -9916,109 +10031,110 @@ var file_apipb_api_proto_depIdxs = []int32{
 	123, // 61: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
 	95,  // 62: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
 	98,  // 63: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	95,  // 64: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	86,  // 65: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	115, // 66: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	124, // 67: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 68: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 69: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 70: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 71: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 72: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 73: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 74: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 75: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 76: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	128, // 77: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 78: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 79: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	44,  // 80: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	47,  // 81: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	51,  // 82: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	53,  // 83: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	55,  // 84: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	57,  // 85: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	63,  // 86: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	71,  // 87: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	67,  // 88: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	68,  // 89: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	69,  // 90: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	70,  // 91: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	75,  // 92: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	75,  // 93: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	76,  // 94: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	77,  // 95: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	78,  // 96: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	80,  // 97: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	82,  // 98: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	83,  // 99: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	87,  // 100: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	89,  // 101: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	91,  // 102: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	93,  // 103: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	96,  // 104: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	99,  // 105: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	101, // 106: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	103, // 107: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	105, // 108: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	107, // 109: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	109, // 110: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	111, // 111: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	113, // 112: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	116, // 113: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	117, // 114: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 115: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 116: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 117: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 118: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 119: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 120: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 121: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	37,  // 122: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	37,  // 123: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	129, // 124: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	37,  // 125: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 126: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	45,  // 127: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	49,  // 128: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	52,  // 129: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	54,  // 130: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	56,  // 131: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	58,  // 132: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	64,  // 133: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	72,  // 134: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	62,  // 135: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	62,  // 136: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	62,  // 137: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	62,  // 138: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	62,  // 139: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	62,  // 140: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	62,  // 141: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	62,  // 142: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	79,  // 143: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	81,  // 144: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	62,  // 145: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	84,  // 146: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	88,  // 147: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	90,  // 148: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	92,  // 149: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	94,  // 150: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	97,  // 151: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	100, // 152: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	102, // 153: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	104, // 154: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	106, // 155: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	108, // 156: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	110, // 157: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	112, // 158: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	114, // 159: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	41,  // 160: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	118, // 161: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	115, // [115:162] is the sub-list for method output_type
-	68,  // [68:115] is the sub-list for method input_type
-	68,  // [68:68] is the sub-list for extension type_name
-	68,  // [68:68] is the sub-list for extension extendee
-	0,   // [0:68] is the sub-list for field type_name
+	95,  // 64: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	95,  // 65: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	86,  // 66: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	115, // 67: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	124, // 68: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 69: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 70: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 71: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 72: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 73: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 74: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 75: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 76: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 77: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	128, // 78: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 79: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 80: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	44,  // 81: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	47,  // 82: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	51,  // 83: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	53,  // 84: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	55,  // 85: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	57,  // 86: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	63,  // 87: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	71,  // 88: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	67,  // 89: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	68,  // 90: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	69,  // 91: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	70,  // 92: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	75,  // 93: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	75,  // 94: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	76,  // 95: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	77,  // 96: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	78,  // 97: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	80,  // 98: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	82,  // 99: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	83,  // 100: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	87,  // 101: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	89,  // 102: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	91,  // 103: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	93,  // 104: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	96,  // 105: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	99,  // 106: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	101, // 107: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	103, // 108: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	105, // 109: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	107, // 110: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	109, // 111: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	111, // 112: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	113, // 113: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	116, // 114: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	117, // 115: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 116: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 117: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 118: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 119: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 120: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 121: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 122: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	37,  // 123: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	37,  // 124: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	129, // 125: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	37,  // 126: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 127: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	45,  // 128: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	49,  // 129: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	52,  // 130: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	54,  // 131: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	56,  // 132: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	58,  // 133: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	64,  // 134: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	72,  // 135: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	62,  // 136: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	62,  // 137: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	62,  // 138: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	62,  // 139: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	62,  // 140: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	62,  // 141: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	62,  // 142: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	62,  // 143: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	79,  // 144: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	81,  // 145: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	62,  // 146: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	84,  // 147: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	88,  // 148: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	90,  // 149: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	92,  // 150: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	94,  // 151: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	97,  // 152: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	100, // 153: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	102, // 154: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	104, // 155: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	106, // 156: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	108, // 157: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	110, // 158: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	112, // 159: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	114, // 160: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	41,  // 161: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	118, // 162: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	116, // [116:163] is the sub-list for method output_type
+	69,  // [69:116] is the sub-list for method input_type
+	69,  // [69:69] is the sub-list for extension type_name
+	69,  // [69:69] is the sub-list for extension extendee
+	0,   // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
