@@ -65,6 +65,7 @@ func declareFields() map[string]fields {
 			"conflicts":   folded,
 			"silent":      folded,
 			"unjudged":    folded,
+			"offline":     folded,
 			"hints":       text,
 			"label_hints": text,
 
@@ -346,6 +347,13 @@ func declareFields() map[string]fields {
 			"schedules":         word,
 			"schedules_may_run": mapOf(word, folded),
 		},
+		"RemoveMachinesResponse": {
+			"removed": folded,
+		},
+		"KeptMachines": {
+			"machines": folded,
+			"reason":   text,
+		},
 		"CreateTokenResponse": {
 			"token": word,
 		},
@@ -354,6 +362,7 @@ func declareFields() map[string]fields {
 		},
 		"TokensResponse": {
 			"tokens": rows,
+			"former": rows,
 		},
 		"Token": {
 			"id":         word,
@@ -361,6 +370,7 @@ func declareFields() map[string]fields {
 			"role":       keyword,
 			"networks":   address,
 			"created_by": actor,
+			"pool":       word,
 			"labels":     mapOf(labelKey, text),
 		},
 		"Install": {
@@ -456,6 +466,24 @@ func declareFields() map[string]fields {
 		"SetDestinationResponse": {
 			"replaced": text,
 			"dropped":  text,
+		},
+
+		// Previews. A difference that is left out would look like no change.
+		"Preview": {
+			"action": keyword,
+			"notes":  text,
+		},
+		"SettingDifference": {
+			"field":    text,
+			"before":   text,
+			"after":    text,
+			"machines": folded,
+		},
+		"PreviewRulesResponse": {
+			"stale": text,
+		},
+		"PreviewScheduleResponse": {
+			"stale": text,
 		},
 
 		// The inventory. A note says which machines are unknown, so none is left out.
