@@ -24,7 +24,7 @@ const (
 	RootLife     = 10 * 365 * day
 	OverlordLife = 2 * 365 * day // of overlords and issuing CAs
 	MinionLife   = 90 * day
-	ShortLife    = 2 * day // of machines that get another certificate at each boot
+	ShortLife    = 2 * day // of ephemeral machines, and those that get another certificate at each boot
 	OperatorLife = 30 * day
 	Backdate     = day
 
@@ -53,6 +53,7 @@ type Template struct {
 	IPs       []net.IP
 	Life      time.Duration // zero: the default lifetime of the role
 	Teams     []string      // Only a certificate from single sign-on has some.
+	Ephemeral EphemeralMark // Only a minion's certificate may have one.
 }
 
 // NewRoot makes the root of a new fleet with a key of its own.
@@ -197,6 +198,7 @@ func (a *Authority) Sign(t Template, now time.Time) (*x509.Certificate, error) {
 		DNSNames:              slices.Clone(t.DNS),
 		IPAddresses:           slices.Clone(t.IPs),
 	}
+	leaf.Subject.OrganizationalUnit = t.Ephemeral.listUnits()
 	cert, err := create(leaf, a.Cert, t.PublicKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate of %s: %w", t.Identity, err)
