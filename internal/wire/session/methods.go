@@ -239,6 +239,7 @@ type MapMachine struct {
 	Fingerprint string `json:"fingerprint,omitempty"` // sha256:… of its key
 	Alive       bool   `json:"alive,omitempty"`       // it has a session
 	Overlord    bool   `json:"overlord,omitempty"`
+	Ephemeral   bool   `json:"ephemeral,omitempty"`
 	Problem     string `json:"problem,omitempty"` // why it has no session
 
 	Detail *MapDetail `json:"detail,omitempty"`

@@ -16,14 +16,15 @@ const (
 	Down                      // An overlord calls an agent.
 )
 
-// Allowance names one of a machine's two rate limits. Reports come in bursts and are repeated, so they must not use up
+// Allowance names one of a machine's rate limits. Reports come in bursts and are repeated, so they must not use up
 // what certificates, revocations, recoveries and cancellations need.
 type Allowance int
 
-// Both allowances have the same size.
+// All allowances have the same size.
 const (
 	Routine Allowance = iota
 	Urgent
+	Churn // Machines that come and go may use up all of it.
 )
 
 // Method is a row of the table of session methods. These need no signed order. The constant of each name describes
@@ -57,6 +58,7 @@ var methods = []Method{
 	{Name: MethodOffer, Direction: Up, Busy: promptly},
 	{Name: MethodFacts, Direction: Up, Busy: patiently},
 	{Name: MethodInventory, Direction: Up, Busy: patiently},
+	{Name: MethodEphemeral, Direction: Up, Allowance: Churn, Busy: promptly},
 
 	// Machines fetch.
 	{Name: MethodBlob, Direction: Up, Busy: briefly},

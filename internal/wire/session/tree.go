@@ -38,9 +38,10 @@ type MapCensus struct {
 	Runs []byte `json:"runs"`
 }
 
-// MapClass is what some machines have in common. Without MapResult.Detailed, only Alive is set.
+// MapClass is what some machines have in common. Without MapResult.Detailed, only Alive and Ephemeral are set.
 type MapClass struct {
 	Alive       bool            `json:"alive,omitempty"`
+	Ephemeral   bool            `json:"ephemeral,omitempty"`
 	Version     string          `json:"version,omitempty"`
 	Cloned      bool            `json:"cloned,omitempty"`
 	Refusing    bool            `json:"refusing,omitempty"`

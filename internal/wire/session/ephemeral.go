@@ -1,0 +1,29 @@
+package session
+
+// MethodEphemeral tells the parent of the ephemeral machines below a sub-overlord: EphemeralArgs, answered by
+// EphemeralResult. Each session begins with the whole list, and then has the changes.
+const MethodEphemeral = "session.ephemeral"
+
+// EphemeralArgs is a page of the whole list, or of its changes.
+type EphemeralArgs struct {
+	IsFirst  bool               `json:"first,omitempty"` // IsFirst begins the whole list.
+	IsLast   bool               `json:"last,omitempty"`  // IsLast finishes it: machines that it has not named are gone.
+	Machines []EphemeralMachine `json:"machines,omitempty"`
+	Gone     []string           `json:"gone,omitempty"` // Gone has paths such as rack1/web7.
+}
+
+// EphemeralMachine is a new or changed machine. Its times are milliseconds.
+type EphemeralMachine struct {
+	Name string `json:"name"`
+	// Via leads from the sender to the machine's own overlord, with slashes. It is empty for the sender's own machine.
+	Via         string `json:"via,omitempty"`
+	AfterMs     int64  `json:"after_ms"`
+	SinceMs     int64  `json:"since_ms"`
+	IsSuccessor bool   `json:"successor,omitempty"`
+	IsOffline   bool   `json:"offline,omitempty"`
+}
+
+// EphemeralResult names the machines that must not be retired.
+type EphemeralResult struct {
+	Spared string `json:"spared,omitempty"` // Spared is folded, and has those in maintenance at or above the parent.
+}
