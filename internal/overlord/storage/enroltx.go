@@ -37,6 +37,10 @@ type EnrolTx struct {
 	keys  *keyIndex
 
 	labelled *[]string // It has changed the labels of these names.
+
+	table     *EphemeralTable
+	ephemeral *[]string     // It has changed the records of these ephemeral machines.
+	deleted   *[]enrol.Cert // It has deleted these certificates.
 }
 
 // Certs implements enrol.CertTx.
@@ -76,17 +80,27 @@ func (k *Storage) Certs(ctx context.Context, role pki.Role, match func(name stri
 
 // Token implements enrol.TokenTx.
 func (t EnrolTx) Token(id string) (enrol.Token, bool, error) {
-	return Found(t.Tx.Token(t.Ctx, id))
+	tok, ok, err := Found(t.Tx.Token(t.Ctx, id))
+	if !ok {
+		return tok, false, err
+	}
+	tokens := []enrol.Token{tok}
+	err = t.addPools(tokens)
+	return tokens[0], true, err
 }
 
 // Tokens implements enrol.TokenTx.
 func (t EnrolTx) Tokens() ([]enrol.Token, error) {
-	return t.Tx.Tokens(t.Ctx)
+	tokens, err := t.Tx.Tokens(t.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	return tokens, t.addPools(tokens)
 }
 
 // PutToken implements enrol.TokenTx.
 func (t EnrolTx) PutToken(tok enrol.Token) error {
-	if err := t.Tx.PutToken(t.Ctx, tok); err != nil || tok.Used == 0 {
+	if err := cmp.Or(t.Tx.PutToken(t.Ctx, tok), t.PutEphemeralToken(tok)); err != nil || tok.Used == 0 {
 		return err
 	}
 	return t.Tx.UseNonce(t.Ctx, tok.ID, time.Now()) // using a token ends the boot that it was made for

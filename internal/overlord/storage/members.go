@@ -93,7 +93,7 @@ func (k *Storage) readMembers(ctx context.Context) (map[string]enrol.Cert, error
 	for _, m := range found {
 		addMember(out, m)
 	}
-	return out, nil
+	return out, k.omitRetiredMembers(ctx, out, nil)
 }
 
 // addMember adds a machine to all if it is a member. If a minion and an overlord share a name, the
@@ -129,18 +129,23 @@ func (k *Storage) readChanged(ctx context.Context, all map[string]enrol.Cert, ch
 			addMember(next, &m)
 		}
 	}
-	return next, nil
+	return next, k.omitRetiredMembers(ctx, next, slices.Collect(maps.Keys(changed)))
 }
 
 // UpdateCerts runs fn in one transaction and invalidates the cached members that it changes.
 func (k *Storage) UpdateCerts(ctx context.Context, fn func(EnrolTx) error) error {
-	var names, labelled []string
+	var names, labelled, ephemeral []string
+	var deleted []enrol.Cert
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		if err := CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		return fn(EnrolTx{ctx, tx, &names, &k.keys, &labelled})
+		return fn(EnrolTx{ctx, tx, &names, &k.keys, &labelled, &k.Ephemeral, &ephemeral, &deleted})
 	})
+	if len(ephemeral) > 0 {
+		err = cmp.Or(err, k.LoadEphemeral(context.WithoutCancel(ctx), ephemeral...))
+	}
+	k.forgetDeletedKeys(ctx, deleted)
 	if len(labelled) > 0 { // The policy must know the labels before the machine is a member.
 		err = cmp.Or(err, k.LoadLabels(context.WithoutCancel(ctx), labelled...))
 	}

@@ -72,6 +72,8 @@ type Storage struct {
 	Groups  GroupCache
 	Labels  LabelCache
 
+	Ephemeral EphemeralTable
+
 	maintenance maintenanceCache
 	renames     atomic.Pointer[[]Rename]
 
@@ -125,7 +127,8 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	if err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
-	if err := cmp.Or(k.LoadGroups(ctx), k.LoadLabels(ctx), k.loadMaintenance(ctx), k.loadRenames(ctx)); err != nil {
+	err = cmp.Or(k.LoadGroups(ctx), k.LoadLabels(ctx), k.loadMaintenance(ctx), k.loadRenames(ctx), k.loadAllEphemeral(ctx))
+	if err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
 	if k.Recorded, err = k.newestRecordTime(ctx); err != nil {

@@ -99,7 +99,8 @@ func (r *Registrar) Relist(ctx context.Context) error {
 	return nil
 }
 
-// relistAbove asks the host of the root's key to list certificates again, the merely replaced ones last. A
+// relistAbove asks the host of the root's key to list certificates again, the merely replaced ones last. The
+// parent limits the rate, so the rarest reason comes first: a stolen key must not wait behind hundreds of removals. A
 // refusal does not stop the remaining requests.
 func (r *Registrar) relistAbove(ctx context.Context, all []lost) error {
 	byReason := make(map[string][][]byte)
@@ -107,6 +108,7 @@ func (r *Registrar) relistAbove(ctx context.Context, all []lost) error {
 		byReason[x.reason] = append(byReason[x.reason], x.leaf.Raw)
 	}
 	reasons := slices.Sorted(maps.Keys(byReason))
+	slices.SortStableFunc(reasons, func(a, b string) int { return len(byReason[a]) - len(byReason[b]) })
 	if _, there := byReason[pki.Replaced]; there {
 		reasons = append(slices.DeleteFunc(reasons, func(s string) bool { return s == pki.Replaced }), pki.Replaced)
 	}

@@ -12,7 +12,8 @@
 //	the key's certificate is not valid yet, or
 //	its issuing CA has been replaced                granted
 //	the key's newest certificate was a short one,
-//	and was granted less than 90 days ago           granted
+//	was granted less than 90 days ago, and its
+//	machine is not retired                          granted
 //	the request has a valid token                   granted
 //	it has another token, and the key never had a
 //	certificate of that name                        the token is refused
@@ -21,6 +22,7 @@
 //	otherwise                                       held for an operator
 //
 // A minion's name that another key uses is signed only if a token or an operator says to replace the old
-// certificate. A machine whose certificate expired while it was away is held, not refused, if its token
-// is no longer valid. Each change is one transaction together with its record in the audit log.
+// certificate, or if an ephemeral token takes the name of a retired machine of its pool. A machine whose certificate
+// expired while it was offline is held, not refused, if its token is no longer valid. Each change is one transaction
+// together with its record in the audit log.
 package enrol

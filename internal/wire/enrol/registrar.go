@@ -97,6 +97,10 @@ type Config struct {
 	// overlord it is called only if that overlord asked here directly. May be nil.
 	OnGranted func(id pki.Identity)
 
+	// Vacate retires the ephemeral machine with a name, if it has been offline long enough for a successor. It is not
+	// called during a transaction. May be nil.
+	Vacate func(ctx context.Context, name string) error
+
 	// Life returns the lifetime of a certificate that this transaction grants to the named minion; nil, or
 	// zero: pki.MinionLife.
 	Life func(tx Tx, name string) (time.Duration, error)
@@ -297,6 +301,11 @@ func (r *Registrar) grant(tx Tx, t pki.Template, by, actor, action string) (Cert
 	if t.Identity.Role != pki.Operator && t.DNS == nil {
 		t.DNS = []string{t.Identity.Name}
 	}
+	if t.Identity.Role == pki.Minion {
+		if err := r.markEphemeral(tx, &t, by, action == "renewed"); err != nil {
+			return Cert{}, err
+		}
+	}
 	if t.Identity.Role == pki.Minion && r.cfg.Life != nil && t.Life == 0 {
 		if t.Life, err = r.cfg.Life(tx, t.Identity.Name); err != nil {
 			return Cert{}, err
@@ -315,8 +324,12 @@ func (r *Registrar) keepLeaf(tx Tx, id pki.Identity, leaf *x509.Certificate, by,
 	if err := tx.PutCert(c); err != nil {
 		return Cert{}, err
 	}
-	sum := sha256.Sum256(leaf.Raw)
-	return c, r.record(tx, actor, action, id, sum[:],
+	return c, r.recordLeaf(tx, id, leaf, by, actor, action)
+}
+
+func (r *Registrar) recordLeaf(tx Tx, id pki.Identity, leaf *x509.Certificate, by, actor, action string) error {
+	c, sum := certRow(id, leaf, by), sha256.Sum256(leaf.Raw)
+	return r.record(tx, actor, action, id, sum[:],
 		fmt.Sprintf("serial %s, key %s, until %s, by %s", c.Serial, c.Fingerprint, c.NotAfter.UTC().Format(time.RFC3339), by))
 }
 

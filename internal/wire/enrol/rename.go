@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"cmp"
 	"context"
 
 	"dominion/call"
@@ -26,7 +27,7 @@ func (r *Registrar) GrantRename(ctx context.Context, req Rename) (chain [][]byte
 	}
 	var cert Cert
 	err = r.cfg.Store.Update(ctx, func(tx Tx) (err error) {
-		if err := r.checkRename(tx, a); err != nil {
+		if err := cmp.Or(refuseEphemeralRename(tx, req.Former), r.checkRename(tx, a)); err != nil {
 			return err
 		}
 		t := pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}

@@ -76,6 +76,11 @@ type asking struct {
 	hooks       hookAnswers
 	by          string // the authority for the grant; empty: not granted, or granted earlier
 	refused     string // refusalKey of a recorded refusal; empty: none
+
+	ephemeral        EphemeralMachine // ephemeral is the record of the name, or zero.
+	takesName        bool             // takesName reports whether it succeeds a retired machine of its token's pool.
+	awaitsName       bool             // awaitsName reports whether it will once that machine is gone.
+	hasAskedToVacate bool
 }
 
 // outcome is the result of one transaction about a request.
@@ -106,7 +111,7 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 			a.hooks.leave()
 		}
 	}()
-	o, err := r.settle(ctx, a)
+	o, err := r.settleWithVacancy(ctx, a)
 	if err != nil {
 		return Decision{}, fmt.Errorf("decide about %s: %w", a.Identity, err)
 	}
@@ -179,6 +184,11 @@ func (r *Registrar) loadNameState(tx Tx, a *asking) (err error) {
 	if a.certs, err = tx.Certs(a.Identity); err != nil {
 		return err
 	}
+	if a.ephemeral = (EphemeralMachine{}); a.Identity.Role == pki.Minion && len(a.certs) > 0 {
+		if a.ephemeral, _, err = tx.EphemeralMachine(a.Identity.Name); err != nil {
+			return err
+		}
+	}
 	if a.taken, err = r.taken(tx, a.Identity); err != nil {
 		return err
 	}
@@ -234,7 +244,8 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 		}
 		if c.Live(now) && !c.Early(now) && r.current(c) {
 			// Drop any request that it made while this certificate seemed to have expired.
-			return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, nil, nil, tx.DeletePending(a.Identity, a.fingerprint)
+			err = cmp.Or(tx.DeletePending(a.Identity, a.fingerprint), r.returnIfRetired(tx, a))
+			return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, nil, nil, err
 		}
 	}
 	if r.unusable(a, now) {
@@ -242,7 +253,7 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 		return d, nil, nil, err
 	}
 	conflict := r.conflict(a)
-	if lapsed(a, conflict, now) {
+	if lapsed(a, conflict, now) && !a.ephemeral.IsRetired() { // The disk of a retired machine must become worthless.
 		d, err = r.granted(tx, a, "renewal")
 		return d, nil, nil, err
 	}
@@ -378,13 +389,17 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 		return Decision{}, nil, nil, err
 	}
 	if a.revokedSince(t, r.cfg.Now()) {
-		return r.hold(tx, a, p, known, cmp.Or(conflict, fmt.Sprintf("%s was revoked after token %s was made", a.Identity, t.ID)))
+		conflict = cmp.Or(conflict, fmt.Sprintf("%s was revoked after token %s was made", a.Identity, t.ID))
+		return r.holdWithToken(tx, a, t, p, known, conflict)
+	}
+	if conflict, err = r.claimName(a, t, conflict); err != nil {
+		return Decision{}, nil, nil, err
 	}
 	if conflict != "" && a.Identity.Role != pki.Operator && (!t.Replace || a.taken != "") {
-		return r.hold(tx, a, p, known, conflict)
+		return r.holdWithToken(tx, a, t, p, known, conflict)
 	}
 	return r.admit(tx, a, p, known, "token/"+t.ID, func() (revoked *revoking, err error) {
-		if t.Replace {
+		if t.Replace || a.takesName {
 			if revoked, err = r.replace(tx, a, "token/"+t.ID); err != nil {
 				return nil, err
 			}

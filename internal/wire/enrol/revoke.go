@@ -18,14 +18,6 @@ import (
 // a larger list the record holds only the digest.
 const maxStatementKept = 16 << 10
 
-// maxReplaced is the size in bytes up to which replacements may fill the signed list. The rest is
-// reserved, so that a stolen replacing token cannot keep operators from revoking.
-const maxReplaced = pki.MaxRevocations * 3 / 4
-
-// maxBelow is the same limit for the revocations of sub-overlords. A compromised one can sign any number
-// of certificates, and must not be able to block its own revocation.
-const maxBelow = pki.MaxRevocations / 2
-
 // revoking is a revocation that waits to be announced.
 type revoking struct {
 	signed []byte
@@ -58,11 +50,9 @@ func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, s
 	if err := id.Check(); err != nil {
 		return Revocation{}, call.Errorf(call.Invalid, "%v", err)
 	}
-	if len(reason) > pki.MaxReason || !utf8.ValidString(reason) {
-		return Revocation{}, call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8", len(reason), pki.MaxReason)
-	}
-	if reason == "" || reason == pki.Replaced {
-		reason = "revoked by " + actor
+	reason, err := checkReason(actor, reason)
+	if err != nil {
+		return Revocation{}, err
 	}
 	hooks, err := r.vetRevoke(ctx, actor, id, serial)
 	if err != nil {
@@ -77,6 +67,18 @@ func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, s
 	}
 	hooks.follow(ctx)
 	return v, nil
+}
+
+// checkReason returns the reason to record for an operator's revocation.
+func checkReason(actor, reason string) (string, error) {
+	if len(reason) > pki.MaxReason || !utf8.ValidString(reason) {
+		return "", call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8",
+			len(reason), pki.MaxReason)
+	}
+	if reason == "" || reason == pki.Replaced {
+		return "revoked by " + actor, nil
+	}
+	return reason, nil
 }
 
 // vetRevoke asks the hooks about a machine that has certificates. Without hooks it returns nil. A veto is
@@ -185,23 +187,47 @@ func (r *Registrar) revoke(
 	if r.cfg.Root == nil && r.cfg.ListAway == nil && (r.cfg.RelayRevoke == nil || id.Role != pki.Minion) {
 		return nil, r.noRoot("only it can revoke")
 	}
-	now := r.cfg.Now()
-	entries := make([]pki.Revoked, len(certs))
-	for i, c := range certs {
-		leaf, err := x509.ParseCertificate(c.DER)
+	return r.revokeNames(tx, actor, []revokedName{{id, certs}}, reason, more...)
+}
+
+// revokedName has the certificates of one identity that are being revoked.
+type revokedName struct {
+	id    pki.Identity
+	certs []Cert
+}
+
+// revokeNames does the work of revoke for several identities, with one list and a record for each.
+func (r *Registrar) revokeNames(
+	tx Tx, actor string, all []revokedName, reason string, more ...pki.Revoked,
+) (*revoking, error) {
+	var (
+		now     = r.cfg.Now()
+		ids     []pki.Identity
+		entries []pki.Revoked
+	)
+	for _, name := range all {
+		own, err := entriesOf(name.certs, reason)
 		if err != nil {
-			return nil, fmt.Errorf("stored certificate %s: %w", c.Serial, err)
-		}
-		entries[i] = entry(leaf, reason)
-		c.Revoked, c.Reason = now, reason
-		if err := tx.PutCert(c); err != nil {
 			return nil, err
+		}
+		ids, entries = append(ids, name.id), append(entries, own...)
+		for _, c := range name.certs {
+			c.Revoked, c.Reason = now, reason
+			if err := tx.PutCert(c); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if r.cfg.Root == nil {
-		detail := fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(certs), reason)
-		return &revoking{ids: []pki.Identity{id}, unlisted: entries}, r.record(tx, actor, "cert.revoke", id, nil, detail)
+		for _, name := range all {
+			detail := fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(name.certs), reason)
+			if err := r.record(tx, actor, "cert.revoke", name.id, nil, detail); err != nil {
+				return nil, err
+			}
+		}
+		return &revoking{ids: ids, unlisted: entries}, nil
 	}
+
 	limit := pki.MaxRevocations
 	if reason == pki.Replaced {
 		limit = maxReplaced
@@ -210,29 +236,50 @@ func (r *Registrar) revoke(
 	if err != nil {
 		return nil, err
 	}
-	rev.ids = []pki.Identity{id}
+	rev.ids = ids
+
 	sum := sha256.Sum256(rev.signed)
-	rec := &auditpb.Record{
-		TimeMs: now.UnixMilli(), Actor: actor, Action: "revoked", Subject: subject(id), Digest: sum[:],
-		Detail: fmt.Sprintf("%d certificates: %s; list number %d", len(certs), reason, rev.list.Number()),
+	for i, name := range all {
+		rec := &auditpb.Record{
+			TimeMs: now.UnixMilli(), Actor: actor, Action: "revoked", Subject: subject(name.id), Digest: sum[:],
+			Detail: fmt.Sprintf("%d certificates: %s; list number %d", len(name.certs), reason, rev.list.Number()),
+		}
+		if i == 0 && len(rev.signed) <= maxStatementKept {
+			rec.Statement = rev.signed
+		}
+		if err := tx.Audit(rec); err != nil {
+			return nil, err
+		}
 	}
-	if len(rev.signed) <= maxStatementKept {
-		rec.Statement = rev.signed
+	return rev, nil
+}
+
+// entriesOf returns the entries that revoke stored certificates.
+func entriesOf(certs []Cert, reason string) ([]pki.Revoked, error) {
+	entries := make([]pki.Revoked, len(certs))
+	for i, c := range certs {
+		leaf, err := x509.ParseCertificate(c.DER)
+		if err != nil {
+			return nil, fmt.Errorf("stored certificate %s: %w", c.Serial, err)
+		}
+		entries[i] = entry(leaf, reason)
 	}
-	return rev, tx.Audit(rec)
+	return entries, nil
 }
 
 // nextList adds entries to the newest list and stores the result under the next number, if it has at most
 // limit bytes. It prunes expired entries unless the clock is in doubt.
 func (r *Registrar) nextList(tx Tx, entries []pki.Revoked, limit int) (*revoking, error) {
-	list, err := r.list(tx)
+	old, err := r.list(tx)
 	if err != nil {
 		return nil, err
 	}
-	if now, sure := r.cfg.Look(); sure {
-		list = list.Prune(now, entries...)
+	var list *pki.RevocationList
+	now, sure := r.cfg.Look()
+	if sure {
+		list = old.Prune(now, entries...)
 	} else {
-		list = list.Add(now, entries...)
+		list = old.Add(now, entries...)
 	}
 	signed, err := pki.SignRevocations(r.cfg.Root, list)
 	full := errors.Is(err, pki.ErrFull)
@@ -240,8 +287,10 @@ func (r *Registrar) nextList(tx Tx, entries []pki.Revoked, limit int) (*revoking
 	case err != nil && !full:
 		return nil, err
 	case full, len(signed) > limit:
+		room := listSize{limit, limit - listOverhead}
 		return nil, call.Errorf(call.Busy, "the revocation list is full (%d entries); "+
-			"an entry is removed a day after its certificate has expired", len(list.Entries()))
+			"an entry is removed a day after its certificate has expired; %s", len(list.Entries()),
+			describeReturn(dropExpired(old.Entries(), now), measureEntries(list.Entries()), room))
 	}
 	return &revoking{signed: signed, list: list}, tx.PutRevocations(list.Number(), signed)
 }

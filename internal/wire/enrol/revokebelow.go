@@ -99,7 +99,11 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 	if len(entries) == 0 { // a retry after a lost answer
 		return nil, list.Number(), signed, nil
 	}
-	if rev, err = r.nextList(tx, entries, maxBelow); err != nil {
+	limit := maxBelow
+	if replaced {
+		limit = maxReplacedBelow
+	}
+	if rev, err = r.nextList(tx, entries, limit); err != nil {
 		return nil, 0, nil, err
 	}
 	sum := sha256.Sum256(rev.signed)

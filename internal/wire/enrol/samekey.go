@@ -32,7 +32,10 @@ func whyRevoked(id pki.Identity, c Cert) string {
 func (r *Registrar) rejectRevoked(tx Tx, a *asking, c Cert) (Decision, error) {
 	var kind errkind.Kind
 	cure := "; ask with a new one"
-	if a.Identity.Role == pki.Minion {
+	if a.ephemeral.After > 0 {
+		cure += ": replace this machine, with user data from: dominion token create --cloud-init --succeeds " +
+			a.ephemeral.Token
+	} else if a.Identity.Role == pki.Minion {
 		cure += ": paste on this machine the line from: dominion token create --install --replace --name " + a.Identity.Name
 	}
 	if a.token != "" {

@@ -106,6 +106,8 @@ type Token struct {
 	Replace   bool           // revokes the certificates that the name has under other keys
 	Networks  []netip.Prefix // of the asking address; empty: any
 	Labels    label.Set      // Each machine that it enrols gets them.
+	Ephemeral time.Duration  // Its machines are retired when they are offline for so long. Zero means never.
+	Pool      string         // Pool is the id of the first of the ephemeral tokens that succeed each other.
 }
 
 // Pending is a request that waits for an operator, or that an operator rejected. Several keys may ask for
@@ -137,6 +139,7 @@ type Tx interface {
 	OverlordTx
 	NodeTx
 	BindingTx
+	EphemeralTx
 }
 
 // NodeTx keeps the approvals of nodes. An approved node gets a join token at each boot.

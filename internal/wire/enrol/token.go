@@ -17,6 +17,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/text/input"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 )
 
@@ -32,6 +33,9 @@ type TokenSpec struct {
 	Replace  bool           // revokes the certificates that the name has under other keys
 	Networks []netip.Prefix // of the asking address; empty: any
 	Labels   label.Set      // Each machine that it enrols gets them.
+
+	Ephemeral time.Duration // Ephemeral is as in Token.
+	Succeeds  string        // Succeeds is the id of an ephemeral token whose pool the new one joins. It may be empty.
 }
 
 // CreateToken makes a join token for minions, or for one named overlord. Its text is returned once and
@@ -54,6 +58,9 @@ func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpe
 	}
 	if len(spec.Labels) > 0 && spec.Role != pki.Minion {
 		return "", Token{}, call.Errorf(call.Invalid, "only a token for machines has labels; use: dominion label set")
+	}
+	if err := spec.checkEphemeral(); err != nil {
+		return "", Token{}, err
 	}
 	return r.addToken(ctx, actor, "token.create", spec)
 }
@@ -91,14 +98,15 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 	spec.Uses = cmp.Or(spec.Uses, 1)
 	spec.Life = cmp.Or(spec.Life, DefaultTokenLife)
 	if spec.Uses > MaxTokenUses || spec.Life < 0 || spec.Life > MaxTokenLife {
-		return "", Token{}, call.Errorf(call.Invalid, "%d uses for %s; at most %d for %s are allowed", spec.Uses, spec.Life, MaxTokenUses, MaxTokenLife)
+		return "", Token{}, call.Errorf(call.Invalid, "a token for %d uses and %s is asked for; at most %d uses and %s "+
+			"are allowed", spec.Uses, phrase.Duration(spec.Life), MaxTokenUses, phrase.Duration(MaxTokenLife))
 	}
 	now := r.cfg.Now()
 	text, hash := newToken()
 	t := Token{
 		ID: tokenID(hash), Hash: hash, Name: spec.Name, Role: spec.Role, Uses: spec.Uses,
 		Created: now, CreatedBy: actor, Expires: now.Add(spec.Life), Replace: spec.Replace, Networks: slices.Clone(spec.Networks),
-		Labels: spec.Labels,
+		Labels: spec.Labels, Ephemeral: spec.Ephemeral,
 	}
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		if err := r.tokenRoom(tx); err != nil {
@@ -106,6 +114,9 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 		}
 		if _, taken, err := tx.Token(t.ID); err != nil || taken {
 			return cmp.Or[error](err, call.Errorf(call.Busy, "the id of the new token is taken; ask again"))
+		}
+		if err := joinPool(tx, &t, spec.Succeeds); err != nil {
+			return err
 		}
 		if err := tx.PutToken(t); err != nil {
 			return err
@@ -115,7 +126,7 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 		if len(t.Labels) > 0 {
 			detail += ", labels " + t.Labels.String()
 		}
-		return r.recordToken(tx, actor, action, t, detail)
+		return r.recordToken(tx, actor, action, t, detail+t.describePool())
 	})
 	if err != nil {
 		return "", Token{}, fmt.Errorf("create token: %w", err)
@@ -180,8 +191,10 @@ func (r *Registrar) RevokeToken(ctx context.Context, actor, id string) error {
 		if err != nil {
 			return err
 		}
-		if !ok {
-			return call.Errorf(call.NotFound, "no token has the id %.20q; dominion token list shows all", id)
+		if !ok || t.Ephemeral > 0 {
+			if err := dismissToken(tx, id); err != nil || !ok {
+				return err
+			}
 		}
 		if err := tx.DeleteToken(id); err != nil {
 			return err

@@ -97,11 +97,18 @@ func (r *Registrar) listAway(ctx context.Context) (number uint64, err error) {
 }
 
 // SignList adds entries to a list on a host that has the root's key but no store. It drops and changes no
-// entry, and leaves room for later revocations. Codes: Invalid, Busy.
+// entry, and leaves room for later revocations. If the entries do not fit, it omits the replaced ones. Codes: Invalid,
+// Busy.
 func SignList(root *pki.Authority, list *pki.RevocationList, entries []pki.Revoked, now time.Time) ([]byte, error) {
 	_, fresh := split(entries, func(e pki.Revoked) bool { return list.Names(e.Serial) })
 	signed, err := pki.SignRevocations(root, list.Add(now, fresh...))
-	if errors.Is(err, pki.ErrFull) || len(signed) > maxReplaced {
+	limit := maxReplaced
+	keyed, _ := split(fresh, func(e pki.Revoked) bool { return e.Reason != "" })
+	if len(keyed) > 0 && (errors.Is(err, pki.ErrFull) || len(signed) > limit) {
+		limit = maxAway
+		signed, err = pki.SignRevocations(root, list.Add(now, keyed...))
+	}
+	if errors.Is(err, pki.ErrFull) || len(signed) > limit {
 		return nil, call.Errorf(call.Busy, "the revocation list is nearly full; let the host of the root's key take over")
 	}
 	if err == nil {

@@ -69,7 +69,8 @@ func (m *memory) Update(ctx context.Context, fn func(enrol.Tx) error) error {
 }
 
 type memoryTx struct {
-	enrol.BindingTx // Package signon tests it with the real store.
+	enrol.BindingTx   // Package signon tests it with the real store.
+	enrol.EphemeralTx // So does package ephemeral.
 	tables
 	fail error
 }
@@ -115,6 +116,16 @@ func (t *memoryTx) Token(id string) (enrol.Token, bool, error) {
 }
 
 func (t *memoryTx) Tokens() ([]enrol.Token, error) { return slices.Collect(maps.Values(t.tokens)), nil }
+
+func (*memoryTx) EphemeralMachine(string) (m enrol.EphemeralMachine, ok bool, _ error) {
+	return m, false, nil
+}
+
+func (*memoryTx) EphemeralToken(string) (t enrol.Token, ok bool, _ error) { return t, false, nil }
+
+func (*memoryTx) TokenOfRequest(pki.Identity, string) (string, error) { return "", nil }
+
+func (*memoryTx) DismissToken(string) (bool, error) { return false, nil }
 
 func (*memoryTx) AddLabels(string, string, label.Set) error { return errors.ErrUnsupported }
 
