@@ -151,12 +151,16 @@ func (l *line) fixes(arguments ...string) bool {
 		!slices.ContainsFunc(arguments, func(name string) bool { return !slices.Contains(l.when.Fixed, name) })
 }
 
-// LinesWithLabels describes the first line that cannot work in a machine's own policy.
+// LinesWithLabels describes the first line that cannot work in a machine's own policy: one that needs labels, or the
+// overlord's roster.
 func (p *Policy) LinesWithLabels() []string {
 	for i := 0; p != nil && i < len(p.lines); i++ {
 		if l := &p.lines[i]; l.when != nil && len(l.when.Labels) > 0 {
 			return []string{fmt.Sprintf("policy line %d: a machine does not know its labels, so a condition on "+
 				"labels denies the call", l.number)}
+		} else if l.roster != "" {
+			return []string{fmt.Sprintf("policy line %d allows nothing on a machine, because the key roster works only "+
+				"at an overlord; remove the key", l.number)}
 		}
 	}
 	return nil

@@ -153,6 +153,11 @@ func (p *Policy) Reason(who Subject, d Decision) (clause string) {
 
 // findCovering returns an operator's lines for a method.
 func (p *Policy) findCovering(who Subject, name string) []*line {
+	return slices.DeleteFunc(p.findNaming(who, name), func(l *line) bool { return p.findRosterGap(l, who, name) != "" })
+}
+
+// findNaming is findCovering without regard to the key roster.
+func (p *Policy) findNaming(who Subject, name string) []*line {
 	looks := sync.OnceValue(func() bool {
 		versions := p.versionsOf(name)
 		return PowerOf(name, len(versions) == 1 && versions[0].Effect == module.Read) == Look

@@ -37,6 +37,9 @@ func (p *Policy) Explain(who Subject, name string) string {
 	if p.why != "" {
 		return "; " + p.why
 	}
+	if clause := p.explainRoster(who, name); clause != "" {
+		return clause
+	}
 	head := guardOf(name)
 	if head == "" || !withinLimit(who.Name, name) || p.Somewhere(who, name) {
 		return ""

@@ -146,7 +146,7 @@ func (p *Policy) add(l line) {
 }
 
 // keys has all keys of a line, in the order in which they are shown.
-var keys = []string{"team", "members", "operators", "teams", "methods", "read", "targets", "when", "login"}
+var keys = []string{"team", "members", "operators", "teams", "methods", "read", "targets", "when", "login", "roster"}
 
 func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line, error) {
 	l := line{number: n.Line, written: make(map[string]string)}
@@ -167,7 +167,7 @@ func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line,
 		case !slices.Contains(keys, name):
 			return l, wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, keys)))
 		}
-		if value.Kind == yaml.ScalarNode && (name == "approvals" || name == "emergency") {
+		if value.Kind == yaml.ScalarNode && (name == "approvals" || name == "emergency" || name == "roster") {
 			l.written[name] = value.Value
 		} else if l.written[name], err = joined(value); err != nil {
 			return l, fmt.Errorf("%w (key %q)", err, name)
@@ -209,6 +209,8 @@ func (l *line) findMistake() string {
 		return fmt.Sprintf(missing, "targets")
 	case l.has("read") && l.has("when"):
 		return "a right to read has no condition; to choose machines by labels, name a group in targets"
+	case l.has("read") && l.has("roster"):
+		return "a right to read does not depend on the roster; give it a line of its own"
 	}
 	return ""
 }
@@ -241,6 +243,8 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 		if l.login, err = input.Duration(text); err == nil && (l.login < time.Minute || l.login > MaxLogin) {
 			err = errors.New("a login lasts between 1m and 30d")
 		}
+	case "roster":
+		err = l.setRoster(text)
 	default:
 		err = l.setRosterKey(name, text)
 	}

@@ -15,6 +15,7 @@
 //	targets        an expression (target.Parse)
 //	when           a condition (where.Calls)
 //	login          the longest login by single sign-on
+//	roster         required or approvals; see RosterRequired
 //	team, members  these two put operators into a team
 //
 // Administrative actions ("cert.sign", "groups.set") concern the fleet and no
@@ -63,6 +64,7 @@ type Policy struct {
 	schemas              func(method string) []module.Schema
 	labels               func(machine string) label.Set // It is nil on a machine.
 	members              *Members                       // It is nil outside a roster.
+	findRoster           func() *Policy                 // It is nil on a machine.
 }
 
 // line is one entry of the file.
@@ -78,6 +80,7 @@ type line struct {
 	when      *where.CallCondition
 	read      Reading
 	login     time.Duration
+	roster    string
 
 	methodsText, targetsText string // They are from written. Each request reads them for each line.
 
