@@ -144,15 +144,23 @@ func UnknownMethods(p *policy.Policy, modulesDir string, more []module.Schema) (
 // LoadPolicy is policy.Load, and also refuses a condition that does not fit the built-in methods.
 func LoadPolicy(path string) (*policy.Policy, error) {
 	p, err := policy.Load(path)
-	if !p.HasConditions() {
+	if err != nil {
 		return p, err
 	}
-	table, err := module.NewTable(Modules(nil, nil))
-	if err == nil {
-		err = p.CheckArguments(table.Schemas())
-	}
-	if err != nil {
+	if err := CheckPolicyArguments(p); err != nil {
 		return nil, fmt.Errorf("read policy %s: %w", path, err)
 	}
 	return p, nil
+}
+
+// CheckPolicyArguments refuses a condition on arguments that its built-in methods do not have. p may be nil.
+func CheckPolicyArguments(p *policy.Policy) error {
+	if !p.HasConditions() {
+		return nil
+	}
+	table, err := module.NewTable(Modules(nil, nil))
+	if err != nil {
+		return err
+	}
+	return p.CheckArguments(table.Schemas())
 }

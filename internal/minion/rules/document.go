@@ -110,8 +110,8 @@ type Opened struct {
 // Open verifies that an operator signed the document. Rules outlive the signer's certificate, so its dates
 // are ignored. The caller checks revocation.
 func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
-	if len(s.Body) > maxDocument {
-		return o, fmt.Errorf("the rules have %d bytes; at most %d are allowed", len(s.Body), maxDocument)
+	if err := checkSize(s.Body); err != nil {
+		return o, err
 	}
 	if o.Signer, err = trust.VerifyRaw([][]byte{s.Cert}, time.Time{}); err != nil {
 		return o, fmt.Errorf("the signer of the rules: %w", err)
@@ -120,12 +120,31 @@ func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
 	if !ok || o.Signer.Identity.Role != pki.Operator || !ecdsa.VerifyASN1(key, s.sum(), s.Signature) {
 		return o, errors.New("no operator has signed the rules")
 	}
-	if err := json.Unmarshal(s.Body, &o.Document); err != nil {
+	if o, err = OpenDraft(s.Body, o.Signer); err != nil {
+		return o, err
+	}
+	o.Signed, o.Claim = s, roster.Bind(s.Evidence, roster.Rules, s.Body, o.Signer.Leaf)
+	return o, nil
+}
+
+// OpenDraft reads a document that signer has yet to sign. The result must not be stored or sent.
+func OpenDraft(body []byte, signer pki.Verified) (o Opened, _ error) {
+	if err := checkSize(body); err != nil {
+		return o, err
+	}
+	if err := json.Unmarshal(body, &o.Document); err != nil {
 		return o, fmt.Errorf("read the rules: %w", err)
 	}
 	if name, err := target.GroupName(o.Group); o.Group != Everybody && (err != nil || name != o.Group) {
 		return o, fmt.Errorf("%.80q is not a group", o.Group)
 	}
-	o.Signed, o.Claim = s, roster.Bind(s.Evidence, roster.Rules, s.Body, o.Signer.Leaf)
+	o.Signed.Body, o.Signer = body, signer
 	return o, nil
+}
+
+func checkSize(body []byte) error {
+	if len(body) > maxDocument {
+		return fmt.Errorf("the rules have %d bytes; at most %d are allowed", len(body), maxDocument)
+	}
+	return nil
 }

@@ -180,6 +180,21 @@ func Restore(kept []byte) Claim {
 	return Claim{Evidence: e}
 }
 
+// AssumeSigned returns a claim with which Judge answers as if a person had signed. It is zero for an outsider. It has
+// no bytes, so no other program accepts it.
+func AssumeSigned(r *Roster, kind, author string) Claim {
+	keys := r.KeysOf(author)
+	if len(keys) == 0 {
+		return Claim{}
+	}
+	e := Unsigned(kind, author)
+	e.Fleet, e.Serial, e.author = r.Fleet, r.Serial, keys[0]
+	return Claim{Evidence: e}
+}
+
+// KeyOfAuthor returns the ssh key that has signed a statement.
+func KeyOfAuthor(e *Evidence) sshsig.Key { return e.author }
+
 // Until returns the end of a right.
 func (e *Evidence) Until() time.Time { return time.UnixMilli(e.UntilMs) }
 

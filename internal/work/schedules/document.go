@@ -91,8 +91,8 @@ type Opened struct {
 // Open verifies a document, and its steps if it has them. The lease stands in for the certificate's dates. The caller
 // checks it, and the revocations.
 func (s Signed) Open(trust *pki.Trust) (o *Opened, err error) {
-	if len(s.Body) > MaxBody || len(s.Args) > MaxArgs || len(s.Evidence) > roster.MaxEvidence {
-		return nil, fmt.Errorf("a schedule has at most %d KiB of names and %d KiB of steps", MaxBody>>10, MaxArgs>>10)
+	if err := s.checkSize(); err != nil {
+		return nil, err
 	}
 	id := sha256.Sum256(slices.Concat(s.sum(), s.Cert))
 	o = &Opened{ID: hex.EncodeToString(id[:])}
@@ -111,17 +111,46 @@ func (s Signed) Open(trust *pki.Trust) (o *Opened, err error) {
 		(len(s.Salt) != call.SaltSize || [32]byte(o.ArgsDigest) != digest) {
 		return nil, errors.New("the steps are not those that were signed")
 	}
-	if o.Calendar, err = o.Compile(); err != nil {
+	if err := o.compileTimesAndTarget(); err != nil {
 		return nil, err
-	}
-	if o.target, err = o.parseTarget(); err != nil {
-		return nil, err
-	}
-	if o.target.UsesGroups() {
-		return nil, errors.New("the target of a schedule has no groups")
 	}
 	o.Claim = roster.Bind(s.Evidence, roster.Schedule, s.Body, o.Signer.Leaf)
 	return o, CheckName(o.Name)
+}
+
+// OpenDraft reads a document that signer has yet to sign. The result has no ID, and must not be stored or sent.
+func (s Signed) OpenDraft(signer pki.Verified) (*Opened, error) {
+	if err := s.checkSize(); err != nil {
+		return nil, err
+	}
+	o := &Opened{Signer: signer}
+	if err := json.Unmarshal(s.Body, &o.Document); err != nil {
+		return nil, fmt.Errorf("read the schedule: %w", err)
+	}
+	if err := o.compileTimesAndTarget(); err != nil {
+		return nil, err
+	}
+	return o, CheckName(o.Name)
+}
+
+func (s Signed) checkSize() error {
+	if len(s.Body) > MaxBody || len(s.Args) > MaxArgs || len(s.Evidence) > roster.MaxEvidence {
+		return fmt.Errorf("a schedule has at most %d KiB of names and %d KiB of steps", MaxBody>>10, MaxArgs>>10)
+	}
+	return nil
+}
+
+func (o *Opened) compileTimesAndTarget() (err error) {
+	if o.Calendar, err = o.Compile(); err != nil {
+		return err
+	}
+	if o.target, err = o.parseTarget(); err != nil {
+		return err
+	}
+	if o.target.UsesGroups() {
+		return errors.New("the target of a schedule has no groups")
+	}
+	return nil
 }
 
 func (d *Document) parseTarget() (*target.Expr, error) {
