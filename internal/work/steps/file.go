@@ -151,6 +151,8 @@ func hintAt(key string, known []string) string {
 	switch {
 	case key == "<<":
 		return "merged keys are not read; write them out"
+	case slices.Contains(known, "run") && slices.Contains([]string{"delegate_to", "local_action", "on", "hosts"}, key):
+		return "all steps run on the machines of the order's target; for another machine, give a second order"
 	case len(known) == 0:
 		return "the method takes no arguments"
 	case slices.Contains(known, ours):

@@ -51,6 +51,7 @@ func TestValuesStayAsTheyWereTyped(t *testing.T) {
 func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 	for step, want := range map[string]string{
 		"{run: a, alwys: true}":                        "always",
+		"{run: a, delegate_to: lb1}":                   "give a second order",
 		"{run: a, when: failed}":                       "did you mean if?",
 		"{call: package.upgrde}":                       "did you mean package.upgrade?",
 		"{call: package.upgrade, with: {securty: on}}": "security",
