@@ -28,6 +28,14 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 	if o.recovery.MustRestart() {
 		return nil, o.Storage.CheckNotHeld() // the open jobs would send it their calls
 	}
+	for _, part := range o.parts {
+		if part.Admit == nil {
+			continue
+		}
+		if err := part.Admit(o.Life, s); err != nil {
+			return nil, err
+		}
+	}
 	out.LogHead, out.RevocationNumber, out.Revocations = head, o.access.Revocations().Number(), o.recovery.ListFor(s, hello)
 	return out, nil
 }

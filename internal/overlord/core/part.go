@@ -26,6 +26,8 @@ type Part struct {
 	FromMachines []session.Route
 	// FromParent has the session methods that a sub-overlord's parent calls.
 	FromParent []session.Route
+	// Admit may refuse a new session. It runs before the session gets any call, and must be quick for most.
+	Admit func(context.Context, *session.Session) error
 	// Arrived is told of each new session. It must not block.
 	Arrived func(*session.Session)
 
@@ -33,6 +35,9 @@ type Part struct {
 	// it answers from memory or from a small file. After a start it may lack a problem until each of the Tasks has
 	// run, and for a minute after the machines have connected: the event stays open until Core.IsSettled.
 	Notices func() []*apipb.Notice
+	// Collect adds the part's gauges to a request for /metrics. It takes no lock that is held while the store is used,
+	// and returns when its context ends.
+	Collect func(context.Context, *Scrape)
 	// RestoreEffects returns the lines for dominion recover: what the end of the hold will do to the part's state. It
 	// is called only during the hold, and may wait a few seconds for the connected machines.
 	RestoreEffects func(context.Context) ([]*apipb.RestoreEffect, error)

@@ -391,7 +391,7 @@ func (collector) Describe(out chan<- *prometheus.Desc) { out <- openDesc() }
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(c.ek.Life, core.CollectTime)
+	ctx, cancel := c.ek.LimitCollecting(c.ek.Life)
 	defer cancel()
 	open, err := c.ek.Storage.DB.OpenEvents(ctx)
 	if err != nil {

@@ -15,6 +15,10 @@ import (
 // noticePrefix begins the name of a notice's event.
 const noticePrefix = "overlord-"
 
+// OutageSubject is that of notices about machines that have vanished. Their event is critical, like that of an offline
+// machine, although the overlord itself works.
+const OutageSubject = "outage"
+
 // A text that names other things is raised anew when it has differed from the open event for firstDelay. The delay
 // doubles each time up to longestDelay, and is firstDelay again after the event was right for calmTime.
 const (
@@ -48,7 +52,7 @@ func sumUpNotices(notices []*apipb.Notice) map[string]problems {
 			continue
 		}
 		name, level := noticePrefix+n.Subject, event.Warning
-		if n.Level == apipb.NoticeFailure {
+		if n.Level == apipb.NoticeFailure || n.Subject == OutageSubject {
 			level = event.Critical
 		}
 		before := current[name]

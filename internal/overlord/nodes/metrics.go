@@ -1,12 +1,6 @@
 package nodes
 
-import (
-	"context"
-
-	"github.com/prometheus/client_golang/prometheus"
-
-	"dominion/internal/overlord/core"
-)
+import "github.com/prometheus/client_golang/prometheus"
 
 // collector takes all node counts together at each scrape. It emits nothing if provisioning is off.
 type collector struct{ ns *Service }
@@ -28,7 +22,7 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(c.ns.Life, core.CollectTime)
+	ctx, cancel := c.ns.LimitCollecting(c.ns.Life)
 	defer cancel()
 	n, err := c.ns.Counts(ctx)
 	if err != nil {
