@@ -108,7 +108,7 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	if err := o.reloadPolicy(ctx, reload.IsWithoutPolicy(s)); err != nil {
 		out.Refused = append(out.Refused, err.Error())
 	} else {
-		out.Warnings = append(o.access.UnknownMethods(), o.access.Policy().UnknownGroups()...)
+		out.Warnings = o.access.ListWarnings(o.access.Policy())
 	}
 	o.events.WarnOfStrayHooks()
 	if o.Parent != nil {

@@ -58,12 +58,27 @@ func (ac *Control) AdmitOn(ctx context.Context, r policy.Request, machines []str
 	return errkind.MarkAbout(err, errkind.DeniedOn, visible)
 }
 
+// AdmitResume refuses a caller whose changes need approvals. Otherwise it could undo the pause of a person who has had
+// second thoughts, or confirm a stage that was to wait for one.
+func (ac *Control) AdmitResume(ctx context.Context, action, subject string) error {
+	c := caller.From(ctx)
+	line := ac.Policy().FindApprovalsLine(c.Subject())
+	if c.Local || line == 0 {
+		return nil
+	}
+	ac.AuditDenied(ctx, c, action, subject, "policy")
+	return call.Errorf(call.Denied, "operator %q may resume nothing, because policy line %d has roster: approvals; "+
+		"ask a person to resume it", c.Name, line)
+}
+
 // Policy returns the policy in force, or nil if there is no policy file.
 func (ac *Control) Policy() *policy.Policy { return ac.policy.Load() }
 
-// UnknownMethods describes the methods of the policy that neither this overlord nor its machines know.
-func (ac *Control) UnknownMethods() []string {
-	return ac.Policy().Unknown(ac.methods.Schemas(), site.Names(cmp.Or(ac.Config.ModulesDir, site.DefaultDir)))
+// ListWarnings describes the methods and groups of a policy that neither this overlord nor its machines know. The
+// policy is the one in force, or comes from BindPolicy.
+func (ac *Control) ListWarnings(p *policy.Policy) []string {
+	unknown := p.Unknown(ac.methods.Schemas(), site.Names(cmp.Or(ac.Config.ModulesDir, site.DefaultDir)))
+	return append(unknown, p.UnknownGroups()...)
 }
 
 // Versions returns every version of a method.

@@ -169,8 +169,7 @@ func (ac *Control) usePolicy(p *policy.Policy) {
 	}
 	s.refused, s.foreign, s.unsaved = nil, false, !s.record.Since.IsZero()
 	if p != nil {
-		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers).
-			WithLabels(ac.Storage.Labels.Of).WithSchemas(ac.methods.Versions)
+		p = ac.BindPolicy(p)
 	}
 	ac.policy.Store(p)
 }

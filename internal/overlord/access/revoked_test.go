@@ -185,3 +185,23 @@ func TestCertificateThatARestoreLostIsRecordedAtItsNextUse(t *testing.T) {
 		t.Error("each request writes to the store")
 	}
 }
+
+func TestRenewalThatARestoreLostGetsAnAuditRecord(t *testing.T) {
+	t.Parallel()
+	h := withRegistrar(t)
+	first, key := issue(t, h.Control, "minion/web1")
+	template := pki.Template{Identity: pki.Identity{Role: pki.Minion, Name: "web1"}, PublicKey: key.Public()}
+	renewed, err := h.Keys.Issuing.Load().Sign(template, time.Now())
+	must(t, err)
+	other, _ := issue(t, h.Control, "minion/web1")
+
+	for i, step := range []struct {
+		cert    *x509.Certificate
+		records int
+	}{{first, 1}, {first, 1}, {other, 1}, {renewed, 2}} {
+		must(t, h.Registrar.Adopt(t.Context(), h.Actor(), step.cert))
+		if got := len(h.audited("cert.adopt")); got != step.records {
+			t.Errorf("step %d: %d records; want %d", i, got, step.records)
+		}
+	}
+}

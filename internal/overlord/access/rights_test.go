@@ -53,6 +53,7 @@ func attempts(job string) []attempt {
 		{policy.OperatorAdd, "AdminService/AddOperator", &apipb.AddOperatorRequest{Name: "eve"}},
 		{policy.CertReject, "AdminService/RejectCert", &apipb.RejectCertRequest{Name: "web2"}},
 		{policy.CertRevoke, "AdminService/RevokeCert", &apipb.RevokeCertRequest{Name: "web1"}},
+		{policy.CertRevoke, "RemovalService/RemoveMachines", &apipb.RemoveMachinesRequest{Machines: "web1"}},
 		{policy.TokenCreate, "AdminService/CreateToken", &apipb.CreateTokenRequest{Name: "web*"}},
 		{policy.TokenCreateOverlord, "AdminService/CreateToken", &apipb.CreateTokenRequest{Name: "dc1", Role: "overlord"}},
 		{policy.TokenRevoke, "AdminService/RevokeToken", &apipb.RevokeTokenRequest{Id: "0"}},
@@ -74,6 +75,14 @@ func attempts(job string) []attempt {
 		{policy.AlertsSet, "AlertService/SetDestination", &apipb.SetDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/RemoveDestination", &apipb.RemoveDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/TestDestination", nil},
+		{policy.GroupsSet, "PreviewService/PreviewSetGroup", &apipb.SetGroupRequest{Name: "g", Members: "m01"}},
+		{policy.GroupsDelete, "PreviewService/PreviewDeleteGroup", &apipb.DeleteGroupRequest{Name: "g"}},
+		{policy.LabelsSet, "PreviewService/PreviewSetLabels", &apipb.SetLabelsRequest{}},
+		{policy.RulesSet, "PreviewService/PreviewSetRules", &apipb.PreviewRulesRequest{}},
+		{policy.AlertsSet, "PreviewService/PreviewSetDestination", &apipb.SetDestinationRequest{}},
+		{policy.AlertsSet, "PreviewService/PreviewRemoveDestination", &apipb.RemoveDestinationRequest{}},
+		{policy.Schedules, "PreviewService/PreviewStopSchedule", &apipb.StopScheduleRequest{Name: "roots"}},
+		{policy.ShowPolicy, "PreviewService/PreviewPolicy", &apipb.PreviewPolicyRequest{}},
 		{policy.CloseEvents, "CleanupService/CloseEvents", &apipb.CloseEventsRequest{Target: "m01"}},
 		{policy.Move, "MoveService/AnnounceAddress", &apipb.AnnounceAddressRequest{Address: "127.0.0.1:1", DryRun: true}},
 		{policy.Maintenance, "MaintenanceService/BeginMaintenance", &apipb.BeginMaintenanceRequest{Machines: "m01"}},
@@ -127,7 +136,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule
 	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster
 	RosterService/RosterStates RosterService/AskApproval RosterService/ListRequests RosterService/AnswerRequest
-	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster
+	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster PreviewService/PreviewSetSchedule
 	ScheduleControlService/ResumeSchedule ScheduleControlService/PreviewRename CleanupService/ListRunningSteps`
 
 // denied makes the request as an operator, and reports whether the policy refused it.

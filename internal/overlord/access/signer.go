@@ -75,6 +75,9 @@ const (
 // each caller are rate-limited so that they cannot fill the disk, but the first for each action in a
 // minute is always written.
 func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, subject, why string) {
+	if isPreview(ctx) {
+		return
+	}
 	subject, why = truncate.Bytes(subject, deniedSubject), truncate.Bytes(why, deniedWhy)
 	ac.deniedTotal.Inc()
 	ac.Log.Warn("denied", "actor", c.Actor(), "action", action, "subject", subject, "why", why)

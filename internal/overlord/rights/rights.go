@@ -91,10 +91,23 @@ func (a API) ShowPolicy(
 func (a API) CheckPolicy(
 	ctx context.Context, r *connect.Request[apipb.CheckPolicyRequest],
 ) (*connect.Response[apipb.CheckPolicyResponse], error) {
-	m := r.Msg
+	out, err := a.checkCall(ctx, r.Msg, nil)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(out), nil
+}
+
+// checkCall asks a draft, or the policy in force if draft is nil.
+func (a API) checkCall(
+	ctx context.Context, m *apipb.CheckPolicyRequest, draft *policy.Policy,
+) (*apipb.CheckPolicyResponse, error) {
 	who, p, err := a.findSubject(ctx, m.Operator, m.Teams)
 	if err != nil {
 		return nil, err
+	}
+	if c := caller.From(ctx); draft != nil && (!c.Local || who.Name != c.Name) { // No policy limits root on this host.
+		p = draft
 	}
 	request, machines := policy.Request{Who: who, At: time.Now()}, []string{policy.Anywhere}
 	if m.AtMs != 0 {
@@ -105,6 +118,9 @@ func (a API) CheckPolicy(
 			return nil, err
 		}
 		request.Count = len(machines)
+	}
+	if err := checkDraftWork(draft, len(machines)); err != nil {
+		return nil, err
 	}
 	if view := caller.ViewOf(ctx); p != nil && view != nil { // The answer must not tell the labels of a hidden machine.
 		_, hidden := view.Split(policy.Names, machines)
@@ -117,7 +133,7 @@ func (a API) CheckPolicy(
 	}
 	if why := a.describeRevoked(ctx, who.Name); why != "" {
 		denial := &apipb.PolicyVerdict{Machines: target.Fold(slices.DeleteFunc(machines, isAnywhere)), Reason: why}
-		return connect.NewResponse(&apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{denial}}), nil
+		return &apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{denial}}, nil
 	}
 	d := p.Decide(request, policy.Call{Method: m.Method, Args: m.Args}, machines)
 	for _, implied := range policy.ListCalls(m.Method, m.Args)[1:] {
@@ -145,7 +161,7 @@ func (a API) CheckPolicy(
 	if machines[0] == policy.Anywhere {
 		out.Verdicts[0].Machines = ""
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 func isAnywhere(machine string) bool { return machine == policy.Anywhere }

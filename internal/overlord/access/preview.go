@@ -1,0 +1,30 @@
+package access
+
+import (
+	"context"
+
+	"dominion/internal/trust/policy"
+)
+
+type previewKey struct{}
+
+// ForPreview returns a context whose denials get no audit record. Its request only asks what would happen, and every
+// operator may ask about their own rights.
+func ForPreview(ctx context.Context) context.Context {
+	return context.WithValue(ctx, previewKey{}, true)
+}
+
+func isPreview(ctx context.Context) bool { return ctx.Value(previewKey{}) != nil }
+
+// BindPolicy returns a policy that sees this overlord's groups, labels, methods and roster. It puts nothing in force.
+func (ac *Control) BindPolicy(p *policy.Policy) *policy.Policy {
+	return p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers).
+		WithLabels(ac.Storage.Labels.Of).WithSchemas(ac.methods.Versions).WithRoster(ac.findRosterPolicy)
+}
+
+func (ac *Control) findRosterPolicy() *policy.Policy {
+	if v := ac.Roster.Load(); v != nil {
+		return v.Policy
+	}
+	return nil
+}
