@@ -62,7 +62,7 @@ func (r *Running) describeWork(ctx context.Context) *judge.Work {
 		Rights: rightsOf(p.PolicyRequest().Calls, p.Operator, p.Part), Count: p.Order.Count, Machines: p.Machines(),
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
 		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, reads), Starts: startOf(p.Order),
-		Claim: roster.Bind(p.Evidence, roster.Order, p.Signed.Order, r.Signer),
+		Claim: roster.Bind(p.Evidence, roster.Order, p.Signed.Order, r.Signer), Signed: p.Order.IssuedAt,
 	}
 }
 

@@ -162,6 +162,11 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 			return nil, err
 		}
 	}
+	if !r.Msg.Pause {
+		if err := jm.access.AdmitResume(ctx, action.Name, id.String()); err != nil {
+			return nil, err
+		}
+	}
 	run.steering.Lock() // the stage must not be confirmed by another operator between the check and the write
 	defer run.steering.Unlock()
 	now := run.Run.Watch(0).Rolling

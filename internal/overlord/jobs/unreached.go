@@ -59,10 +59,11 @@ func (jm *Manager) StopForMaintenance(ctx context.Context, machines []string) (j
 // describe lists the machines that can still start or run an order. A stream cannot outlive its connection.
 func (jm *Manager) describe(news []stopNews) (out []*apipb.Unreached) {
 	for _, n := range news {
-		if h := jm.stops.headOf(n.stop); !h.Kind.Interactive() && time.Now().Before(h.Until) {
+		h, machines := jm.stops.headOf(n.stop), jm.Storage.Ephemeral.OmitRetired(n.machines())
+		if !h.Kind.Interactive() && time.Now().Before(h.Until) && len(machines) > 0 {
 			out = append(out, &apipb.Unreached{
 				Job: h.Job, Kind: string(h.Kind), Operator: h.Operator, Method: h.Method,
-				Machines: target.Fold(n.machines()), StartsMs: apipb.Millis(h.Starts), UntilMs: apipb.Millis(h.Until),
+				Machines: target.Fold(machines), StartsMs: apipb.Millis(h.Starts), UntilMs: apipb.Millis(h.Until),
 			})
 		}
 	}

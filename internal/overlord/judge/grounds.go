@@ -18,6 +18,8 @@ type Ground string
 
 // The grounds.
 const (
+	MachineRetired  Ground = "machine retired"
+	NameReused      Ground = "name reused" // An ephemeral machine has taken the name after the work was signed.
 	MachineRevoked  Ground = "machine revoked"
 	OverlordRevoked Ground = "sub-overlord revoked"
 	Cancellation    Ground = "cancellation"
@@ -35,6 +37,8 @@ var grounds = []struct {
 	name   Ground
 	refuse func(j *Judge, w *Work, machines []string) Refusal
 }{
+	{MachineRetired, (*Judge).refuseRetired},
+	{NameReused, (*Judge).refuseSuccessors},
 	{MachineRevoked, (*Judge).refuseRevokedMachines},
 	{OverlordRevoked, (*Judge).refuseBehindRevoked},
 	{Cancellation, (*Judge).refuseCancelled},
@@ -134,12 +138,12 @@ func (j *Judge) refuseDenied(w *Work, machines []string, isFreeze bool) Refusal 
 
 // findDenial returns nil if no policy holds for the work.
 func (j *Judge) findDenial(w *Work) *denial {
-	p, groups := j.access.Policy(), j.Storage.Groups.Version()
+	p, groups, version := j.access.Policy(), j.Storage.Groups.Version(), j.access.Roster.Load()
 	if p == nil || len(w.Rights) == 0 {
 		return nil
 	}
 	d := w.denied.Load()
-	isCurrent := d != nil && d.policy == p && d.groups == groups
+	isCurrent := d != nil && d.policy == p && d.groups == groups && d.roster == version
 	if isCurrent && (d.timing == nil || d.second.Load() == time.Now().Unix()) {
 		return d
 	}
@@ -152,7 +156,7 @@ func (j *Judge) findDenial(w *Work) *denial {
 		d.second.Store(now.Unix())
 		return d
 	}
-	d = &denial{policy: p, groups: groups}
+	d = &denial{policy: p, groups: groups, roster: version}
 	d.second.Store(now.Unix())
 	machines := w.Machines
 	if machines == nil {

@@ -54,6 +54,8 @@ type Work struct {
 	// Yields reports whether the work gives way to a maintenance that lasts beyond Starts.
 	Yields bool
 	Starts time.Time // Starts is zero unless the order is timed.
+	Signed time.Time // Signed is when the machines were chosen. It is zero for rules.
+	Listed []string  // Listed has the sorted names that the target of a schedule spells out.
 
 	// HasSteps says that steps may follow a cancellation, so that the later grounds still count then.
 	HasSteps bool
@@ -117,11 +119,12 @@ func (j *Judge) Why(w *Work, machine string) *call.Error {
 	return nil
 }
 
-// denial caches the machines that one policy and one version of the groups deny, because a job asks for each of
-// its machines in turn.
+// denial caches the machines that one policy denies with one version of the groups and of the roster, because a job
+// asks for each of its machines in turn.
 type denial struct {
 	policy    *policy.Policy
 	groups    uint64
+	roster    *roster.Version
 	machines  []string // machines is sorted.
 	withdrawn []string // withdrawn is sorted, and has the machines that are not only denied by a freeze.
 	rights    []string // Each of these is denied somewhere.

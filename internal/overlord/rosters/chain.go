@@ -46,6 +46,8 @@ type Parts struct {
 	Files  *files.Service
 	Jobs   *jobs.Manager
 	Routes *routes.Router
+	// IsScheduleSet reports whether a schedule was set with the evidence of a request.
+	IsScheduleSet func(request string) bool
 }
 
 // Keeper serves dominion.v1.RosterService.
@@ -267,6 +269,7 @@ func (k *Keeper) ForgetRoster(
 	defer k.mu.Unlock()
 	k.chain, k.draft = nil, nil
 	k.Access.Roster.Store(nil)
+	k.Background.Go(k.Jobs.Review) // Lines of the policy may require a roster.
 	return connect.NewResponse(new(apipb.RosterEmpty)), nil
 }
 

@@ -178,14 +178,16 @@ func (k *Keeper) AnswerRequest(
 		err = call.Errorf(call.Conflict, "the request %s no longer waits: %s", r.id, r.stored.Detail)
 	case len(req.Msg.Approval) > 0:
 		err = k.approveLocked(ctx, r, req.Msg.Approval)
-	case r.evidence.Kind == roster.Schedule && r.stored.State == roster.Approved:
-		err = call.Errorf(call.Conflict, "the schedule is approved; see: dominion schedule remove")
 	default:
 		detail := map[bool]string{true: "withdrawn by ", false: "rejected by "}[c.Name == r.evidence.Author] + c.Name
 		if reason := truncate.Line(mask.Text(req.Msg.Reason), call.MaxComment); reason != "" {
 			detail += ": " + reason
 		}
-		k.closeLocked(ctx, r, c.Actor(), roster.Rejected, detail)
+		if r.evidence.Kind == roster.Schedule && r.stored.State == roster.Approved {
+			err = k.rejectScheduleLocked(ctx, r, c.Actor(), detail)
+		} else {
+			k.closeLocked(ctx, r, c.Actor(), roster.Rejected, detail)
+		}
 	}
 	if err != nil {
 		return nil, err

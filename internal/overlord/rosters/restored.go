@@ -36,7 +36,7 @@ func (k *Keeper) checkNotRestored(v *roster.Version, e *roster.Evidence, order *
 		askedMs = e.FromMs
 	case order != nil:
 		askedMs = order.IssuedAt.UnixMilli()
-	default: // An approved schedule cannot be rejected.
+	default: // AdmitSchedule checks a schedule.
 		return nil
 	}
 

@@ -76,6 +76,7 @@ func (s *site) start(co *core.Core) {
 	resolver := targets.New(co, ac)
 	p := Parts{
 		Access: ac, Events: events.New(co, resolver), Files: files.New(co, ac), Routes: routes.New(co, ac, resolver),
+		IsScheduleSet: func(string) bool { return true },
 	}
 	p.Jobs = jobs.New(co, ac, catalogue, resolver, p.Routes, p.Files)
 	s.Keeper = New(co, p)

@@ -1,0 +1,45 @@
+package judge
+
+import (
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/text/nameset"
+)
+
+// The reasons that concern ephemeral machines.
+var (
+	ErrRetired   = call.Errorf(call.Denied, "the machine was retired")
+	ErrSuccessor = call.Errorf(call.Denied, "the order is older than this machine, which has taken over the name")
+	ErrListed    = call.Errorf(call.Denied,
+		"the schedule lists this name, but is older than the ephemeral machine; use a pattern, or sign it again")
+)
+
+// refuseRetired gives up on an own machine. A sub-overlord knows better what has become of the calls of its machines.
+func (j *Judge) refuseRetired(w *Work, machines []string) Refusal {
+	if w.PeerOf == nil { // Schedules and rules follow the fleet's members by themselves.
+		return Refusal{}
+	}
+	leaving := j.Storage.Ephemeral.SelectLeaving(machines)
+	isBelow := slices.ContainsFunc(leaving, func(m string) bool { return w.PeerOf(m) != m })
+	return Refusal{Machines: leaving, Why: ErrRetired, Unreachable: !isBelow}
+}
+
+// refuseSuccessors keeps work that was signed for a name from an ephemeral machine that came later.
+func (j *Judge) refuseSuccessors(w *Work, machines []string) Refusal {
+	if w.Signed.IsZero() || j.Storage.Ephemeral.IsEmpty() {
+		return Refusal{}
+	}
+
+	latest := time.Now().Add(call.Tolerance) // A later enrolment is from a wrong clock.
+	isYounger := func(name string) bool {
+		m, ok := j.FindEphemeral(name)
+		return ok && m.Since.After(w.Signed) && m.Since.Before(latest) && (m.IsSuccessor || w.Kind == Schedule)
+	}
+	if w.Kind == Schedule {
+		isListed := func(name string) bool { return nameset.Contains(w.Listed, name) && isYounger(name) }
+		return Refusal{Machines: filter(machines, isListed), Why: ErrListed}
+	}
+	return Refusal{Machines: filter(machines, isYounger), Why: ErrSuccessor}
+}
