@@ -61,7 +61,7 @@ func EndReason(err error) string {
 	}
 	if g, ok := errors.AsType[*session.Goaway](err); ok {
 		if g.Code == call.Unavailable {
-			return "agent stopped"
+			return agentStopped
 		}
 		return "agent left: " + truncate.Line(g.Reason, MaxRefusal)
 	}

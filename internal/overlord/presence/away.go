@@ -124,19 +124,27 @@ func absenceOf(name string, m fleet.State) absence {
 	return a
 }
 
-// withoutEvent returns the absent machines that have no event, no maintenance and no planned restart.
+// NewExcuses returns a function that reports whether an offline machine is in maintenance, or in a planned restart.
+func (w *Watcher) NewExcuses(now time.Time) func(name string, m *fleet.State) bool {
+	restarts := slices.DeleteFunc(w.jobs.Table.All(), func(r *jobs.Running) bool {
+		return !r.Run.Plan.Restarts || r.Run.Plan.Order.Early(now)
+	})
+	return func(name string, m *fleet.State) bool {
+		return w.Storage.Maintenance().Covers(name, now) ||
+			m.Since.After(m.Restart.Add(-together)) && now.Before(m.Restart.Add(restartTime)) ||
+			slices.ContainsFunc(restarts, func(r *jobs.Running) bool { return r.Run.Awaits(name) })
+	}
+}
+
+// withoutEvent returns the absent permanent machines that have no event and no excuse.
 func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absence) {
 	f := &w.Fleet
 	if known, up := f.Count(); known == up {
 		return nil
 	}
-	restarts := slices.DeleteFunc(w.jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Restarts || r.Run.Plan.Order.Early(now) })
+	isExcused := w.NewExcuses(now)
 	for name, m := range f.Absent {
-		if told[name] || w.Storage.Maintenance().Covers(name, now) {
-			continue
-		}
-		if m.Since.After(m.Restart.Add(-together)) && now.Before(m.Restart.Add(restartTime)) ||
-			slices.ContainsFunc(restarts, func(r *jobs.Running) bool { return r.Run.Awaits(name) }) {
+		if _, isEphemeral := w.Storage.Ephemeral.Own(name); isEphemeral || told[name] || isExcused(name, m) {
 			continue
 		}
 		a := absenceOf(name, *m)

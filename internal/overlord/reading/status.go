@@ -35,7 +35,7 @@ func NarrowStatus(co *core.Core, v *policy.View, all *apipb.StatusResponse) *api
 	for _, name := range v.Select(policy.Names, co.Fleet.Names()) {
 		if out.Minions++; co.Fleet.Session(name) != nil {
 			out.Connected++
-		} else if co.Storage.Maintenance().DescribeOne(name) == nil {
+		} else if co.Storage.Maintenance().DescribeOne(name) == nil && !co.IsEphemeral(name) {
 			away = append(away, name)
 		}
 	}
