@@ -35,7 +35,7 @@ type fleetAPI struct{ o *Overlord }
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
 // and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
 // Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
-// It also adds the census of StatusRequest, and GroupService.
+// It also adds the census of StatusRequest, GroupService, and ephemeral machines.
 const apiLevel = 4
 
 // Status implements FleetServiceHandler.
@@ -74,7 +74,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	out.Notices = append(out.Notices, o.events.NoticesFromBelow(ctx)...)
 	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
 	o.Fleet.AddRefusals(out)
-	o.Fleet.AddPresence(out, o.Storage.Maintenance().Machines()...)
+	o.Fleet.AddPresence(out, o.ListExcused()...)
 	if view := caller.ViewOf(ctx); !view.HasAll(policy.Facts) {
 		out = reading.NarrowStatus(o.Core, view, out)
 		out.RunningJobs = o.jobs.CountVisible(ctx)
@@ -136,6 +136,9 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	}
 	out, err := resolve(ctx, r.Msg)
 	if err != nil {
+		return nil, err
+	}
+	if err := a.o.routes.AddOffline(ctx, r.Msg, out); err != nil {
 		return nil, err
 	}
 	if periods := a.o.Storage.Maintenance(); !periods.IsEmpty() {

@@ -29,7 +29,7 @@ type census struct {
 
 // classKey is a session.MapClass that can be compared.
 type classKey struct {
-	isAlive, isCloned, isRefusing, inMaintenance bool
+	isAlive, isCloned, isRefusing, inMaintenance, isEphemeral bool
 
 	version     string
 	labelKeys   string // labelKeys is joined by spaces.
@@ -39,7 +39,7 @@ type classKey struct {
 func (k classKey) toClass() session.MapClass {
 	class := session.MapClass{
 		Alive: k.isAlive, Version: k.version, Cloned: k.isCloned, Refusing: k.isRefusing,
-		LabelKeys: strings.Fields(k.labelKeys),
+		LabelKeys: strings.Fields(k.labelKeys), Ephemeral: k.isEphemeral,
 	}
 	if k.inMaintenance {
 		class.Maintenance = &k.maintenance
@@ -73,6 +73,9 @@ func (rt *Router) takeCensus(ctx context.Context, ask session.MapArgs) (*census,
 		if err := rt.addStoredVersions(ctx, c.names, keys); err != nil {
 			return nil, err
 		}
+	}
+	for i, name := range c.names {
+		_, keys[i].isEphemeral = rt.Storage.Ephemeral.Own(name)
 	}
 	c.numberClasses(keys)
 	return c, nil
@@ -196,7 +199,9 @@ func (c *census) fillReport(r *report) {
 		}
 		class, detail := &c.classes[c.classOf[i]], details[c.classOf[i]]
 		r.classes[len(r.machines)] = class
-		r.machines = append(r.machines, session.MapMachine{Name: name, Alive: class.Alive, Detail: detail})
+		r.machines = append(r.machines, session.MapMachine{
+			Name: name, Alive: class.Alive, Ephemeral: class.Ephemeral, Detail: detail,
+		})
 	}
 	r.machines = append(r.machines, rows...)
 }

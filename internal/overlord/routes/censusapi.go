@@ -79,7 +79,7 @@ type placeKey struct {
 	via, version string
 	groups       string // groups is joined by spaces.
 
-	isConnected, isUnreachable, isOverlord, isCloned, isRefusing, inMaintenance bool
+	isConnected, isUnreachable, isOverlord, isCloned, isRefusing, inMaintenance, isEphemeral bool
 }
 
 type placeClass struct {
@@ -124,7 +124,7 @@ func (a TreeAPI) classifyPlaces(ctx context.Context, s *survey, all []string, gr
 		out.Classes = append(out.Classes, &apipb.MachineClass{
 			Names: target.Fold(k.names), Via: k.via, Connected: k.isConnected, Unreachable: k.isUnreachable,
 			Overlord: k.isOverlord, Cloned: k.isCloned, Refusing: k.isRefusing, InMaintenance: k.inMaintenance,
-			AgentVersion: k.version, Groups: strings.Fields(k.groups),
+			AgentVersion: k.version, Groups: strings.Fields(k.groups), Ephemeral: k.isEphemeral,
 		})
 	}
 	return out, nil
@@ -137,7 +137,7 @@ func classifyPlace(p place, name string, periods *storage.Maintenance) placeKey 
 		return key
 	}
 
-	key.isConnected, key.isOverlord = p.said.Alive, p.said.Overlord
+	key.isConnected, key.isOverlord, key.isEphemeral = p.said.Alive, p.said.Overlord, p.said.Ephemeral
 	if d := p.said.Detail; d != nil {
 		key.version, key.isCloned, key.isRefusing = d.Version, d.Cloned, d.Refusing && p.said.Alive
 		key.inMaintenance = key.inMaintenance || d.Maintenance != nil

@@ -39,7 +39,7 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 		}
 		m.Connected, m.Problem = st.Session != nil, st.Problem(time.Now(), rt.access.Revocations().Number())
 		m.SinceMs, m.LastSeenMs = apipb.Millis(st.Since), apipb.Millis(st.Since)
-		m.Overlord, m.DialAddress = st.Sub, st.DialAddress
+		m.Overlord, m.DialAddress, m.Ephemeral = st.Sub, st.DialAddress, rt.IsEphemeral(n)
 		m.HasStringFunctions = rt.hasStringFunctions(st.Session, m.AgentVersion)
 		if text := rt.Fleet.CloneText(n); text != "" {
 			m.Cloned, m.Problem = true, text
@@ -157,6 +157,7 @@ func minionOf(m *session.MapMachine) *apipb.Minion {
 	text := func(s string) string { return truncate.Line(s, maxDetailText) }
 	out := &apipb.Minion{
 		Name: m.Name, Connected: m.Alive, Overlord: m.Overlord, Fingerprint: m.Fingerprint, Problem: text(m.Problem),
+		Ephemeral: m.Ephemeral,
 	}
 	d := m.Detail
 	if d == nil {

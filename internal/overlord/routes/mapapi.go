@@ -58,9 +58,12 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
 
 // Map implements MapServiceHandler.
 func (rt *Router) Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error) {
-	_, out, err := rt.currentMap()
+	m, out, err := rt.currentMap()
 	if errors.Is(err, fs.ErrNotExist) {
 		err = errNoMap()
+	}
+	if err == nil {
+		out.Map, err = rt.showEphemeral(m, out.Map)
 	}
 	if err != nil {
 		return nil, err
@@ -181,7 +184,10 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	for _, conflict := range pb.Conflicts {
 		b.say(false, "machines with different keys share the name %s, so it is not routed", conflict.Name)
 	}
-	return pb, b.finish(ctx, c, m, pb)
+	if err := b.finish(ctx, c, m, pb); err != nil {
+		return nil, err
+	}
+	return b.rt.showEphemeral(m, pb)
 }
 
 // merge merges the existing map with a fresh one. An unreadable map is replaced instead.

@@ -34,7 +34,7 @@ func (s *survey) findGaps() (g gaps) {
 	}
 	barred := s.mapped.Unrouted(s.ix.Names())
 	for _, name := range s.ix.Names() {
-		if _, isBarred := slices.BinarySearch(barred, name); isBarred || s.unmapped[name] {
+		if _, isBarred := slices.BinarySearch(barred, name); isBarred || s.unmapped[name] && !s.isEphemeral(name) {
 			g.missing = append(g.missing, name)
 		}
 	}

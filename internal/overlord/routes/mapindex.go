@@ -36,7 +36,8 @@ type mapIndex struct {
 	index  *delegation.Index
 	barred []string // names that the last build found with different keys
 
-	known *delegation.Map // It is the map with its findings; nil until knownMap reads it.
+	known *delegation.Map // It is the map with its findings; nil until loadKnownMap reads it.
+	live  *liveMap        // It is nil without ephemeral machines.
 }
 
 // FileStamp identifies a version of a file. The zero value means that there is no file.
@@ -78,6 +79,11 @@ func (rt *Router) fleetIndex() (*delegation.Index, error) {
 	if rt.index.index == nil {
 		return nil, errNoMap()
 	}
+	if live, err := rt.findLiveMap(); err != nil {
+		return nil, err
+	} else if live != nil {
+		return live.index, nil
+	}
 	return rt.index.index, nil
 }
 
@@ -88,14 +94,27 @@ func (rt *Router) knownMap() (delegation.Map, *delegation.Index, error) {
 	if err := rt.freshIndex(); err != nil || rt.index.index == nil {
 		return delegation.Map{}, nil, err
 	}
-	if rt.index.known == nil {
-		m, _, err := rt.currentMap()
-		if err != nil {
-			return delegation.Map{}, nil, err
-		}
-		rt.index.known = &m
+	if err := rt.loadKnownMap(); err != nil {
+		return delegation.Map{}, nil, err
+	}
+	if live, err := rt.findLiveMap(); err != nil {
+		return delegation.Map{}, nil, err
+	} else if live != nil {
+		return live.known, live.index, nil
 	}
 	return *rt.index.known, rt.index.index, nil
+}
+
+// loadKnownMap sets rt.index.known. The caller holds rt.index.mu.
+func (rt *Router) loadKnownMap() error {
+	if rt.index.known != nil {
+		return nil
+	}
+	m, _, err := rt.currentMap()
+	if err == nil {
+		rt.index.known = &m
+	}
+	return err
 }
 
 func errNoMap() error {

@@ -134,7 +134,7 @@ func (rt *Router) describe(ctx context.Context, names []string) ([]session.MapMa
 		if !ok {
 			continue
 		}
-		m := session.MapMachine{Name: name, Overlord: st.Sub, Alive: st.Session != nil}
+		m := session.MapMachine{Name: name, Overlord: st.Sub, Alive: st.Session != nil, Ephemeral: rt.IsEphemeral(name)}
 		if m.Alive {
 			m.Fingerprint = pki.FingerprintOf(st.Session.PeerCert())
 		} else {
@@ -180,17 +180,22 @@ func decodePage(b []byte, hop string) (session.MapResult, error) {
 	return out, nil
 }
 
-// Probe is the delegation.Probe of this overlord.
-func (rt *Router) Probe(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
+// probePages asks an overlord for its machines, and shows each page to observe.
+func (rt *Router) probePages(
+	ctx context.Context, path delegation.Path, observe func([]session.MapMachine),
+) (delegation.Answer, error) {
 	if len(path) == 0 {
 		machines, err := rt.describe(ctx, rt.Fleet.Names())
+		observe(machines)
 		return delegation.Answer{Machines: machinesOf(nil, machines)}, err
 	}
 	if err := subs.CheckDepth(len(path)); err != nil {
 		return delegation.Answer{}, err
 	}
 	return allPages(func(after string) (session.MapResult, error) {
-		return rt.mapFrom(ctx, session.MapArgs{Path: path, After: after})
+		page, err := rt.mapFrom(ctx, session.MapArgs{Path: path, After: after})
+		observe(page.Machines)
+		return page, err
 	})
 }
 

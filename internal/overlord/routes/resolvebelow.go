@@ -163,6 +163,9 @@ func (rt *Router) Clashing(r *apipb.CallRequest, names []string) []string {
 func (rt *Router) barredNames() []string {
 	rt.index.mu.Lock()
 	defer rt.index.mu.Unlock()
+	if live, _ := rt.findLiveMap(); live != nil { // The caller has met any error with the index.
+		return live.barred
+	}
 	return rt.index.barred
 }
 

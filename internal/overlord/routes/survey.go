@@ -43,6 +43,7 @@ type survey struct {
 	reports map[string]*report // The key is the overlord's path, as in place.via.
 	subs    []*station         // Parents come first.
 	shared  map[string]bool    // These names occur more than once, so their keys matter.
+	spare   []place            // spare is memory for the first place of each name.
 
 	mapped   *delegation.Index // It is the index of the map, or nil if there is none.
 	mapErr   error             // It says why an existing map cannot be read.
@@ -152,6 +153,7 @@ func (p *prober) buildSurvey(ctx context.Context) (*survey, error) {
 	known, mapped, mapErr := p.rt.knownMap()
 	s := newSurvey(live, known, mapped, p.reports)
 	s.prober, s.mapErr = p, mapErr
+	s.gaps.gone = slices.DeleteFunc(slices.Clone(s.gaps.gone), p.rt.IsEphemeral) // Their report is on its way.
 	return s, nil
 }
 
@@ -300,6 +302,7 @@ func newSurvey(live, known delegation.Map, mapped *delegation.Index, reports map
 	s := &survey{
 		tree: live, reports: reports, mapped: mapped, shared: make(map[string]bool),
 		places: make(map[string][]place, count), unmapped: make(map[string]bool),
+		spare: make([]place, count),
 	}
 	for _, cut := range live.Cuts {
 		s.shared[cut.Path[len(cut.Path)-1]] = true
@@ -378,6 +381,8 @@ func (s *survey) addPlace(p place, isMapped bool) {
 	all := s.places[p.node.Name]
 	if len(all) > 0 {
 		s.shared[p.node.Name] = true
+	} else if len(s.spare) > 0 {
+		all, s.spare = s.spare[:0:1], s.spare[1:]
 	}
 	if isMapped {
 		delete(s.unmapped, p.node.Name)

@@ -1,0 +1,42 @@
+package routes
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"testing"
+
+	"dominion/api/apipb"
+	"dominion/internal/wire/session"
+)
+
+// answerWithCensus answers like a sub-overlord whose machines are all connected.
+func answerWithCensus(first, count int) answerer {
+	c := &census{classOf: make([]int, count), classes: []session.MapClass{{Alive: true, Version: "1"}}}
+	for i := range count {
+		c.names = append(c.names, fmt.Sprintf("m%06d", first+i))
+	}
+	return func(_ context.Context, _ string, args []byte) (any, error) {
+		var ask session.MapArgs
+		err := json.Unmarshal(args, &ask)
+		return session.MapResult{Census: c.encode(ask.Known), Detailed: true}, err
+	}
+}
+
+func TestCensusOfTheTreeAllocatesLittleForEachMachine(t *testing.T) {
+	const subs, each = 5, 2000
+	top := newSite(t, "top")
+	for i := range subs {
+		top.join(fmt.Sprint("site", i), answerWithCensus(i*each, each), nil)
+	}
+
+	allocations := testing.AllocsPerRun(3, func() {
+		got := must(top.CountMachines(t.Context(), &apipb.CensusRequest{Delegate: new(true)}))
+		if got.Summary.Below != subs*each {
+			t.Fatalf("the census counts %d machines below; want %d", got.Summary.Below, subs*each)
+		}
+	})
+	if limit := subs * each / 2; int(allocations) > limit {
+		t.Errorf("a census of %d machines allocates %.0f times; want at most %d", subs*each, allocations, limit)
+	}
+}
