@@ -128,7 +128,8 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	}
 	spec := enrol.TokenSpec{
 		Name: r.Msg.Name, Role: pki.Role(r.Msg.Role), Uses: r.Msg.Uses, Life: time.Duration(r.Msg.LifeMs) * time.Millisecond, Replace: r.Msg.Replace,
-		Labels: r.Msg.Labels,
+		Labels: r.Msg.Labels, Succeeds: r.Msg.Succeeds,
+		Ephemeral: time.Duration(min(r.Msg.EphemeralMs, 1<<40)) * time.Millisecond,
 	}
 	for _, n := range r.Msg.Networks {
 		p, err := netip.ParsePrefix(n)
@@ -151,7 +152,8 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 func tokenPB(t enrol.Token) *apipb.Token {
 	out := &apipb.Token{
 		Id: t.ID, Name: t.Name, Role: string(t.Role), Uses: t.Uses, Used: t.Used, ExpiresMs: apipb.Millis(t.Expires), Replace: t.Replace, CreatedBy: t.CreatedBy,
-		Labels: t.Labels,
+		Labels: t.Labels, EphemeralMs: uint64(t.Ephemeral.Milliseconds()), Pool: t.Pool,
+		CreatedMs: apipb.Millis(t.Created),
 	}
 	for _, n := range t.Networks {
 		out.Networks = append(out.Networks, n.String())
@@ -180,7 +182,14 @@ func (cm *Manager) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensRe
 	for _, t := range tokens {
 		out.Tokens = append(out.Tokens, tokenPB(t))
 	}
-	return connect.NewResponse(out), nil
+
+	ephemeral, err := cm.Storage.ListEphemeralTokens(ctx)
+	for _, e := range ephemeral {
+		if !slices.ContainsFunc(tokens, func(t enrol.Token) bool { return t.ID == e.ID }) {
+			out.Former = append(out.Former, tokenPB(e.ToToken()))
+		}
+	}
+	return connect.NewResponse(out), err
 }
 
 // RevokeToken implements AdminServiceHandler.

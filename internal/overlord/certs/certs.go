@@ -21,7 +21,7 @@ import (
 )
 
 // Manager renews the overlord's certificates, watches those of others, and puts revocations in force.
-// It serves dominion.v1.AdminService.
+// It serves dominion.v1.AdminService and RemovalService.
 type Manager struct {
 	*core.Core
 	Parts
@@ -31,6 +31,9 @@ type Manager struct {
 	unlisted    atomic.Bool          // the revocation list may lack certificates that the store marks as revoked
 	lists       listSender
 	renewFailed time.Time // owned by the caller of CheckClock and RenewOwn
+
+	// membership is held while the fleet follows the store. A name that is dropped late would cut off its successor.
+	membership sync.Mutex
 
 	renaming     sync.Mutex           // It is held for each step of a rename.
 	renameFailed map[string]time.Time // The key is a job.

@@ -7,6 +7,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
 	"dominion/internal/wire/enrol"
@@ -16,7 +17,7 @@ import (
 // Part adds the signing, renewing and renaming of certificates to the daemon.
 func (cm *Manager) Part() core.Part {
 	return core.Part{
-		Notices:        cm.RenameNotices,
+		Notices:        func() []*apipb.Notice { return append(cm.RenameNotices(), cm.listFillingNotices()...) },
 		RestoreEffects: cm.listRestoredRenames,
 		Tasks:          []core.Task{core.Every(time.Second, "finish renames", cm.FinishRenames)},
 		FromMachines: []session.Route{
@@ -25,6 +26,7 @@ func (cm *Manager) Part() core.Part {
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewAdminServiceHandler(cm, options))
+			mux.Handle(apipbconnect.NewRemovalServiceHandler(cm, options))
 		},
 	}
 }

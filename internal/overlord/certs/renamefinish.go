@@ -123,6 +123,11 @@ func (cm *Manager) removeName(ctx context.Context, r storage.Rename, name, reaso
 	if err := cm.forgetMachine(ctx, c, name, loses, true); err != nil || r.OldKey == "" {
 		return err
 	}
+	if name == r.Old { // Renaming a whole fleet is as routine as removing it.
+		if err := cm.Registrar.CheckRoom(ctx, name, reason); err != nil {
+			return err
+		}
+	}
 	_, err := cm.Registrar.Revoke(ctx, c.Actor(), pki.Identity{Role: pki.Minion, Name: name}, "", reason)
 	if call.CodeOf(err) == call.NotFound {
 		return nil

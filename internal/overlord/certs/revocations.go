@@ -44,6 +44,8 @@ func (cm *Manager) OnRemoved(id pki.Identity) {
 
 // OnGranted adds a newly enrolled machine to the fleet before it connects.
 func (cm *Manager) OnGranted(id pki.Identity) {
+	cm.membership.Lock()
+	defer cm.membership.Unlock()
 	switch id.Role {
 	case pki.Minion:
 		cm.Fleet.Enrolled(id.Name)
@@ -56,10 +58,20 @@ func (cm *Manager) OnGranted(id pki.Identity) {
 // DropRevoked forgets those of ids that are no longer members, and ends their sessions whichever
 // certificate they use.
 func (cm *Manager) DropRevoked(ids []pki.Identity) {
-	certs, err := cm.Storage.Members(cm.Life)
-	if err != nil {
+	if err := cm.forgetFormerMembers(ids); err != nil {
 		cm.Log.Error("revoked machines not forgotten", "error", err)
 		return
+	}
+	cm.Jobs.Review()
+	cm.Cluster.InventoryChanged()
+}
+
+func (cm *Manager) forgetFormerMembers(ids []pki.Identity) error {
+	cm.membership.Lock()
+	defer cm.membership.Unlock()
+	certs, err := cm.Storage.Members(cm.Life)
+	if err != nil {
+		return err
 	}
 	for _, id := range ids {
 		if _, ok := certs[id.Name]; !ok && (id.Role == pki.Minion || id.Role == pki.Overlord) {
@@ -74,8 +86,7 @@ func (cm *Manager) DropRevoked(ids []pki.Identity) {
 			}
 		}
 	}
-	cm.Jobs.Review()
-	cm.Cluster.InventoryChanged()
+	return nil
 }
 
 // cutExpired ends the sessions with an expired certificate. A healthy agent reconnects long before.

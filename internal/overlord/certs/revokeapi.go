@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -42,6 +43,9 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	}
 	ctx = store.Urgent(ctx)
 	v, err := cm.Registrar.PlanRevoke(ctx, id, serial)
+	if err == nil && r.Msg.Forget && role == pki.Minion {
+		err = cm.Registrar.CheckRoom(ctx, name, mask.Text(r.Msg.Reason))
+	}
 	bans := serial == "" && r.Msg.DryRunName == "" && cm.Access.MayLackCerts() && (err == nil || call.CodeOf(err) == call.NotFound)
 	if bans {
 		if err := cm.banUnrecorded(ctx, c, id); err != nil {
@@ -196,26 +200,49 @@ func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string
 func (cm *Manager) forgetMachine(
 	ctx context.Context, c caller.Caller, name string, loses *apipb.RevokeCertResponse, facts bool,
 ) error {
-	if len(loses.Labels) > 0 {
-		change := storage.LabelChange{Machines: []string{name}, Remove: label.Set(loses.Labels).Keys()}
-		if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), []storage.LabelChange{change}, false); err != nil {
+	return cm.forgetMachines(ctx, c, map[string]*apipb.RevokeCertResponse{name: loses}, facts)
+}
+
+// forgetMachines is forgetMachine for several names.
+func (cm *Manager) forgetMachines(
+	ctx context.Context, c caller.Caller, loses map[string]*apipb.RevokeCertResponse, facts bool,
+) error {
+	var labels []storage.LabelChange
+	names, leaving := slices.Sorted(maps.Keys(loses)), make(map[string][]string)
+	for _, name := range names {
+		if set := label.Set(loses[name].Labels); len(set) > 0 {
+			labels = append(labels, storage.LabelChange{Machines: []string{name}, Remove: set.Keys()})
+		}
+		for _, group := range loses[name].Groups {
+			leaving[group] = append(leaving[group], name)
+		}
+	}
+
+	if len(labels) > 0 {
+		if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
 			return err
 		}
 	}
-	for _, group := range loses.Groups {
-		if _, err := cm.Storage.SetGroup(ctx, c, group, []string{name}, apipb.SetGroupRequest_REMOVE); err != nil {
+	for _, group := range slices.Sorted(maps.Keys(leaving)) {
+		if _, err := cm.Storage.SetGroup(ctx, c, group, leaving[group], apipb.SetGroupRequest_REMOVE); err != nil {
 			return err
 		}
 	}
 	if !facts {
 		return nil
 	}
-	isIts := func(machine string, _ maintenance.Period) bool { return machine == name }
-	if err := cm.Storage.EndMaintenance(ctx, c.Actor(), "the machine was removed", isIts); err != nil {
+
+	isTheirs := func(machine string, _ maintenance.Period) bool { return loses[machine] != nil }
+	if err := cm.Storage.EndMaintenance(ctx, c.Actor(), "the machine was removed", isTheirs); err != nil {
 		return err
 	}
 	return cm.Storage.DB.Update(ctx, func(tx *store.Tx) error {
-		return errors.Join(tx.DeleteMinion(ctx, name), tx.DeleteInventory(ctx, name))
+		for _, name := range names {
+			if err := errors.Join(tx.DeleteMinion(ctx, name), tx.DeleteInventory(ctx, name)); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
