@@ -207,7 +207,7 @@ func checkEnrolment(proof stream.EnrolmentResult, memories audit.Memories, k mac
 	e.index = proof.Index
 	digest := sha256.Sum256(k.leaf.Raw)
 	if !bytes.Equal(e.record.Digest, digest[:]) || strings.TrimPrefix(e.record.Subject, "overlord/") != k.name ||
-		!slices.Contains([]string{"enrolled", "renewed", "relayed"}, e.record.Action) {
+		!slices.Contains([]string{"enrolled", "renewed", "relayed", "cert.adopt"}, e.record.Action) {
 		return e, m, fmt.Errorf("record %d is not about this certificate", e.index)
 	}
 	return e, m, nil

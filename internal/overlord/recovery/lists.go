@@ -60,13 +60,13 @@ func (sv *Service) Arrived(s *session.Session) {
 	}
 }
 
-// adoptMachines records the certificates of machines that enrolled after the backup.
+// adoptMachines records the certificates of machines that enrolled or renewed after the backup.
 func (sv *Service) adoptMachines(ctx context.Context, sessions ...*session.Session) {
 	members, err := sv.Storage.Members(ctx)
 	for _, s := range sessions {
 		switch member, known := members[s.Peer().Name]; {
 		case err != nil || s.Peer().Role != pki.Minion || s.Err() != nil:
-		case !known:
+		case !known, member.Fingerprint == pki.FingerprintOf(s.PeerCert()) && member.NotBefore.Before(s.PeerCert().NotBefore):
 			sv.Access.AdoptCert(ctx, s.PeerCert())
 		case member.Fingerprint != pki.FingerprintOf(s.PeerCert()) && member.NotBefore.After(s.PeerCert().NotBefore):
 			// The name was given away while this machine was away. A recorded certificate is not affected.

@@ -3,13 +3,13 @@ package recovery
 import (
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/maintenance"
 	"dominion/target"
@@ -119,10 +119,10 @@ func replayMaintenance(changes []storage.Change) (periods maintenance.Table) {
 }
 
 // periodShape matches maintenance.Period.String, even if its reason was cut short.
-var periodShape = regexp.MustCompile(`(?s)(?:from (.{19}) UTC )?until (.{19}) UTC, by (\S+)(?: \((.*?)\)?)?$`)
+var periodShape = lazyregexp.New(`(?s)(?:from (.{19}) UTC )?until (.{19}) UTC, by (\S+)(?: \((.*?)\)?)?$`)
 
 func parsePeriod(c storage.Change) (p maintenance.Period, isValid bool) {
-	parts := periodShape.FindStringSubmatch(c.Detail)
+	parts := periodShape().FindStringSubmatch(c.Detail)
 	if parts == nil || !strings.HasPrefix(c.Action, "maintenance.") {
 		return p, false
 	}

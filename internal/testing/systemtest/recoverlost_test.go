@@ -51,6 +51,20 @@ func TestFleetRestoreRefusesWhomItDoesNotKnow(t *testing.T) {
 	s.root.sees("status", "may still run orders: low")
 }
 
+func TestFleetTerminalOpensOnAMachineThatEnrolledAfterTheBackup(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	s.root.do("backup backup.tar.gz")
+	s.minion("m01")
+	s.await(1)
+	s.overlord.kill()
+	s.restore("--replace").exits(0)
+	s.up()
+	s.root.do("recover --confirm --force")
+	s.root.sees("audit list", "cert.adopt")
+	s.login("alice").onTerminal("run", "-t", "m01", "--shell", "--", "echo $((6*7))").shows("42").exits(0)
+}
+
 func TestFleetSecondRestoreKeepsRefusals(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
