@@ -1,0 +1,137 @@
+package ephemeral
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/text/nameset"
+	"dominion/internal/wire/session"
+	"dominion/target"
+)
+
+const (
+	// pageBytes keeps a page below call.MaxArgs.
+	pageBytes = 400 << 10
+	rowBytes  = 120 // rowBytes bounds a machine's bytes beside its name and path.
+	// askEvery is how often a sub-overlord with offline machines asks which of them are in maintenance above.
+	askEvery = 4 * time.Second
+)
+
+// above is what a sub-overlord and its parent have told each other. Except for spared, the caller of report owns it.
+type above struct {
+	spared atomic.Pointer[[]string] // spared is sorted.
+
+	session  time.Time                           // session is the start of the session that told belongs to.
+	told     map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
+	isTooOld bool
+	asked    time.Time
+}
+
+// spares reports whether an overlord above has a machine in maintenance.
+func (a *above) spares(name string) bool {
+	spared := a.spared.Load()
+	return spared != nil && nameset.Contains(*spared, name)
+}
+
+// report tells the parent what has changed.
+func (k *Keeper) report(ctx context.Context) error {
+	if k.Parent == nil {
+		return nil
+	}
+	a := &k.above
+	since, isConnected := k.Parent.Agent.Connected()
+	if !since.Equal(a.session) {
+		a.session, a.told, a.isTooOld = since, nil, false
+	}
+	if !isConnected || a.isTooOld || k.isUnsettled() {
+		return nil
+	}
+
+	now := k.listSubtree()
+	pages := listChanges(a.told, now)
+	hasOffline := slices.ContainsFunc(slices.Collect(maps.Values(now)), func(m session.EphemeralMachine) bool {
+		return m.IsOffline
+	})
+	if len(pages) == 0 && hasOffline && time.Since(a.asked) >= askEvery {
+		pages = []session.EphemeralArgs{{}}
+	}
+	for _, page := range pages {
+		if err := k.sendPage(ctx, page); err != nil {
+			a.told = nil // The parent may have taken the page.
+			if a.isTooOld = call.CodeOf(err) == call.NotFound; a.isTooOld {
+				return nil
+			}
+			return err
+		}
+	}
+	a.told = now
+	return nil
+}
+
+func (k *Keeper) sendPage(ctx context.Context, page session.EphemeralArgs) error {
+	ctx, stop := context.WithTimeout(ctx, fleet.CallTimeout)
+	defer stop()
+	var answer session.EphemeralResult
+	if err := k.Parent.Agent.Ask(ctx, session.MethodEphemeral, page, &answer); err != nil {
+		return err
+	}
+
+	spared, err := target.Unfold(answer.Spared)
+	if err != nil {
+		return call.Errorf(call.Invalid, "the parent's answer to %s: %v", session.MethodEphemeral, err)
+	}
+	spared = nameset.Sort(spared)
+	k.above.spared.Store(&spared)
+	k.above.asked = time.Now()
+	return nil
+}
+
+// listSubtree returns the ephemeral machines here and below, by their key.
+func (k *Keeper) listSubtree() map[string]session.EphemeralMachine {
+	all := k.below.listForParent()
+	for _, m := range k.Storage.Ephemeral.ListOwn() {
+		state, isInFleet := k.Fleet.State(m.Name)
+		if !isInFleet { // It was revoked.
+			continue
+		}
+		all[m.Name] = session.EphemeralMachine{
+			Name: m.Name, AfterMs: m.After.Milliseconds(), SinceMs: m.Since.UnixMilli(), IsSuccessor: m.IsSuccessor,
+			IsOffline: state.Session == nil && !k.Storage.Ephemeral.IsAwaited(m.Name),
+		}
+	}
+	return all
+}
+
+// listChanges returns the pages that turn one list into another. Without an old list they have the whole new one.
+func listChanges(old, now map[string]session.EphemeralMachine) (pages []session.EphemeralArgs) {
+	size := 0
+	makeRoom := func(bytes int) *session.EphemeralArgs {
+		if size += bytes; len(pages) == 0 || size > pageBytes {
+			pages, size = append(pages, session.EphemeralArgs{}), bytes
+		}
+		return &pages[len(pages)-1]
+	}
+
+	for key := range old {
+		if _, stays := now[key]; !stays {
+			page := makeRoom(len(key) + 3)
+			page.Gone = append(page.Gone, key)
+		}
+	}
+	for key, m := range now {
+		if old[key] != m {
+			page := makeRoom(len(key) + rowBytes)
+			page.Machines = append(page.Machines, m)
+		}
+	}
+	if old == nil {
+		makeRoom(0).IsLast = true
+		pages[0].IsFirst = true
+	}
+	return pages
+}

@@ -1,0 +1,88 @@
+// Package ephemeral retires machines that come and go, and tells a sub-overlord's parent of them.
+//
+// A token marks a machine as ephemeral (package enrol), and its own overlord retires it. The overlords above hear of
+// each change, so that they route orders to the machine without a new map, and take its labels away in the end.
+package ephemeral
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/certs"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/presence"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/wire/session"
+)
+
+// Keeper is the overlord's part for ephemeral machines.
+type Keeper struct {
+	*core.Core
+	Parts
+
+	retiring sync.Mutex                   // retiring is held while machines leave, or one is admitted against its record.
+	assumed  map[string]*x509.Certificate // assumed has the machines that wait for their record until a hold is over.
+
+	clocks  clocks
+	returns returns
+	outages outages
+	below   below
+	above   above
+
+	offlineNotice, tokenNotices atomic.Pointer[[]*apipb.Notice]
+
+	swept       time.Time       // The caller of checkTokens owns swept and recentPools.
+	recentPools map[string]bool // recentPools had a machine shortly before the last sweep.
+}
+
+// Parts are the components that a Keeper needs. All are required.
+type Parts struct {
+	Certs    *certs.Manager
+	Jobs     *jobs.Manager
+	Presence *presence.Watcher
+	Routes   *routes.Router
+	// Forgetters drop what other parts remember of some sorted machines that were retired.
+	Forgetters []func(context.Context, []string) error
+}
+
+// New returns a Keeper.
+func New(co *core.Core, parts Parts) *Keeper { return &Keeper{Core: co, Parts: parts} }
+
+// Part adds ephemeral machines to the daemon.
+func (k *Keeper) Part() core.Part {
+	return core.Part{
+		Load: func(ctx context.Context) error {
+			k.loadReturns()
+			return errors.Join(k.loadBelow(ctx), k.loadOutages(ctx))
+		},
+		Admit:   k.admit,
+		Notices: k.listNotices,
+		Tasks: []core.Task{
+			core.Every(time.Second, "retire ephemeral machines", k.tend),
+			core.Every(time.Second, "tell the parent of ephemeral machines", k.report),
+			core.Every(3*time.Second, "check the tokens of ephemeral machines", k.checkTokens),
+		},
+		FromMachines: []session.Route{session.HandleJSON(session.MethodEphemeral, k.receive)},
+	}
+}
+
+// tend does the work of one second.
+func (k *Keeper) tend(ctx context.Context) error {
+	return errors.Join(k.Storage.LoadEphemeral(ctx), k.reviewBelow(ctx), k.settleAssumed(ctx), k.retireOverdue(ctx))
+}
+
+func (k *Keeper) listNotices() []*apipb.Notice {
+	notices := k.outages.listNotices()
+	for _, stored := range []*atomic.Pointer[[]*apipb.Notice]{&k.tokenNotices, &k.offlineNotice} {
+		if list := stored.Load(); list != nil {
+			notices = append(notices, *list...)
+		}
+	}
+	return notices
+}
