@@ -22,7 +22,7 @@ func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string)
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		err := tx.DeleteGroup(ctx, name)
 		if errors.Is(err, store.ErrNotFound) {
-			return call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
+			return ErrNoGroup(name)
 		}
 		if err != nil {
 			return err
@@ -37,6 +37,11 @@ func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string)
 		return err
 	}
 	return k.LoadGroups(context.WithoutCancel(ctx)) // as in SetGroups
+}
+
+// ErrNoGroup returns the error for a group that does not exist.
+func ErrNoGroup(name string) error {
+	return call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
 }
 
 // LiveGroup is a group whose members are found at each use.
@@ -59,6 +64,9 @@ func ErrLive(g store.Group) error {
 
 // ByLabels reports whether the group's condition reads labels and no facts, so that only operators choose its members.
 func (g *LiveGroup) ByLabels() bool { return g.labels != nil }
+
+// IsByLabels is ByLabels for the condition of a group that is not stored.
+func IsByLabels(condition string) bool { return compileOnLabels(condition) != nil }
 
 // compileOnLabels returns nil for a condition that reads facts, or no label.
 func compileOnLabels(condition string) *where.Expr {

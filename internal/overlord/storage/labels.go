@@ -54,18 +54,39 @@ func (k *Storage) ChangeLabels(
 	return changed, cmp.Or(err, k.LoadLabels(context.WithoutCancel(ctx), changed...))
 }
 
+// PlanLabels returns the present labels of the machines of some changes, and the new labels of those that would change.
+func (k *Storage) PlanLabels(
+	ctx context.Context, changes []LabelChange,
+) (before, after map[string]label.Set, err error) {
+	if before, err = k.DB.Labels(ctx, listLabelled(changes)); err != nil {
+		return nil, nil, err
+	}
+	after, _, err = applyLabelChanges(maps.Clone(before), changes)
+	return before, after, err
+}
+
+func listLabelled(changes []LabelChange) (machines []string) {
+	for _, c := range changes {
+		machines = append(machines, c.Machines...)
+	}
+	return machines
+}
+
 // planLabels returns the new labels of the machines that change, and each change with only these machines.
 func planLabels(
 	ctx context.Context, tx *store.Tx, changes []LabelChange,
 ) (next map[string]label.Set, made []LabelChange, err error) {
-	var machines []string
-	for _, c := range changes {
-		machines = append(machines, c.Machines...)
-	}
-	now, err := tx.Labels(ctx, machines)
+	now, err := tx.Labels(ctx, listLabelled(changes))
 	if err != nil {
 		return nil, nil, err
 	}
+	return applyLabelChanges(now, changes)
+}
+
+// applyLabelChanges is planLabels for the labels in now, which it updates.
+func applyLabelChanges(
+	now map[string]label.Set, changes []LabelChange,
+) (next map[string]label.Set, made []LabelChange, _ error) {
 	next = make(map[string]label.Set)
 	for _, c := range changes {
 		var differ []string

@@ -91,16 +91,20 @@ func computeMembers(ctx context.Context, tx *store.Tx, changes []GroupChange) (m
 	}
 
 	for _, g := range changes {
-		switch old := members[g.Name]; g.Mode {
-		case apipb.SetGroupRequest_ADD:
-			members[g.Name] = nameset.Sort(slices.Concat(old, g.Named))
-		case apipb.SetGroupRequest_REMOVE:
-			members[g.Name] = Without(old, g.Named)
-		default:
-			members[g.Name] = nameset.Sort(slices.Clone(g.Named))
-		}
+		members[g.Name] = g.applyTo(members[g.Name])
 	}
 	return members, nil
+}
+
+// applyTo returns the members after the change. It may reuse old.
+func (g GroupChange) applyTo(old []string) []string {
+	switch g.Mode {
+	case apipb.SetGroupRequest_ADD:
+		return nameset.Sort(slices.Concat(old, g.Named))
+	case apipb.SetGroupRequest_REMOVE:
+		return Without(old, g.Named)
+	}
+	return nameset.Sort(slices.Clone(g.Named))
 }
 
 // writeGroup stores a group and its record. listed has its listed members before the change.

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
@@ -63,7 +64,7 @@ func (tr *Resolver) oneGroup(ctx context.Context, name string) (_ *apipb.Group, 
 	}
 	members, ok := groups.Get(name)
 	if !ok {
-		return nil, call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
+		return nil, storage.ErrNoGroup(name)
 	}
 	return tr.groupPB(name, members), nil
 }
@@ -78,41 +79,83 @@ func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
 
 // SetGroup implements FleetServiceHandler.
 func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error) {
-	name, e, err := parseGroupChange(r.Msg)
+	req, err := tr.admitGroupRequest(ctx, r.Msg)
 	if err != nil {
 		return nil, err
 	}
-	known, err := tr.machinesAndNodes(ctx)
-	if err != nil {
-		return nil, err
-	}
-	res, err := e.Resolve(target.Env{Known: known})
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	c, err := tr.access.Admit(ctx, policy.GroupsSet, name)
-	if err != nil {
-		return nil, err
-	}
+
 	ctx = store.Important(ctx) // Narrowing a group is a way to stop work.
+	out := &apipb.SetGroupResponse{Unknown: target.Fold(req.unknown), Unchanged: tr.isGroupSet(ctx, req)}
 	var members []string
-	switch m := r.Msg; {
-	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
-		members, err = tr.setLiveGroup(ctx, c, &storage.LiveGroup{Group: store.Group{Name: name, Live: m.Members, Where: m.Where}, Expr: e})
-	case m.Live || m.Where != "":
-		err = call.Errorf(call.Invalid, "a condition needs --dynamic, and a dynamic group is set as a whole")
+	switch {
+	case out.Unchanged && req.live != nil:
+		members, err = tr.LiveMembers(ctx, req.live, tr.Fleet.Names())
+	case out.Unchanged:
+		members, _ = tr.Storage.Group(req.Name)
+	case req.live != nil:
+		members, err = tr.setLiveGroup(ctx, caller.From(ctx), req.live)
 	default:
-		members, err = tr.Storage.SetGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), m.Mode)
+		members, err = tr.Storage.SetGroup(ctx, caller.From(ctx), req.Name, req.Named, req.Mode)
 	}
 	if err != nil {
 		return nil, err
 	}
-	tr.OnGroupChange()
-	out := &apipb.SetGroupResponse{Group: tr.groupPB(name, members), Unknown: target.Fold(res.Unknown)}
-	if g := tr.Storage.LiveGroup(name); g != nil && g.Where != "" {
+	if !out.Unchanged {
+		tr.OnGroupChange()
+	}
+
+	out.Group = tr.groupPB(req.Name, members)
+	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Where != "" {
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Where)
 	}
 	return connect.NewResponse(out), nil
+}
+
+// groupRequest is a valid request to change a group, from a caller who may do that.
+type groupRequest struct {
+	storage.GroupChange
+	live    *storage.LiveGroup // live is nil unless the group is to be dynamic.
+	unknown []string           // unknown has the given names that no machine or node has.
+}
+
+func (tr *Resolver) admitGroupRequest(ctx context.Context, m *apipb.SetGroupRequest) (req groupRequest, _ error) {
+	name, e, err := parseGroupChange(m)
+	if err != nil {
+		return req, err
+	}
+	if _, err := tr.access.Admit(ctx, policy.GroupsSet, name); err != nil {
+		return req, err
+	}
+	known, err := tr.machinesAndNodes(ctx)
+	if err != nil {
+		return req, err
+	}
+	res, err := e.Resolve(target.Env{Known: known})
+	if err != nil {
+		return req, call.Errorf(call.Invalid, "%v", err)
+	}
+
+	req.GroupChange = storage.GroupChange{Name: name, Named: slices.Concat(res.Names, res.Unknown), Mode: m.Mode}
+	req.unknown = res.Unknown
+	switch {
+	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
+		req.live = &storage.LiveGroup{Group: store.Group{Name: name, Live: m.Members, Where: m.Where}, Expr: e}
+	case m.Live || m.Where != "":
+		return req, call.Errorf(call.Invalid, "a condition needs --dynamic, and a dynamic group is set as a whole")
+	}
+	return req, nil
+}
+
+// isGroupSet reports whether a request would leave its group as it is.
+func (tr *Resolver) isGroupSet(ctx context.Context, req groupRequest) bool {
+	if req.live == nil {
+		return tr.Storage.IsGroupSet(ctx, req.GroupChange)
+	}
+	if cached := tr.Storage.LiveGroup(req.Name); cached == nil || cached.Group != req.live.Group {
+		return false
+	}
+	stored, _, err := tr.Storage.FindGroup(ctx, req.Name)
+	return err == nil && stored != nil && *stored == req.live.Group // The change itself reports an error.
 }
 
 // parseGroupChange returns the name of the group and the expression of its members.

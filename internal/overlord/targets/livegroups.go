@@ -60,10 +60,21 @@ func (tr *Resolver) AllGroups(ctx context.Context, among []string) (all map[stri
 	return all, nil
 }
 
+func checkLiveSize(g *storage.LiveGroup) error {
+	if len(g.Live) > maxLive {
+		return call.Errorf(call.Invalid, "the expression of a dynamic group has at most %d bytes", maxLive)
+	}
+	return nil
+}
+
+func errPrimaryGroup(group, node string) error {
+	return call.Errorf(call.Conflict, "%s is the primary group of node %s, so it cannot be dynamic", group, node)
+}
+
 // setLiveGroup creates a live group, replacing any group of that name, and returns its members.
 func (tr *Resolver) setLiveGroup(ctx context.Context, c caller.Caller, g *storage.LiveGroup) ([]string, error) {
-	if len(g.Live) > maxLive {
-		return nil, call.Errorf(call.Invalid, "the expression of a dynamic group has at most %d bytes", maxLive)
+	if err := checkLiveSize(g); err != nil {
+		return nil, err
 	}
 	members, err := tr.LiveMembers(ctx, g, tr.Fleet.Names())
 	if err != nil {
@@ -75,8 +86,7 @@ func (tr *Resolver) setLiveGroup(ctx context.Context, c caller.Caller, g *storag
 			return err
 		}
 		if node != "" {
-			return call.Errorf(call.Conflict, "%s is the primary group of node %s, so it cannot be dynamic",
-				g.Name, node)
+			return errPrimaryGroup(g.Name, node)
 		}
 		_, err := tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.set", Subject: g.Name, Detail: truncate.Bytes(strings.TrimSpace("live: "+g.Live+" "+g.Where), 4000)})
 		return errors.Join(err, tx.PutGroup(ctx, g.Group))

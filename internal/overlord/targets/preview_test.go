@@ -1,0 +1,75 @@
+package targets
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/provision"
+	"dominion/internal/store"
+	"dominion/internal/trust/policy"
+)
+
+func TestGroupPreviewTellsNothingOfHiddenMachines(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	coretest.WriteFile(t, s.Core, statedir.Policy, "- {operators: alice, methods: test.ping, read: facts, targets: db1}")
+	must(t, s.access.LoadPolicy())
+	view := s.access.Policy()
+	coretest.WriteFile(t, s.Core, statedir.Policy, "- {operators: alice, methods: groups.set, targets: '*'}")
+	must(t, s.access.LoadPolicy())
+	c := caller.From(s.alice())
+	c.Rights = fixedRights{view}
+
+	for _, in := range []*apipb.SetGroupRequest{
+		{Name: "web", Members: "db1"},
+		{Name: "big", Members: "db1"},
+		{Name: "new", Members: "*", Live: true, Where: "facts.memory_gb > 1"},
+	} {
+		resp, err := GroupPreview{s.Resolver}.PreviewSetGroup(caller.With(t.Context(), c), connect.NewRequest(in))
+		must(t, err)
+		got := resp.Msg.String()
+		tellsOfOthers := strings.Contains(got, "hidden machines")
+		if strings.Contains(got, "web1") || strings.Contains(got, "web[") || strings.Contains(got, "> 64") ||
+			tellsOfOthers != (in.Name == "web") {
+			t.Errorf("preview of %v = %s", in, got)
+		}
+	}
+}
+
+type fixedRights struct{ policy *policy.Policy }
+
+func (r fixedRights) Policy() *policy.Policy { return r.policy }
+
+func TestListingANodeOfThePrimaryGroupIsAChangeOnlyOnce(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	must(t, s.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
+		node := provision.Node{Name: "n1", HWAddr: "52:54:00:00:00:01", Group: "rack"}
+		return errors.Join(tx.SaveNode(t.Context(), node),
+			tx.PutGroup(t.Context(), store.Group{Name: "rack", Members: "n1"}))
+	}))
+	must(t, s.Storage.LoadGroups(t.Context()))
+
+	previews, in := GroupPreview{s.Resolver}, connect.NewRequest(&apipb.SetGroupRequest{Name: "rack", Members: "n1"})
+	for _, want := range []bool{false, true} {
+		seen, err := previews.PreviewSetGroup(s.alice(), in)
+		must(t, err)
+		done, err := s.SetGroup(s.alice(), in)
+		must(t, err)
+		if seen.Msg.Outcome.Unchanged != want || done.Msg.Unchanged != want || s.changes != 1 {
+			t.Errorf("preview %v, change %v, %d reviews; want unchanged = %v", seen.Msg, done.Msg, s.changes, want)
+		}
+	}
+
+	in.Msg.Live = true
+	_, err := previews.PreviewSetGroup(s.alice(), in)
+	wantError(t, err, call.Conflict, "primary group of node n1")
+}
