@@ -23,6 +23,7 @@ import (
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/store"
+	"dominion/internal/text/preview"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
 )
@@ -100,34 +101,51 @@ func (s *Service) SetDestination(ctx context.Context, r *connect.Request[apipb.S
 	if err != nil {
 		return nil, err
 	}
-	if event.CheckName(name) != nil {
-		return nil, call.Errorf(call.Invalid, "%.80q is no name: use letters, digits, dots and hyphens", name)
-	}
 	s.editing.Lock()
 	defer s.editing.Unlock()
+	old, d, dropped, err := s.planDestination(c, r.Msg)
+	if err != nil {
+		return nil, err
+	}
+
+	out := &apipb.SetDestinationResponse{Destination: d.Hook.Describe(name, ""), Dropped: dropped}
+	out.Unchanged = !preview.Changes(compareDestinations(old, d))
+	if out.Destination.SetBy = d.SetBy; old != nil && !old.unread {
+		out.Replaced = old.Hook.String()
+	}
+	if !out.Unchanged {
+		if err := s.saveDestination(ctx, d); err != nil {
+			return nil, err
+		}
+	}
+	return connect.NewResponse(out), nil
+}
+
+// planDestination checks a request, and returns the stored destination, which may be nil, and its replacement.
+func (s *Service) planDestination(c caller.Caller, m *apipb.SetDestinationRequest,
+) (old, next *destination, dropped []string, err error) {
+	name := m.GetName()
 	s.mu.Lock()
 	old, count := s.stored[name], len(s.stored)
 	s.mu.Unlock()
 	switch {
+	case event.CheckName(name) != nil:
+		err = call.Errorf(call.Invalid, "%.80q is no name: use letters, digits, dots and hyphens", name)
 	case s.fileOf(name) != "":
-		return nil, errIsFile(name)
-	case len(r.Msg.Only) > 0 && (old == nil || old.unread):
-		return nil, errNoDestination(name)
+		err = errIsFile(name)
+	case len(m.Only) > 0 && (old == nil || old.unread):
+		err = errNoDestination(name)
 	case old == nil && count >= maxStored:
-		return nil, call.Errorf(call.TooMany, "the overlord keeps at most %d destinations", maxStored)
+		err = call.Errorf(call.TooMany, "the overlord keeps at most %d destinations", maxStored)
 	}
-	d, dropped, err := s.buildDestination(c, old, r.Msg)
 	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
+		return nil, nil, nil, err
 	}
-	if err := s.saveDestination(ctx, d); err != nil {
-		return nil, err
+
+	if next, dropped, err = s.buildDestination(c, old, m); err != nil {
+		return nil, nil, nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	out := &apipb.SetDestinationResponse{Destination: d.Hook.Describe(name, ""), Dropped: dropped}
-	if out.Destination.SetBy = d.SetBy; old != nil && !old.unread {
-		out.Replaced = old.Hook.String()
-	}
-	return connect.NewResponse(out), nil
+	return old, next, dropped, nil
 }
 
 // buildDestination applies a request to the old destination, and checks the result.
@@ -192,11 +210,8 @@ func (s *Service) RemoveDestination(ctx context.Context, r *connect.Request[apip
 		s.gone[name] = true // The command has just removed its file.
 	}
 	s.mu.Unlock()
-	switch {
-	case out == nil:
-		return nil, errNoDestination(name)
-	case stored == nil && out.File != "":
-		return nil, errIsFile(name)
+	if err := checkRemovable(name, out, stored); err != nil {
+		return nil, err
 	}
 	if out.File != "" {
 		out = stored.Hook.Describe(name, "")
@@ -220,6 +235,17 @@ func (s *Service) RemoveDestination(ctx context.Context, r *connect.Request[apip
 	s.gone[name] = true // Run empties the queue, since it may be filling it right now.
 	delete(s.losses, name)
 	return connect.NewResponse(&apipb.RemoveDestinationResponse{Destination: out}), nil
+}
+
+// checkRemovable refuses a name that only a file has, or nothing. listed and stored may be nil.
+func checkRemovable(name string, listed *apipb.Destination, stored *destination) error {
+	switch {
+	case listed == nil:
+		return errNoDestination(name)
+	case stored == nil && listed.File != "":
+		return errIsFile(name)
+	}
+	return nil
 }
 
 // TestDestination implements AlertServiceHandler.

@@ -2,6 +2,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -82,13 +84,15 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Keeper {
 type groupRules struct {
 	rules.Opened
 	revoked bool
-	deleted bool // deleted says that a restore has lost the deletion of these rules.
+	deleted bool      // deleted says that a restore has lost the deletion of these rules.
+	restore time.Time // restore is the end of the last restore before they were set.
 }
 
 type storedRules struct {
 	rules.Signed
-	Revoked bool `json:"revoked"`
-	Deleted bool `json:"deleted,omitempty"`
+	Revoked bool      `json:"revoked"`
+	Deleted bool      `json:"deleted,omitempty"`
+	Restore time.Time `json:"restore,omitzero"`
 }
 
 // Load reads the stored rules, own and inherited. It skips those that fail verification.
@@ -103,7 +107,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 			k.Log.Error("stored rules not used", "error", err)
 			continue
 		}
-		k.own[doc.Group] = groupRules{doc, s.Revoked, s.Deleted}
+		k.own[doc.Group] = groupRules{doc, s.Revoked, s.Deleted, s.Restore}
 	}
 	text, found, err := metaInherited.Get(ctx, k.Storage.DB)
 	if !found {
@@ -226,32 +230,18 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	loss := k.checkReplacement(ctx, doc, members) // It may wait for sub-overlords, so it comes before the lock.
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	old, known := k.own[doc.Group]
-	size := doc.Signed.Size() - old.Signed.Size()
-	for _, d := range k.own {
-		size += d.Signed.Size()
-	}
-	switch {
-	case err != nil && !known:
-		return nil, call.Errorf(call.NotFound, "no group %q; make it with dominion group set, or give '*' for all machines", doc.Group)
-	case doc.Overlord != k.Config.Name:
-		return nil, call.Errorf(call.Invalid, "the rules are for another overlord, %.80q", doc.Overlord)
-	case doc.Replaces != old.Serial || doc.Serial <= old.Serial:
-		return nil, call.Errorf(call.Conflict, "somebody has just changed the rules of %s; try again", doc.Group)
-	case !known && len(k.own) >= maxRuleGroups, size > maxRuleBytes:
-		return nil, call.Errorf(call.TooMany, "the overlord keeps rules for at most %d groups, and %d bytes of them", maxRuleGroups, maxRuleBytes)
-	case loss != nil:
-		return nil, loss
+	if err := cmp.Or(k.checkPlaceLocked(doc, err == nil), loss); err != nil {
+		return nil, err
 	}
 
 	out := new(apipb.SetRulesResponse)
-	if isDeletion(old.Rules, doc.Rules) {
+	if isDeletion(k.own[doc.Group].Rules, doc.Rules) {
 		ctx = store.Urgent(ctx)
 		if k.Storage.Held() {
 			out.NotStopped = foldUnstoppable(k.Fleet.AllSessionsOf(slices.Concat(members, k.Fleet.Subs())...))
 		}
 	}
-	if err := k.saveLocked(ctx, groupRules{Opened: doc}, c.Actor()); err != nil {
+	if err := k.saveLocked(ctx, groupRules{Opened: doc, restore: k.Storage.Restore().Ended}, c.Actor()); err != nil {
 		return nil, err
 	}
 	var tooOld []string
@@ -265,8 +255,30 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	return connect.NewResponse(out), nil
 }
 
+// checkPlaceLocked refuses a document that does not follow the stored one, or for which there is no room.
+func (k *Keeper) checkPlaceLocked(doc rules.Opened, hasGroup bool) error {
+	old, known := k.own[doc.Group]
+	size := doc.Signed.Size() - old.Signed.Size()
+	for _, d := range k.own {
+		size += d.Signed.Size()
+	}
+	switch {
+	case !hasGroup && !known:
+		return call.Errorf(call.NotFound, "no group %q; make it with dominion group set, or give '*' for all machines",
+			doc.Group)
+	case doc.Overlord != k.Config.Name:
+		return call.Errorf(call.Invalid, "the rules are for another overlord, %.80q", doc.Overlord)
+	case doc.Replaces != old.Serial || doc.Serial <= old.Serial:
+		return call.Errorf(call.Conflict, "somebody has just changed the rules of %s; try again", doc.Group)
+	case !known && len(k.own) >= maxRuleGroups, size > maxRuleBytes:
+		return call.Errorf(call.TooMany, "the overlord keeps rules for at most %d groups, and %d bytes of them",
+			maxRuleGroups, maxRuleBytes)
+	}
+	return nil
+}
+
 func (k *Keeper) saveLocked(ctx context.Context, d groupRules, actor string) error {
-	stored := storedRules{d.Signed, d.revoked, d.deleted}
+	stored := storedRules{d.Signed, d.revoked, d.deleted, d.restore}
 	text, err := json.Marshal(stored)
 	if err != nil {
 		return err
