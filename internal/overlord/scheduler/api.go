@@ -38,13 +38,17 @@ func (k *Keeper) newEntry(signed schedules.Signed) (*entry, *steps.Plan, error) 
 	if err != nil {
 		return nil, nil, call.Errorf(call.Invalid, "%v", err)
 	}
+	return k.buildEntry(doc, signed)
+}
+
+func (k *Keeper) buildEntry(doc *schedules.Opened, signed schedules.Signed) (*entry, *steps.Plan, error) {
 	list, err := steps.Parse(signed.Args)
 	if err != nil {
 		return nil, nil, err
 	}
 	p, now := steps.NewPlan(list, k.Methods.Versions), time.Now()
 	e := &entry{Opened: doc, signed: signed, state: state{
-		State: active, Since: now, Cursor: now.Add(confirmTime), Restore: k.Storage.Restore().Ended,
+		State: active, Since: now, SetAt: now, Cursor: now.Add(confirmTime), Restore: k.Storage.Restore().Ended,
 		Line: p.Line(signed.Salt), Rights: policy.ListMethods(p.Calls()), Timeout: p.Timeout, DryRun: p.DryRun,
 	}}
 	for i := range p.Steps {
@@ -83,7 +87,13 @@ func (k *Keeper) SetSchedule(
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old := k.findLocked(e.Name)
-	if err := cmp.Or(k.admitLocked(ctx, e, old), loss); err != nil {
+	if err := k.admitLocked(ctx, e, old); err != nil {
+		return nil, err
+	}
+	if err := k.admitApprovalLocked(e, old); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(k.makeRoomLocked(ctx, old), loss); err != nil {
 		return nil, err
 	}
 	var rows []store.Schedule
@@ -117,11 +127,8 @@ func (k *Keeper) SetSchedule(
 
 // readRequest makes the checks that need no other schedule.
 func (k *Keeper) readRequest(ctx context.Context, r *apipb.SetScheduleRequest) (*entry, error) {
-	if err := cmp.Or(k.checkIsTop(), k.Storage.CheckNotHeld()); err != nil {
+	if err := k.checkCanSet(); err != nil {
 		return nil, err
-	}
-	if k.Keys.Root == nil {
-		return nil, call.Errorf(call.Unavailable, "a schedule needs the root key, which this standby host lacks")
 	}
 	var signed schedules.Signed
 	if err := json.Unmarshal(r.Document, &signed); err != nil {
@@ -133,15 +140,34 @@ func (k *Keeper) readRequest(ctx context.Context, r *apipb.SetScheduleRequest) (
 		return nil, err
 	case e.Signer.Identity != c.Identity || now.After(e.Signer.Leaf.NotAfter):
 		return nil, call.Errorf(call.Denied, "the schedule is not signed with a valid certificate of %s", c.Identity)
-	case e.Overlord != k.Config.Name:
-		return nil, call.Errorf(call.Invalid, "the schedule is for another overlord, %.80q", e.Overlord)
-	case now.Sub(e.From).Abs() > call.Tolerance+e.Spread+e.timeForApproval() || e.Serial > 1<<53:
-		return nil, call.Errorf(call.ClockSkew, "it was signed at %s, and the overlord's clock shows %s",
-			phrase.StampOf(&e.From), phrase.StampOf(&now))
+	}
+	if err := k.checkAddressAndTime(e); err != nil {
+		return nil, err
 	}
 	e.Comment = truncate.Line(mask.Text(r.Comment), call.MaxComment)
 	e.Lease, err = schedules.SignLease(k.Keys.Root, e.ID, time.Now())
 	return e, cmp.Or(err, k.Access.NotRevoked(e.Signer), private.Error(signed.Salt, e.CheckSteps(plan)))
+}
+
+func (k *Keeper) checkCanSet() error {
+	if err := cmp.Or(k.checkIsTop(), k.Storage.CheckNotHeld()); err != nil {
+		return err
+	}
+	if k.Keys.Root == nil {
+		return call.Errorf(call.Unavailable, "a schedule needs the root key, which this standby host lacks")
+	}
+	return nil
+}
+
+func (k *Keeper) checkAddressAndTime(e *entry) error {
+	switch now := time.Now(); {
+	case e.Overlord != k.Config.Name:
+		return call.Errorf(call.Invalid, "the schedule is for another overlord, %.80q", e.Overlord)
+	case now.Sub(e.From).Abs() > call.Tolerance+e.Spread+e.timeForApproval() || e.Serial > 1<<53:
+		return call.Errorf(call.ClockSkew, "it was signed at %s, and the overlord's clock shows %s",
+			phrase.StampOf(&e.From), phrase.StampOf(&now))
+	}
+	return nil
 }
 
 // timeForApproval returns how long the schedule may have waited since it was signed.
@@ -159,7 +185,7 @@ func (k *Keeper) checkIsTop() error {
 	return nil
 }
 
-// admitLocked checks the rights and the limits. old may be nil.
+// admitLocked checks the rights and the serial number. old may be nil.
 func (k *Keeper) admitLocked(ctx context.Context, e, old *entry) error {
 	known := nameset.Subtract(k.Fleet.Names(), slices.Sorted(slices.Values(k.Fleet.Subs())))
 	for _, sub := range k.Fleet.Subs() {
@@ -178,7 +204,7 @@ func (k *Keeper) admitLocked(ctx context.Context, e, old *entry) error {
 	if old != nil && e.Serial <= old.Serial {
 		return call.Errorf(call.Conflict, "somebody has just changed the schedule %s; try again", e.Name)
 	}
-	return k.makeRoomLocked(ctx, old)
+	return nil
 }
 
 // admitSteps returns nil if the caller may call each step on some machines.
@@ -196,7 +222,15 @@ func (k *Keeper) admitSteps(ctx context.Context, e *entry, machines []string) er
 }
 
 func (k *Keeper) makeRoomLocked(ctx context.Context, replacing *entry) error {
-	var oldest *entry
+	oldest, err := k.findRoomLocked(replacing)
+	if oldest == nil {
+		return err
+	}
+	return k.removeLocked(ctx, oldest)
+}
+
+// findRoomLocked returns the ended version that must go to make room for a new one, or nil if none must.
+func (k *Keeper) findRoomLocked(replacing *entry) (oldest *entry, _ error) {
 	count := 0
 	for _, e := range k.entries {
 		switch {
@@ -209,12 +243,12 @@ func (k *Keeper) makeRoomLocked(ctx context.Context, replacing *entry) error {
 	}
 	switch full := len(k.entries) >= maxVersions; {
 	case count >= schedules.Max, full && oldest == nil:
-		return call.Errorf(call.TooMany, "the overlord keeps at most %d schedules; see: dominion schedule remove",
+		return nil, call.Errorf(call.TooMany, "the overlord keeps at most %d schedules; see: dominion schedule remove",
 			schedules.Max)
 	case full:
-		return k.removeLocked(ctx, oldest)
+		return oldest, nil
 	}
-	return nil
+	return nil, nil
 }
 
 // admitOwner returns nil if the caller has signed a schedule, or has the right to those of others.

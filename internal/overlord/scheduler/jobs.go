@@ -36,6 +36,8 @@ func (k *Keeper) closeLocked(ctx context.Context, e *entry, r *run) error {
 		case e.State == replaced && k.reported[e.Name][name].Finished >= r.Slot.UnixMilli():
 			total.Counts.Targeted-- // It has run the next version, so a rerun of this job must leave it out.
 			continue
+		case k.isExcusedAsEphemeral(name, r.Slot) && !k.begun[problemKey{e.Name, name}].isOf(e.ID, r.Slot):
+			absent.Code, absent.Detail = call.Stopped, whyAbsent
 		case k.begun[problemKey{e.Name, name}].isOf(e.ID, r.Slot):
 			absent.Detail = "it has begun the run, and no result has come"
 			missing, news = append(missing, name), append(news, absent)

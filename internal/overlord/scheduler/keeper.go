@@ -24,6 +24,7 @@ import (
 	"dominion/internal/overlord/routes"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
+	"dominion/internal/trust/roster"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
 	"dominion/internal/work/steps"
@@ -52,6 +53,8 @@ type Keeper struct {
 	Parts
 	// ListProtected returns the sorted machines that may have a roster. It is required once there is one.
 	ListProtected func(context.Context) []string
+	// AdmitApproval refuses evidence whose approvals no longer count. It may be nil.
+	AdmitApproval func(e *roster.Evidence, signed, removed time.Time) error
 	// Cleanups gets the results of runs. It may be nil.
 	Cleanups *cleanups.Keeper
 
@@ -61,6 +64,7 @@ type Keeper struct {
 	arrived atomic.Bool  // The store may have unseen runs.
 	waiting atomic.Int64 // It estimates the bytes of the runs in the store.
 	notices atomic.Pointer[[]*apipb.Notice]
+	metrics atomic.Pointer[map[string]*measured] // The key is the name of a schedule.
 
 	mu         sync.Mutex
 	entries    []*entry // They are sorted by name, and then by serial.
@@ -143,6 +147,7 @@ type state struct {
 	controls
 	State   string        `json:"state"`
 	Since   time.Time     `json:"since"`
+	SetAt   time.Time     `json:"set_at,omitzero"`  // This overlord got the schedule then.
 	Restore time.Time     `json:"restore,omitzero"` // The last restore before its signing ended then.
 	Lease   []byte        `json:"lease"`
 	Comment string        `json:"comment,omitempty"`
@@ -247,6 +252,7 @@ func (k *Keeper) findLocked(word string) *entry {
 func (k *Keeper) Tend(ctx context.Context) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	defer k.publishMetricsLocked()
 	k.mayOffer = true
 	maps.DeleteFunc(k.greeted, func(s *session.Session, _ greeting) bool { return s.Err() != nil })
 	if k.Storage.Held() { // The schedules are the backup's, so machines keep their own until root has decided.

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"
+	"dominion/internal/trust/policy"
 )
 
 // PauseSchedule implements ScheduleControlServiceHandler. Like a stop, it takes effect even if the store fails.
@@ -35,7 +36,7 @@ func (k *Keeper) PauseSchedule(
 		e.Pause, e.Machines = &next, fold(append(unfold(e.Machines), k.findUnaskedLocked()...))
 	case e.Pause == nil:
 		e.Pause = &next
-	case reason != "":
+	case reason != "" && k.Access.Policy().FindApprovalsLine(caller.From(ctx).Subject()) == 0: // A person's reason stays.
 		next.At = e.Pause.At
 		e.Pause = &next
 	}
@@ -117,6 +118,9 @@ func (k *Keeper) findControlledLocked(ctx context.Context, name string) (*entry,
 }
 
 func (k *Keeper) admitResumeLocked(ctx context.Context, e *entry) error {
+	if err := k.Access.AdmitResume(ctx, policy.Schedules.Name, "schedule/"+e.Name); err != nil {
+		return err
+	}
 	if err := k.reviewLocked(ctx); err != nil { // A restore or a revocation may have come since the last Tend.
 		return err
 	}

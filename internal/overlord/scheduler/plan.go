@@ -145,7 +145,7 @@ func (k *Keeper) judgeLocked(e *entry, machines []string) {
 	}
 	machines = nameset.Subtract(machines, e.denied)
 	w := &judge.Work{Kind: judge.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
-	w.Claim = e.Claim
+	w.Claim, w.Signed, w.Listed = e.Claim, e.signedAt(), k.listLiteralNames(e)
 	if e.Operator() != caller.Root || k.Parent != nil {
 		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.
 		seen, hidden := k.Access.Policy().ViewOf(policy.SubjectOf(w.Operator, w.Signer)).Split(policy.Names, machines)

@@ -69,7 +69,8 @@ func (k *Keeper) raiseLocked(ctx context.Context, e *entry, results []schedules.
 		e.newest[r.Machine] = r.Slot.Unix()
 		value, text := e.describeProblem(r)
 		value = truncate.Line(value, event.MaxValue)
-		if r.Code == call.Stopped || !k.concernsLocked(e.Name, r.Machine) {
+		isGone := r.Code == call.NoAnswer && k.isExcusedAsEphemeral(r.Machine, r.Slot)
+		if r.Code == call.Stopped || isGone || !k.concernsLocked(e.Name, r.Machine) {
 			continue
 		}
 

@@ -4,11 +4,33 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/roster"
 )
+
+// admitApprovalLocked keeps an approval from before a removal from bringing a schedule back. old may be nil.
+func (k *Keeper) admitApprovalLocked(e, old *entry) error {
+	if k.AdmitApproval == nil {
+		return nil
+	}
+	var removed time.Time
+	if old != nil && old.State == stopped {
+		removed = old.Since
+	}
+	return k.AdmitApproval(e.Claim.Evidence, e.From, removed)
+}
+
+// IsSetWith reports whether some version of a schedule has the evidence of a request.
+func (k *Keeper) IsSetWith(request string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.ContainsFunc(k.entries, func(e *entry) bool {
+		return e.Claim.Evidence != nil && e.Claim.ID() == request
+	})
+}
 
 // markStoppedLocked finds the machines on which the roster stops a schedule, and adds the fix to their reason.
 func (k *Keeper) markStoppedLocked(e *entry, machines []string) {
