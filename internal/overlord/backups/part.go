@@ -14,6 +14,7 @@ import (
 func (a API) Part() core.Part {
 	return core.Part{
 		Notices: func() []*apipb.Notice { return Notices(a.Core) },
+		Collect: a.collectMetrics,
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewBackupServiceHandler(a, options))
 		},

@@ -20,10 +20,21 @@ type Keeper struct {
 	*core.Core
 	bases   baseCache
 	storing *semaphore.Weighted
+
+	security securityCache
 }
 
 // New returns a Keeper.
-func New(co *core.Core) *Keeper { return &Keeper{Core: co, storing: semaphore.NewWeighted(maxStoring)} }
+func New(co *core.Core) *Keeper {
+	k := &Keeper{Core: co, storing: semaphore.NewWeighted(maxStoring)}
+	k.security.wanted = make(chan chan struct{})
+	return k
+}
+
+// Part adds the metrics of security updates to the daemon.
+func (k *Keeper) Part() core.Part {
+	return core.Part{Run: k.serveSecurityReads, Collect: k.collectMetrics}
+}
 
 // Prune removes the changes that are older than the jobs which they may name.
 func (k *Keeper) Prune(ctx context.Context, now time.Time) (err error) {

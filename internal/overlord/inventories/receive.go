@@ -60,6 +60,9 @@ func (k *Keeper) Receive(
 	if err != nil {
 		return inventory.Receipt{}, false, err
 	}
+	if in.sections[inventory.Security].isChanged() || in.sections[inventory.Lists].isChanged() {
+		k.security.isChanged.Store(true)
+	}
 	repackaged = in.sections[inventory.Packages].loaded || in.sections[inventory.Sources].loaded
 	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, repackaged, nil
 }
@@ -84,6 +87,8 @@ type openSection struct {
 	base   base
 	items  inventory.Items
 }
+
+func (s *openSection) isChanged() bool { return s.InventorySection != s.stored }
 
 func (in *intake) load(ctx context.Context, machine string) error {
 	rows, err := in.tx.Inventories(ctx, []string{machine})
@@ -206,7 +211,7 @@ func (in *intake) correctTime(ms int64) int64 {
 }
 
 func (in *intake) saveSection(ctx context.Context, s *openSection) error {
-	if s.InventorySection == s.stored {
+	if !s.isChanged() {
 		return nil
 	}
 	if s.loaded {

@@ -18,6 +18,7 @@ func (w *Watcher) Part() core.Part {
 				w.AskAgain(s)
 			}
 		},
+		Collect: w.collectMetrics,
 		Tasks: []core.Task{
 			core.Every(time.Second/2, "store presence", w.Save),
 			core.Every(time.Second, "raise events about presence", w.Raise),
