@@ -1,11 +1,20 @@
 package overlord
 
 import (
+	"cmp"
+	"context"
 	"net/http"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/trust/policy"
 )
 
 // registerMetrics adds the metrics that belong to no part. Names follow Prometheus' conventions.
@@ -45,6 +54,55 @@ func boolToFloat(b bool) float64 {
 	return 0
 }
 
-func (o *Overlord) metricsHandler() http.Handler {
-	return promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{})
+// collectProblems counts the problems that a parent's dominion status would show for this overlord.
+func (o *Overlord) collectProblems(ctx context.Context, s *core.Scrape) {
+	type kind struct{ subject, level string }
+	counts := map[kind]int{{"store", apipb.NoticeFailure}: 0, {"audit", apipb.NoticeFailure}: 0}
+	for _, n := range o.listOwnProblems(ctx) {
+		counts[kind{n.Subject, n.Level}]++
+	}
+
+	add := s.Gauge("dominion_problems", "Problems of this overlord that dominion status shows.", "subject", "level")
+	for k, n := range counts {
+		add(float64(n), k.subject, k.level)
+	}
+
+	isReachable := o.Storage.DB.Away() == 0
+	s.Gauge("dominion_store_reachable", "0 when the database does not answer.")(boolToFloat(isReachable))
+}
+
+// newScrape decides what a request gets. A login has passed reading.Guard, so it may read the facts of all machines.
+// Any user of the host can ask without one, and so learns no names.
+func newScrape(r *http.Request, hasLogin bool) (*core.Scrape, error) {
+	isPerMachine, err := strconv.ParseBool(cmp.Or(r.URL.Query().Get("machines"), "false"))
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "the parameter machines must be true or false")
+	}
+	if isPerMachine && !hasLogin {
+		return nil, call.Errorf(call.Denied, "machines=true needs a login; use the overlord's usual port")
+	}
+
+	mayReadJobs := hasLogin && caller.ViewOf(r.Context()).HasAll(policy.Jobs)
+	return &core.Scrape{IsPerMachine: isPerMachine, MayReadJobs: mayReadJobs}, nil
+}
+
+// metricsHandler serves /metrics. hasLogin says whether its listener admits only operators.
+func (o *Overlord) metricsHandler(hasLogin bool) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		scrape, err := newScrape(r, hasLogin)
+		if err != nil {
+			status := http.StatusBadRequest
+			if call.CodeOf(err) == call.Denied {
+				status = http.StatusForbidden
+			}
+			http.Error(w, call.DetailOf(err), status)
+			return
+		}
+
+		// The parts come after the registry, and share its timeout. So a store that hangs costs that time only once.
+		ctx, stop := o.LimitCollecting(r.Context())
+		defer stop()
+		all := prometheus.Gatherers{o.Metrics, scrape.Gatherer(ctx, o.parts...)}
+		promhttp.HandlerFor(all, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	})
 }

@@ -146,7 +146,7 @@ func (o *Overlord) newServer() *http.Server {
 		}
 	}
 	mux.HandleFunc("GET "+roster.Path, o.rosters.ServeSuccessor)
-	mux.Handle("GET /metrics", o.metricsHandler())
+	mux.Handle("GET /metrics", o.metricsHandler(true))
 	mux.Handle(serving.PathFiles, o.files.Handler())
 	mux.Handle(stream.Path, o.streams.Handler())
 	p := new(http.Protocols)
@@ -172,7 +172,7 @@ func (o *Overlord) logInternal(procedure string, err error) {
 // serveMetrics serves /metrics on loopback without authentication.
 func (o *Overlord) serveMetrics(ctx context.Context) error {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", o.metricsHandler())
+	mux.Handle("GET /metrics", o.metricsHandler(false))
 	s := &http.Server{Addr: o.Config.MetricsListen, Handler: mux, ReadHeaderTimeout: serving.HeaderTimeout, ErrorLog: serving.QuietLog(o.Log)}
 	stop := context.AfterFunc(ctx, func() { s.Close() })
 	defer stop()

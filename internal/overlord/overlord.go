@@ -18,6 +18,7 @@ import (
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/ephemeral"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
@@ -68,6 +69,7 @@ type Overlord struct {
 	machines  *machines.Service
 	streams   *streams.Service
 	presence  *presence.Watcher
+	ephemeral *ephemeral.Keeper
 	cluster   *cluster.Keeper
 	nodes     *nodes.Service
 	hosts     *hosts.Host

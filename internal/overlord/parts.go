@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/cleanups"
 	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/ephemeral"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
@@ -22,6 +23,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
+	"dominion/internal/overlord/previews"
 	"dominion/internal/overlord/recovery"
 	"dominion/internal/overlord/rights"
 	"dominion/internal/overlord/rosters"
@@ -38,6 +40,7 @@ import (
 // listParts is the list of the daemon's capabilities. They are loaded in this order, and dominion status shows their
 // lines in it. A part that no other part calls needs only its line here.
 func (o *Overlord) listParts() []core.Part {
+	policies := rights.API{Core: o.Core, Access: o.access, Targets: o.targets, Routes: o.routes}
 	return []core.Part{
 		o.presence.Part(),
 		o.recovery.Part(),
@@ -54,6 +57,7 @@ func (o *Overlord) listParts() []core.Part {
 		o.hosts.Part(),
 		o.cluster.Part(),
 		o.routes.Part(),
+		o.ephemeral.Part(),
 		o.rules.Part(),
 		o.schedules.Part(),
 		o.jobs.Methods.Part(),
@@ -62,8 +66,11 @@ func (o *Overlord) listParts() []core.Part {
 		o.streams.Part(),
 		o.tree.Part(),
 		backups.API{Core: o.Core}.Part(),
-		rights.API{Core: o.Core, Access: o.access, Targets: o.targets, Routes: o.routes}.Part(),
+		policies.Part(),
+		previews.New(o.targets, o.machines, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
+		o.targets.Inventories.Part(),
+		{Collect: o.collectProblems},
 		o.declareFleetPart(),
 		o.declareAuditPart(),
 	}
@@ -89,7 +96,9 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.schedules.Cleanups = o.jobs.Cleanups
 	o.rosters = rosters.New(co, rosters.Parts{
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs, Routes: o.routes,
+		IsScheduleSet: o.schedules.IsSetWith,
 	})
+	o.schedules.AdmitApproval = o.rosters.AdmitSchedule
 	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected
 	o.machines = machines.New(co, o.access, o.routes, o.jobs)
 	o.machines.TellSchedules = o.schedules.TellOfMaintenance
@@ -102,6 +111,10 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.certs = certs.New(co, certs.Parts{
 		Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
+	})
+	o.ephemeral = ephemeral.New(co, ephemeral.Parts{
+		Certs: o.certs, Jobs: o.jobs, Presence: o.presence, Routes: o.routes,
+		Forgetters: []func(context.Context, []string) error{o.schedules.Forget, o.rosters.Forget},
 	})
 	o.tree = tree.New(co, tree.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,

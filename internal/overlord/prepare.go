@@ -71,7 +71,7 @@ func (o *Overlord) prepareRegistrar() error {
 		Banned:   func(id pki.Identity) string { return o.Storage.Restore().Banned[id.String()] },
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted, OnReplaced: o.jobs.StopReplaced,
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
-		Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
+		Vacate: o.ephemeral.Vacate, Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
 	})
 	if err != nil {
 		return err

@@ -37,6 +37,10 @@ var decisions = []struct {
 		ScheduleService/StopSchedule ScheduleControlService/PauseSchedule ScheduleControlService/ResumeSchedule
 		ScheduleControlService/PreviewRename`},
 	{routes: `CleanupService/ListRunningSteps CleanupService/CloseEvents`},
+	// Their handlers ask for the right of the change, leave no record of a denial, and work within caller.ViewOf.
+	{routes: `PreviewService/PreviewSetGroup PreviewService/PreviewDeleteGroup PreviewService/PreviewSetLabels
+		PreviewService/PreviewSetRules PreviewService/PreviewSetSchedule PreviewService/PreviewStopSchedule
+		PreviewService/PreviewSetDestination PreviewService/PreviewRemoveDestination PreviewService/PreviewPolicy`},
 
 	// The roster itself says who is concerned. Its people read all of it.
 	{routes: `RosterService/ RosterPreviewService/PreviewRoster`},
@@ -52,7 +56,7 @@ var decisions = []struct {
 	// Their handlers ask for the right too, but some would first tell whether a name exists.
 	{0, "cert.sign operator.add", "AdminService/SignCert"},
 	{0, "cert.reject", "AdminService/RejectCert"},
-	{0, "cert.revoke", "AdminService/RevokeCert"},
+	{0, "cert.revoke", "AdminService/RevokeCert RemovalService/RemoveMachines"},
 	{0, "token.create", "AdminService/CreateToken"},
 	{0, "token.revoke", "AdminService/RevokeToken"},
 	{0, "operator.add", "AdminService/AddOperator AccessService/Readmit"},

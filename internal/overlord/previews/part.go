@@ -1,0 +1,61 @@
+// Package previews serves dominion.v1.PreviewService. The part that owns a setting answers its previews, with the
+// checks of the real change.
+package previews
+
+import (
+	"context"
+	"net/http"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb/apipbconnect"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/alerts"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/machines"
+	"dominion/internal/overlord/rights"
+	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
+	"dominion/internal/overlord/targets"
+)
+
+// API joins the previews of all settings.
+type API struct {
+	targets.GroupPreview
+	machines.LabelPreview
+	rules.RulePreview
+	scheduler.SchedulePreview
+	*alerts.DestinationPreview
+	*rights.PolicyPreview
+}
+
+// New returns an API.
+func New(
+	tr *targets.Resolver, ms *machines.Service, rk *rules.Keeper,
+	sk *scheduler.Keeper, as *alerts.Service, ra rights.API,
+) API {
+	return API{
+		GroupPreview:       targets.GroupPreview{Resolver: tr},
+		LabelPreview:       machines.LabelPreview{Service: ms},
+		RulePreview:        rules.RulePreview{Keeper: rk},
+		SchedulePreview:    scheduler.SchedulePreview{Keeper: sk},
+		DestinationPreview: alerts.NewDestinationPreview(as),
+		PolicyPreview:      rights.NewPolicyPreview(ra),
+	}
+}
+
+// Part adds the previews to the daemon.
+func (a API) Part() core.Part {
+	return core.Part{
+		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
+			unrecorded := connect.WithInterceptors(connect.UnaryInterceptorFunc(markAsPreview))
+			mux.Handle(apipbconnect.NewPreviewServiceHandler(a, options, unrecorded))
+		},
+	}
+}
+
+func markAsPreview(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		return next(access.ForPreview(ctx), req)
+	}
+}

@@ -1,0 +1,36 @@
+package previews
+
+import (
+	"context"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/trust/pki"
+)
+
+func TestOnlyAPreviewIsDeniedWithoutARecord(t *testing.T) {
+	co := coretest.Open(t)
+	catalogue, err := methods.New(co)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ac := access.New(co, catalogue)
+	ctx := caller.With(t.Context(), caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: "ann"}})
+	deny := func(ctx context.Context, _ connect.AnyRequest) (connect.AnyResponse, error) {
+		return nil, ac.Deny(ctx, "groups.set", "web")
+	}
+
+	for records, handler := range []connect.UnaryFunc{markAsPreview(deny), deny} {
+		before := co.Storage.LogSize()
+		_, err := handler(ctx, nil)
+		if got := int(co.Storage.LogSize() - before); call.CodeOf(err) != call.Denied || got != records {
+			t.Errorf("the handler returns %v, with %d records; want a denial with %d", err, got, records)
+		}
+	}
+}
