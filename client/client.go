@@ -83,6 +83,9 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 			return nil, call.Errorf(call.Invalid, "an order with stages cannot wait for machines that are offline")
 		}
 	}
+	if opt.Connected && opt.Wait > 0 {
+		return nil, call.Errorf(call.Invalid, "an order for the connected machines cannot wait for those that are offline")
+	}
 	if opt.Confirmed < 0 {
 		return nil, call.Errorf(call.Invalid, "confirmed count %d: give a number of machines", opt.Confirmed)
 	}
@@ -130,6 +133,9 @@ type Resolved struct {
 	LabelHints []string
 	// Maintenance has the machines that ResolveFor has left out of Names.
 	Maintenance []Maintenance
+	// Offline has the sorted machines that were left out of Names because they are offline: with Options.Connected all
+	// of them, and otherwise, for an order, the ephemeral ones that only a pattern or a group has matched.
+	Offline []string
 
 	plan          plan
 	needsApproval bool
@@ -190,6 +196,9 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err := c.checkMapped(r); err != nil {
 		return Resolved{}, err
 	}
+	if err := c.leaveOutOffline(&r, method, resp.Msg); err != nil {
+		return Resolved{}, err
+	}
 	if err := c.leaveOutMaintained(ctx, &r, method, resp.Msg.GetMaintenance()); err != nil {
 		return Resolved{}, err
 	}
@@ -200,6 +209,9 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if c.opt.Sample.on() {
 		r.Drawn = len(r.Names)
 		r.Names = c.opt.Sample.Of(r.Names)
+	}
+	if len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 && len(r.Offline) > 0 {
+		return Resolved{}, errAllOffline(c.asked(), r.Offline)
 	}
 	if len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 {
 		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), c.explainNoMatch(r))
@@ -216,7 +228,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 func (c *Client) resolveRequest(p plan, n narrowing) *apipb.ResolveRequest {
 	return &apipb.ResolveRequest{
 		Target: c.target, Exclude: c.opt.Exclude, Limit: c.askLimit(), Delegate: c.opt.Delegate, Map: p.text,
-		Where: c.opt.Where, Narrow: n.on, Among: n.folded,
+		Where: c.opt.Where, Narrow: n.on, Among: n.folded, Connected: c.opt.Connected,
 	}
 }
 
@@ -283,7 +295,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	}
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
-	job.Maintenance = r.Maintenance
+	job.Maintenance, job.Offline = r.Maintenance, r.Offline
 	if len(r.Names) == 0 {
 		job.first = c.unreachableEvents(r)
 		job.counts.Unreachable = len(job.Unknown)

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -94,9 +95,12 @@ type Conn struct {
 
 	RosterPreview apipbconnect.RosterPreviewServiceClient
 	Cleanup       apipbconnect.CleanupServiceClient
+	Removal       apipbconnect.RemovalServiceClient
 
 	// Groups needs an overlord of level 4.
 	Groups apipbconnect.GroupServiceClient
+	// Previews needs an overlord that is newer than 0.3.0.
+	Previews apipbconnect.PreviewServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory
@@ -317,6 +321,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.watchers = apipbconnect.NewWatcherServiceClient(hc, base, opts...)
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
 	c.Groups = apipbconnect.NewGroupServiceClient(hc, base, opts...)
+	c.Previews = apipbconnect.NewPreviewServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.ScheduleControl = apipbconnect.NewScheduleControlServiceClient(hc, base, opts...)
@@ -325,6 +330,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Rosters = apipbconnect.NewRosterServiceClient(hc, base, opts...)
 	c.Cleanup = apipbconnect.NewCleanupServiceClient(hc, base, opts...)
 	c.RosterPreview = apipbconnect.NewRosterPreviewServiceClient(hc, base, opts...)
+	c.Removal = apipbconnect.NewRemovalServiceClient(hc, base, opts...)
 	c.Moves = apipbconnect.NewMoveServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
@@ -344,6 +350,19 @@ func (c *Conn) ContextName() string {
 		return ""
 	}
 	return c.context.Name
+}
+
+// HasOtherFleets reports whether the connection uses a context, and the user also has one for another fleet.
+func (c *Conn) HasOtherFleets() bool {
+	if c.context == nil {
+		return false
+	}
+	dir := filepath.Dir(c.context.dir)
+	names, _ := Contexts(dir) // A context that cannot be read is no alternative.
+	return slices.ContainsFunc(names, func(name string) bool {
+		other, err := readContext(dir, name)
+		return err == nil && other.Pin != c.context.Pin
+	})
 }
 
 // Local reports whether the overlord is on this host and reached by its socket.

@@ -88,6 +88,8 @@ type Job struct {
 	Conflicts, Silent []string
 	// Maintenance has the machines that were left out of the order. It is empty when the job is only watched.
 	Maintenance []Maintenance
+	// Offline is as in Resolved. It is empty when the job is only watched.
+	Offline []string
 	// Timeout is how long each call may run. It is zero if there is no limit, or the job is only watched.
 	Timeout time.Duration
 

@@ -31,9 +31,9 @@ func (c *Client) usesGroups() bool {
 	return c.opt.Where != "" || c.expr.UsesGroups() || c.except != nil && c.except.UsesGroups()
 }
 
-// askLimit returns the limit for the overlord to enforce: none if the client still has to draw a sample.
+// askLimit returns the limit for the overlord to enforce: none if the client still has to choose among the machines.
 func (c *Client) askLimit() uint64 {
-	if c.opt.Sample.on() {
+	if c.opt.Sample.on() || c.opt.Connected {
 		return 0
 	}
 	return uint64(c.opt.Limit)

@@ -36,6 +36,8 @@ type Options struct {
 	// Rerun restricts the target to the machines that did not answer a closed job. It is the job's id, or
 	// a unique prefix or suffix. Empty: no restriction.
 	Rerun string
+	// Connected leaves out the machines that are offline, also those that the target names.
+	Connected bool
 	// Sample picks some of the machines that pass the filters above. The zero value picks all.
 	Sample Sample
 

@@ -14,7 +14,7 @@ import (
 // flagGroups sorts the flags of commands that take a target or give an order. It knows them by name, so
 // a new command gets the groups with the flags. Its other flags come first, under "Flags".
 var flagGroups = []struct{ title, flags string }{
-	{"Which machines (see: dominion help targets):", "exclude where as-of hosts-from rerun sample seed max-machines delegate map"},
+	{"Which machines (see: dominion help targets):", "exclude where connected as-of hosts-from rerun sample seed max-machines delegate map"},
 	{"Stages (see: dominion help rollouts):", "canary batch order-by pause confirm max-failures ignore-unreachable"},
 	{"Output:", "quiet diff sort fold follow raw live output"},
 	{"Waiting:", "timeout wait-for at async"},

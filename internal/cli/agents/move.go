@@ -70,7 +70,7 @@ address.`,
 		})
 	})
 	how.Register(cmd)
-	for _, name := range []string{"delegate", "map", "during-maintenance"} {
+	for _, name := range []string{"delegate", "map", "during-maintenance", "connected"} {
 		cmd.Flags().Lookup(name).Hidden = true
 	}
 	return cmd

@@ -57,6 +57,7 @@ type OrderFlags struct {
 	askedAt  time.Time // askedAt is the time of --at in a dry run, which itself does not wait.
 
 	duringMaintenance bool
+	connected         bool
 }
 
 // Register adds the flags to cmd.
@@ -72,6 +73,7 @@ func (f *OrderFlags) Register(cmd *cobra.Command) {
 	fl.BoolVar(&f.private, "private", false, "keep the arguments out of jobs and logs")
 	fl.StringVar(&f.at, "at", "", "start at `TIME` in your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h; implies --async, unless you give --async=false (default: now)")
 	fl.BoolVar(&f.duringMaintenance, "during-maintenance", false, "also change machines that are in maintenance")
+	fl.BoolVar(&f.connected, "connected", false, "only machines that are online now")
 	f.delegate.Register(cmd)
 	cli.QuietFlag(cmd)
 	cli.ForceFlag(cmd)
@@ -96,7 +98,7 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 		return cli.Usagef("--async and --dry-run exclude each other")
 	}
 	o.Wait, o.Confirmed, o.Comment, o.Private = f.waitFor, f.yesCount, f.comment, f.private
-	o.DuringMaintenance = f.duringMaintenance
+	o.DuringMaintenance, o.Connected = f.duringMaintenance, f.connected
 	if given("at") {
 		if o.At, err = cli.ParseAt(f.at, time.Now()); err != nil {
 			return cli.Usagef("--at %s: %v", f.at, err)

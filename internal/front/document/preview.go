@@ -17,6 +17,7 @@ type Preview struct {
 	Guarded bool     `json:"guarded"` // --yes-count, or an answer on a terminal, is needed
 
 	Maintenance []Maintenance `json:"maintenance,omitempty"` // These machines were left out.
+	Offline     []string      `json:"offline,omitempty"`     // So were these.
 
 	// Verdicts has the machines on which the policy or the roster does not simply allow the order.
 	Verdicts []Verdict `json:"verdicts,omitempty"`

@@ -53,6 +53,7 @@ type JobResults struct {
 	Results []Result `json:"results"`
 
 	Maintenance []Maintenance `json:"maintenance,omitempty"` // These machines were left out.
+	Offline     []string      `json:"offline,omitempty"`     // So were these.
 }
 
 // Recent is the JSON form of the last output of a command that still runs. The offsets count the earlier bytes.

@@ -79,7 +79,7 @@ func (r *Results) Sorted() []document.Result {
 // Document returns the whole job with the kept results. Set its Reason or Open if they apply.
 func (r *Results) Document(job *client.Job, method string) document.JobResults {
 	doc := document.JobResults{Method: method, Counts: document.CountsOf(job.Counts()), Results: r.Sorted()}
-	doc.Maintenance = document.MaintenanceOf(job.Maintenance)
+	doc.Maintenance, doc.Offline = document.MaintenanceOf(job.Maintenance), job.Offline
 	if !job.ID.IsZero() {
 		doc.Job = job.ID.String()
 	}

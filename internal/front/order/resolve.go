@@ -14,7 +14,7 @@ import (
 )
 
 // TellFiltered names the labels of --where that may be mistyped, the machines that it could not judge, and those in
-// maintenance. It also describes a sample.
+// maintenance or offline. It also describes a sample.
 func TellFiltered(tell func(format string, args ...any), o *client.Options, r client.Resolved) {
 	lacked := phrase.ConditionData(o.Where)
 	for _, hint := range r.LabelHints {
@@ -30,6 +30,11 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	}
 	for _, m := range r.Maintenance {
 		tell("left out %s", m)
+	}
+	if len(r.Offline) > 0 && o.Connected {
+		tell("left out, because they are offline: %s", phrase.FoldedNames(r.Offline))
+	} else if len(r.Offline) > 0 {
+		tell("left out, because they are ephemeral and offline: %s", phrase.FoldedNames(r.Offline))
 	}
 	if r.Drawn > 0 {
 		tell("a sample of %d of %s; to repeat it: --sample %s --seed %d",
@@ -105,7 +110,7 @@ func (s *Sender) preview(
 		Method: schema.Name, Effect: string(schema.Effect), Count: len(r.Names),
 		Names: slices.Concat([]string{}, r.Names), Unknown: slices.Concat([]string{}, r.Unknown),
 		Guarded: r.Guards(schema.Effect) && len(r.Names) > 0, Conflicts: r.Conflicts, Silent: r.Silent,
-		Maintenance: document.MaintenanceOf(r.Maintenance),
+		Maintenance: document.MaintenanceOf(r.Maintenance), Offline: r.Offline,
 	}
 	if d.Count > 0 {
 		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, args, r.Names, request.PreviewAt)

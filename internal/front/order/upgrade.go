@@ -133,8 +133,8 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 		}
 	}
 	u.names, u.confirmed = r.Names, opt.Confirmed != 0
-	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0 || len(r.Maintenance) > 0
-	opt.Where, opt.Rerun, opt.Sample = "", "", client.Sample{}
+	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0 || len(r.Maintenance)+len(r.Offline) > 0
+	opt.Where, opt.Rerun, opt.Sample, opt.Connected = "", "", client.Sample{}, false
 	return slices.Concat(r.Unknown, r.Conflicts), nil
 }
 
