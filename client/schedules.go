@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -61,6 +62,8 @@ type Schedule struct {
 	// Running and Private are for the callers of WithScheduleSteps.
 	Running string // Running are in a scheduled run.
 	Private bool   // Private reports whether an order must keep the arguments out of jobs and logs.
+
+	Unchanged bool // Unchanged reports that SetSchedule found this version in force, and has signed nothing.
 
 	doc    *schedules.Opened
 	serial uint64
@@ -201,7 +204,11 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	}
 
 	cl.opt.Comment = old.Comment
-	signed, err := cl.setSchedule(ctx, name, old.ScheduleTimes, old.signed.Args, change)
+	d, err := cl.draftSchedule(ctx, name, old.ScheduleTimes, old.signed.Args, change)
+	if err != nil {
+		return old, err
+	}
+	signed, err := cl.signDraft(ctx, d)
 	if err == nil {
 		c.reportRetargeting(old, change)
 	}
@@ -209,11 +216,38 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 }
 
 // SetSchedule adds or replaces a schedule for the target, in the whole tree. A pattern also covers machines that join
-// later. With a group or a filter, the schedule names the machines of today.
+// later. With a group or a filter, the schedule names the machines of today. If this operator has already signed an
+// equal version with the same Until, and that version is in force, nothing changes.
 func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTimes, s *Steps) (Schedule, error) {
+	d, err := c.draftNewSchedule(ctx, name, times, s)
+	if err != nil {
+		return Schedule{}, err
+	}
+	if !times.Until.IsZero() {
+		if current, isEqual := c.findEqualSchedule(ctx, d); isEqual {
+			current.Unchanged = true
+			return current, nil
+		}
+	}
+	return c.signDraft(ctx, d)
+}
+
+// scheduleDraft is a checked version of a schedule before it is confirmed and signed.
+type scheduleDraft struct {
+	old   Schedule // old is zero if the name is new.
+	doc   schedules.Document
+	args  []byte
+	plan  *steps.Plan
+	found Resolved
+	names []string // names has the sorted machines of today, with those that have yet to enrol.
+}
+
+func (c *Client) draftNewSchedule(
+	ctx context.Context, name string, times ScheduleTimes, s *Steps,
+) (*scheduleDraft, error) {
 	cron, err := schedules.NormalizeCron(times.Cron)
 	if err != nil {
-		return Schedule{}, call.Errorf(call.Invalid, "%v", err)
+		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	times.Cron = cron
 	s.file.DryRun = s.DryRun
@@ -221,57 +255,99 @@ func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTim
 
 	mistake.Report(ctx, schedules.FindCronMistakes(cron)...)
 	calls.Report(ctx, MethodSteps, args, true)
-	return c.setSchedule(ctx, name, times, args, nil)
+	return c.draftSchedule(ctx, name, times, args, nil)
 }
 
-// setSchedule signs for the machines of change, which the operator may have seen. If it is nil, it resolves the target.
-func (c *Client) setSchedule(
+// draftSchedule takes the machines of change, which the operator may have seen. If it is nil, it resolves the target.
+func (c *Client) draftSchedule(
 	ctx context.Context, name string, times ScheduleTimes, args []byte, change *retargeting,
-) (Schedule, error) {
+) (*scheduleDraft, error) {
 	old, err := c.conn.Schedule(ctx, name)
 	if err != nil && call.CodeOf(err) != call.NotFound {
-		return old, err
+		return nil, err
 	}
 	times.From, times.Until = time.Now(), cmp.Or(times.Until, time.Now().AddDate(1, 0, 0)).UTC().Truncate(time.Second)
 	if _, err := times.Compile(); err != nil {
-		return old, call.Errorf(call.Invalid, "%v", err)
+		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	doc := schedules.Document{Name: name, Times: times, Serial: max(old.serial+1, uint64(time.Now().UnixMilli()))}
-	plan, err := c.conn.planSteps(ctx, args)
+
+	d := &scheduleDraft{old: old, args: args}
+	d.doc = schedules.Document{Name: name, Times: times, Serial: max(old.serial+1, uint64(time.Now().UnixMilli()))}
+	d.plan, err = c.conn.planSteps(ctx, args)
 	if err == nil {
-		err = doc.CheckSteps(plan)
+		err = d.doc.CheckSteps(d.plan)
 	}
-	var names []string
 	if err == nil {
-		names, err = c.chooseMachines(ctx, &doc, plan, change)
+		d.found, d.names, err = c.chooseMachines(ctx, &d.doc, d.plan, change)
 	}
+	if err != nil {
+		return nil, err
+	}
+
+	status, err := c.conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	if err != nil {
+		return nil, err
+	}
+	d.doc.Overlord = status.Msg.GetName()
+	return d, nil
+}
+
+// confirmDraft has the number of machines confirmed, as for an order.
+func (c *Client) confirmDraft(ctx context.Context, d *scheduleDraft) error {
+	if d.plan.DryRun || len(d.found.Names) == 0 {
+		return nil
+	}
+	_, err := c.confirm(ctx, module.Schema{Name: "schedule " + d.doc.Name, Effect: d.plan.Effect}, d.found)
+	return err
+}
+
+// signDraft confirms and signs a draft, and puts it in force.
+func (c *Client) signDraft(ctx context.Context, d *scheduleDraft) (Schedule, error) {
+	old, doc := d.old, d.doc
+	if err := c.confirmDraft(ctx, d); err != nil {
+		return old, err
+	}
+	key, cert, err := c.conn.Signer()
 	if err != nil {
 		return old, err
 	}
-	status, err := c.conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
-	key, cert, noKey := c.conn.Signer()
-	if err = cmp.Or(err, noKey); err != nil {
-		return old, err
-	}
-	doc.Overlord, doc.From = status.Msg.GetName(), time.Now().UTC().Truncate(time.Second)
+
+	doc.From = time.Now().UTC().Truncate(time.Second)
 	if old.hasSlotsOf(doc) { // Machines whose delay has not passed must still find the last slot.
 		doc.From = doc.From.Add(-min(doc.Spread, doc.From.Sub(old.From)))
 	}
-	signed, err := schedules.Sign(doc, call.NewSalt(c.opt.Private), args, key, cert)
+	signed, err := schedules.Sign(doc, call.NewSalt(c.opt.Private), d.args, key, cert)
 	if err == nil {
-		err = c.vouchForSchedule(ctx, &signed, names)
+		signed, err = c.vouchForSchedule(ctx, signed, d)
 	}
-	text, invalid := json.Marshal(signed)
-	if err = cmp.Or(err, invalid); err != nil {
-		return old, err
-	}
-	req := &apipb.SetScheduleRequest{Document: text, Comment: c.opt.Comment}
-	resp, err := c.conn.scheduler.SetSchedule(ctx, connect.NewRequest(req))
 	if err != nil {
 		return old, err
 	}
-	c.conn.rememberSchedule(doc, signed)
-	return c.conn.scheduleOf(ctx, resp.Msg)
+	return c.conn.sendSchedule(ctx, signed, c.opt.Comment)
+}
+
+// sendSchedule puts a version in force. Another command that has waited for the same approval may have done that first.
+func (c *Conn) sendSchedule(ctx context.Context, signed schedules.Signed, comment string) (Schedule, error) {
+	var doc schedules.Document
+	text, err := json.Marshal(signed)
+	if err = cmp.Or(err, json.Unmarshal(signed.Body, &doc)); err != nil {
+		return Schedule{}, err
+	}
+
+	req := &apipb.SetScheduleRequest{Document: text, Comment: comment}
+	resp, err := c.scheduler.SetSchedule(ctx, connect.NewRequest(req))
+	if call.CodeOf(err) == call.Conflict {
+		s, unknown := c.Schedule(ctx, doc.Name)
+		if unknown == nil && bytes.Equal(s.signed.Body, signed.Body) && s.State != "stopped" {
+			c.rememberSchedule(doc, signed)
+			return s, nil
+		}
+	}
+	if err != nil {
+		return Schedule{}, err
+	}
+	c.rememberSchedule(doc, signed)
+	return c.scheduleOf(ctx, resp.Msg)
 }
 
 // hasSlotsOf reports whether a schedule is in force with the target and times of a new version.
@@ -281,38 +357,30 @@ func (s Schedule) hasSlotsOf(doc schedules.Document) bool {
 	return s.State == "active" && s.ScheduleTimes == doc.Times && isSameTarget
 }
 
-// chooseMachines sets the document's target, and returns today's machines, confirmed as for an order.
+// chooseMachines sets the document's target, and returns what it has found, and today's machines.
 func (c *Client) chooseMachines(
 	ctx context.Context, doc *schedules.Document, plan *steps.Plan, change *retargeting,
-) (_ []string, err error) {
+) (r Resolved, _ []string, err error) {
 	isList := c.opt.Narrow || c.opt.Rerun != "" || c.opt.Sample.on()
 	isPattern := !isList && !c.usesGroups()
 	if !isList && !isPattern {
 		doc.Typed = schedules.Typed{Target: c.target, Exclude: c.opt.Exclude, Where: c.opt.Where}
 	}
 
-	var r Resolved
 	if change != nil {
 		r = change.found
 	} else {
 		r, err = c.WithDelegate(true).ResolveTree(ctx)
 	}
 	if err != nil && (!isPattern || call.CodeOf(err) != call.NoMatch) {
-		return nil, err
+		return r, nil, err
 	}
 	if err := c.WithDelegate(true).checkStepConditions(ctx, MethodSteps, plan.Encode(), r.Names); err != nil {
-		return nil, err
+		return r, nil, err
 	}
 	names := slices.Sorted(slices.Values(slices.Concat(r.Names, r.Unknown)))
 	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {
 		doc.Target, doc.Exclude = target.Fold(names), ""
 	}
-	if err := mistake.Refuse(ctx, c.conn.Fleet); err != nil {
-		return nil, err
-	}
-	if plan.DryRun || len(r.Names) == 0 {
-		return names, nil
-	}
-	_, err = c.confirm(ctx, module.Schema{Name: "schedule " + doc.Name, Effect: plan.Effect}, r)
-	return names, err
+	return r, names, mistake.Refuse(ctx, c.conn.Fleet)
 }

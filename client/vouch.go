@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/internal/trust/consent"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/answer"
 	"dominion/internal/wire/stream"
@@ -49,7 +51,7 @@ func (c *Conn) lookUpVersions(ctx context.Context) steps.Catalogue {
 // clearOrder refuses a hopeless order before it costs a touch.
 func (c *Client) clearOrder(ctx context.Context, method string, args []byte, names []string) (cl clearance, err error) {
 	if cl.roster, err = c.conn.findOwnRoster(ctx); cl.roster == nil || err != nil {
-		return cl, err
+		return cl, cmp.Or(err, consent.CheckUnapproved(ctx, names))
 	}
 	if err := c.checkNames(cl.roster, names); err != nil {
 		return cl, err
@@ -59,6 +61,9 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 	work := request.DescribeWork(c.conn.lookUpVersions(ctx), nil)
 	alone := roster.Unsigned(roster.Order, c.conn.context.Operator)
 	verdict := cl.roster.Decide(alone, work)
+	if err := consent.CheckUnapproved(ctx, nameset.Subtract(names, verdict.Denied)); err != nil {
+		return cl, err
+	}
 	if verdict.Denied == nil && verdict.IsEmergency {
 		c.conn.notify("this order uses the roster's line for emergencies, and raises a critical event")
 	}
@@ -67,6 +72,10 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 	}
 	if err := c.conn.checkApprovable(ctx, cl.roster, alone, work, verdict); err != nil {
 		return cl, err
+	}
+	if consent.IsApprovalDemanded(ctx) {
+		cl.needsApproval = true
+		return cl, nil
 	}
 	if cl.right, err = c.conn.findRight(ctx, cl.roster, work); cl.right != nil && !stream.Opens(method) {
 		c.conn.notify("using your temporary right %s; no stage or step starts after %s",
@@ -183,26 +192,45 @@ func (j *Job) startApproved(ctx context.Context, request string) error {
 	return err
 }
 
-// vouchForSchedule gives a schedule its evidence, and waits for the approvals that today's machines need.
-func (c *Client) vouchForSchedule(ctx context.Context, signed *schedules.Signed, names []string) error {
+// clearSchedule refuses a hopeless schedule for some sorted machines before it costs a touch. The verdict says whether
+// it needs an approval. Both results are nil for an operator outside a roster.
+func (c *Client) clearSchedule(
+	ctx context.Context, s scheduleVersion, names []string,
+) (*Roster, *roster.Verdict, error) {
 	v, err := c.conn.findOwnRoster(ctx)
 	if v == nil || err != nil {
-		return err
+		return nil, nil, err
 	}
-	opened, err := signed.Open(c.conn.trust)
-	if err != nil {
-		return err
-	}
-	request := approval.Request{Schedule: opened, Method: MethodSteps, Args: signed.Args}
-	work := request.DescribeWork(c.conn.lookUpVersions(ctx), names)
-	alone := roster.Unsigned(roster.Schedule, opened.Operator())
+	work, alone := c.conn.describeWork(ctx, s, names), roster.Unsigned(roster.Schedule, s.doc.Operator())
 	verdict := v.Decide(alone, work)
 	if err = c.checkNames(v, names); err == nil && verdict.Denied != nil {
 		err = c.conn.checkApprovable(ctx, v, alone, work, verdict)
 	}
+	return v, verdict, err
+}
+
+// vouchForSchedule returns a schedule with its evidence, after the approvals that today's machines need. If an equal
+// schedule already waits for them, it returns that one.
+func (c *Client) vouchForSchedule(
+	ctx context.Context, signed schedules.Signed, d *scheduleDraft,
+) (schedules.Signed, error) {
+	next, err := c.openDraft(d)
 	if err != nil {
-		return err
+		return signed, err
 	}
+	v, verdict, err := c.clearSchedule(ctx, next, d.names)
+	if v == nil || err != nil {
+		return signed, err
+	}
+
+	if verdict.Denied != nil {
+		if r, asked, isFound := c.conn.findEqualRequest(ctx, next, d.old.serial); isFound {
+			r, err = c.conn.joinRequest(ctx, r)
+			asked.Evidence = roster.Claim{Evidence: r.evidence}.Keep()
+			return asked, err
+		}
+	}
+
 	m := &apipb.ApprovalRequest{Comment: settleComment(c.opt.Comment)}
 	s := roster.Statement{Kind: roster.Schedule, Comment: roster.HideComment(signed.Salt, m.Comment)}
 	var r Request
@@ -211,5 +239,5 @@ func (c *Client) vouchForSchedule(ctx context.Context, signed *schedules.Signed,
 		r, err = c.conn.obtainApproval(ctx, r.evidence, m, AwaitApproval)
 	}
 	signed.Evidence = roster.Claim{Evidence: r.evidence}.Keep()
-	return err
+	return signed, err
 }
