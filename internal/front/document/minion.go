@@ -21,8 +21,9 @@ type Minion struct {
 	Problem     string          `json:"problem,omitempty"`
 	Facts       json.RawMessage `json:"facts,omitempty"`
 	FactsAt     *time.Time      `json:"facts_at,omitempty"`
-	Overlord    bool            `json:"overlord,omitempty"` // a sub-overlord's own agent
-	Cloned      bool            `json:"cloned,omitempty"`   // several machines use its key
+	Overlord    bool            `json:"overlord,omitempty"`  // a sub-overlord's own agent
+	Cloned      bool            `json:"cloned,omitempty"`    // several machines use its key
+	Ephemeral   bool            `json:"ephemeral,omitempty"` // it is retired when it stays offline
 
 	Labels      map[string]string `json:"labels,omitempty"`
 	Maintenance *Maintenance      `json:"maintenance,omitempty"`
@@ -34,7 +35,7 @@ func MinionOf(m *apipb.Minion) Minion {
 		Name: m.GetName(), Connected: m.GetConnected(), Since: TimeOfMs(m.GetSinceMs()), LastSeen: TimeOfMs(m.GetLastSeenMs()),
 		Version: m.GetAgentVersion(), Address: m.GetAddress(), Fingerprint: m.GetFingerprint(), CertExpires: TimeOfMs(m.GetCertExpiresMs()),
 		DialAddress: m.GetDialAddress(), Problem: m.GetProblem(), FactsAt: TimeOfMs(m.GetFactsAtMs()), Overlord: m.GetOverlord(), Cloned: m.GetCloned(),
-		Labels: m.GetLabels(),
+		Labels: m.GetLabels(), Ephemeral: m.GetEphemeral(),
 	}
 	if len(m.GetFacts()) > 0 {
 		d.Facts = Raw(m.GetFacts())

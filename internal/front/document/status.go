@@ -168,53 +168,23 @@ type Version struct {
 }
 
 // VersionsOf groups machines by their agent's version, the most common first.
-func VersionsOf(machines []*apipb.Minion) (out []Version) {
+func VersionsOf(machines []*apipb.Minion) []Version {
 	names := make(map[string][]string)
 	for _, m := range machines {
 		if v := m.GetAgentVersion(); v != "" { // it has never connected otherwise
 			names[v] = append(names[v], m.GetName())
 		}
 	}
+	return sortVersions(names)
+}
+
+// sortVersions takes the names of the machines by their version.
+func sortVersions(names map[string][]string) (out []Version) {
 	for version, list := range names {
 		out = append(out, Version{version, len(list), target.Fold(list)})
 	}
 	slices.SortFunc(out, func(x, y Version) int { return cmp.Or(y.Count-x.Count, cmp.Compare(x.Version, y.Version)) })
 	return out
-}
-
-// CountTree replaces the numbers of the overlord's own machines by those of the whole tree.
-func (d *Status) CountTree(r *apipb.TreeMinionsResponse) {
-	s := r.GetSummary()
-	d.Tree = &Tree{Below: s.GetBelow(), Missing: s.GetMissing(), Conflicts: s.GetConflicts()}
-	d.Tree.Overlords = make([]SubOverlord, len(s.GetOverlords()))
-	for i, o := range s.GetOverlords() {
-		d.Tree.Overlords[i] = SubOverlord{
-			o.GetPath(), o.GetMachines(), o.GetConnected(), o.GetProblem(), o.GetBrief(),
-		}
-	}
-	var away, cloned, refusing []string
-	machines := make([]*apipb.Minion, len(r.GetMinions()))
-	d.Minions, d.Connected = uint64(len(machines)), 0
-	for i, row := range r.GetMinions() {
-		m := row.GetMinion()
-		switch machines[i] = m; {
-		case m.GetConnected():
-			d.Connected++
-		case row.GetUnreachable():
-			d.Tree.Unreachable++
-		case m.GetMaintenance() == nil:
-			away = append(away, m.GetName())
-		}
-		if m.GetCloned() {
-			cloned = append(cloned, m.GetName())
-		}
-		if row.GetRefusing() {
-			refusing = append(refusing, m.GetName())
-		}
-	}
-	d.Away, d.AwayNames = uint64(len(away)), target.Fold(away[:min(len(away), MaxAwayNames)])
-	d.Cloned, d.Refusals = target.Fold(cloned), Refusals{uint64(len(refusing)), target.Fold(refusing)}
-	d.Versions = VersionsOf(machines)
 }
 
 // MaxAwayNames limits the names in Status.AwayNames.

@@ -43,14 +43,18 @@ func appendRows(to []*apipb.TreeMinion, class *apipb.MachineClass, names []strin
 	if class.InMaintenance {
 		period = new(apipb.Maintenance)
 	}
-	for _, name := range names {
-		to = append(to, &apipb.TreeMinion{
+	to = slices.Grow(to, len(names))
+	rows, machines := make([]apipb.TreeMinion, len(names)), make([]apipb.Minion, len(names))
+	for i, name := range names {
+		machines[i] = apipb.Minion{
+			Name: name, Connected: class.Connected, Overlord: class.Overlord, Cloned: class.Cloned,
+			AgentVersion: class.AgentVersion, Maintenance: period, Ephemeral: class.Ephemeral,
+		}
+		rows[i] = apipb.TreeMinion{
 			Via: class.Via, Unreachable: class.Unreachable, Refusing: class.Refusing, Groups: class.Groups,
-			Minion: &apipb.Minion{
-				Name: name, Connected: class.Connected, Overlord: class.Overlord, Cloned: class.Cloned,
-				AgentVersion: class.AgentVersion, Maintenance: period,
-			},
-		})
+			Minion: &machines[i],
+		}
+		to = append(to, &rows[i])
 	}
 	return to
 }

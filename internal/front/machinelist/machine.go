@@ -79,6 +79,9 @@ func (d *Machine) Note() string {
 	if d.Overlord {
 		words = append(words, "overlord")
 	}
+	if d.Ephemeral {
+		words = append(words, "ephemeral")
+	}
 	if d.Maintenance != nil {
 		words = append(words, d.Maintenance.String())
 	}

@@ -13,7 +13,7 @@ const wordsHeading = "labels"
 // The fields that Dominion's own tables have beside labels and results.
 const (
 	machineFields = "name state connected since last_seen version address note problem dial_address fingerprint " +
-		"cert_expires facts facts_at overlord cloned groups via maintenance"
+		"cert_expires facts facts_at overlord cloned groups via maintenance ephemeral"
 	resultFields = "status reason cut late via recent"
 )
 

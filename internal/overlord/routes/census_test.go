@@ -160,9 +160,8 @@ type views struct {
 	Lists       []*apipb.TreeMinionsResponse
 }
 
-func (v *views) addCounts(rows *apipb.TreeMinionsResponse) {
+func (v *views) addOutline(rows *apipb.TreeMinionsResponse) {
 	v.Status.ReplaceMapNotices(rows.Summary)
-	v.Status.CountTree(rows)
 	for _, m := range machinelist.OfTree(rows) {
 		v.Outline = append(v.Outline,
 			fmt.Sprintln(m.Name, m.Via, m.State(), m.Version, m.Overlord, m.Groups, m.Maintenance != nil))
@@ -182,7 +181,8 @@ func (r *randomTree) viewByRows(ctx context.Context) (v views) {
 	defer r.isPlain.Store(false)
 	view := caller.ViewOf(ctx)
 	rows := must(r.top.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{Groups: true}))).Msg
-	v.addCounts(rows)
+	v.addOutline(rows)
+	v.Status.CountTree(rows)
 	isHidden := func(m machinelist.Machine) bool { return !view.Has(policy.Facts, m.Name) }
 	v.LabelPaths = machinelist.LabelPaths(slices.DeleteFunc(machinelist.OfTree(rows), isHidden))
 
@@ -198,7 +198,10 @@ func (r *randomTree) viewByRows(ctx context.Context) (v views) {
 
 func (r *randomTree) viewByCensus(ctx context.Context) (v views) {
 	whole := must(r.top.CountMachines(ctx, &apipb.CensusRequest{Delegate: new(true), Groups: true}))
-	v.addCounts(machinelist.ExpandCensus(whole))
+	v.addOutline(machinelist.ExpandCensus(whole))
+	if !v.Status.CountCensus(whole) {
+		r.t.Error("the census cannot be counted")
+	}
 	for _, key := range whole.LabelKeys {
 		v.LabelPaths = append(v.LabelPaths, label.Prefix+key)
 	}
