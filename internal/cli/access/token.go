@@ -72,6 +72,9 @@ func tokenRow(t document.Token) []string {
 	if t.Replace {
 		notes = append(notes, "replaces")
 	}
+	if t.Ephemeral != "" {
+		notes = append(notes, "ephemeral "+t.Ephemeral+", pool "+t.Pool)
+	}
 	if len(t.Networks) > 0 {
 		notes = append(notes, "from "+strings.Join(t.Networks, ", "))
 	}

@@ -29,6 +29,7 @@ type tokenCreate struct {
 	to              string
 	proxy           cli.ProxyFlags
 	labels          []string
+	ephemeral       time.Duration
 }
 
 func (a *app) tokenCreateCmd() *cobra.Command {
@@ -44,11 +45,19 @@ such a token on the overlord that holds the root key.
 --install prints a shell command instead, the install line. Paste it on a
 machine to install and enrol the agent. --cloud-init prints user data that does
 the same. With either flag, the token by default accepts any name, enrols up to
-100 machines, and expires after 24 hours.`,
+100 machines, and expires after 24 hours.
+
+--ephemeral is for machines that come and go, as in an autoscaling group. Such
+a machine raises no alert when it goes offline, and is retired after DURATION.
+By default the token then enrols up to 100,000 machines within 90 days. Before
+it expires, create the next one with --succeeds: that token has the same terms,
+unless you give others, and may reuse the names of the old token's machines.`,
 		Example: `  # Print the line that adds machines
   dominion token create --install
   # Write user data for cloud-init
   dominion token create --cloud-init --name 'web*' --to user-data
+  # The same for an autoscaling group
+  dominion token create --cloud-init --ephemeral 15m --to user-data
   # Add machines that must go through a proxy
   dominion token create --install --proxy proxy:3128 --proxy-login-file login
   # Let ten web servers enrol within an hour
@@ -60,6 +69,9 @@ the same. With either flag, the token by default accepts any name, enrols up to
 		Args: cli.Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.WithStrictConn(cmd, func(ctx context.Context, conn *client.Conn, _ []string) error {
+		if err := c.settleEphemeral(ctx, conn, cmd.Flags().Changed); err != nil {
+			return err
+		}
 		if err := c.settle(cmd.Flags().Changed); err != nil {
 			return err
 		}
@@ -73,6 +85,9 @@ the same. With either flag, the token by default accepts any name, enrols up to
 	f.BoolVar(&c.req.Replace, "replace", false, "let the new machine replace the name's current certificate")
 	f.StringSliceVar(&c.req.Networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
 	f.StringArrayVar(&c.labels, "label", nil, "give each machine the label `KEY=VALUE`; may be repeated")
+	f.DurationVar(&c.ephemeral, "ephemeral", 0,
+		"retire each machine when it has been offline for `DURATION` (default: never)")
+	f.StringVar(&c.req.Succeeds, "succeeds", "", "continue the ephemeral token `ID`, and reuse the names of its machines")
 	f.BoolVar(&c.line, "install", false, "print the line that installs and enrols a machine")
 	f.BoolVar(&c.cloudInit, "cloud-init", false, "print user data for cloud-init that installs and enrols a machine")
 	c.proxy.Register(f, "through which the machines of an install line connect")
@@ -85,12 +100,12 @@ func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 	c.line = c.line || c.cloudInit
 	if c.line && !c.req.Replace { // a token that can replace certificates gets no broad defaults
 		if !given("name") {
-			c.req.Name = "*"
+			c.req.Name = cmp.Or(c.req.Name, "*")
 		}
-		if !given("uses") {
+		if !given("uses") && c.req.EphemeralMs == 0 {
 			c.req.Uses = admin.InstallUses
 		}
-		if !given("ttl") {
+		if !given("ttl") && c.req.EphemeralMs == 0 {
 			c.life = admin.InstallLife
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/text/phrase"
 )
 
 // CertRequest is the JSON form of a certificate request.
@@ -57,14 +58,21 @@ type Token struct {
 	CloudInit string     `json:"cloud_init,omitempty"`
 
 	Labels map[string]string `json:"labels,omitempty"`
+
+	Ephemeral string `json:"ephemeral,omitempty"` // Its machines are retired when they are offline for so long.
+	Pool      string `json:"pool,omitempty"`
 }
 
 // TokenOf converts a token. secret is empty unless the token was just created.
 func TokenOf(secret string, t *apipb.Token) Token {
+	var ephemeral string
+	if ms := t.GetEphemeralMs(); ms > 0 {
+		ephemeral = phrase.Duration(time.Duration(ms) * time.Millisecond)
+	}
 	return Token{
 		Token: secret, ID: t.GetId(), Name: t.GetName(), Role: t.GetRole(), Uses: t.GetUses(), Used: t.GetUsed(),
 		Expires: TimeOfMs(t.GetExpiresMs()), Replace: t.GetReplace(), Networks: t.GetNetworks(), CreatedBy: t.GetCreatedBy(),
-		Labels: t.GetLabels(),
+		Labels: t.GetLabels(), Ephemeral: ephemeral, Pool: t.GetPool(),
 	}
 }
 

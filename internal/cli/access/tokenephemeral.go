@@ -1,0 +1,93 @@
+package access
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/wire/enrol"
+)
+
+// ephemeralLevel is the first level of the API with ephemeral machines. An older overlord would make them permanent.
+const ephemeralLevel = 4
+
+// settleEphemeral fills in the terms of an ephemeral token that the flags leave open.
+func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, given func(flag string) bool) error {
+	switch {
+	case !given("ephemeral") && !given("succeeds"):
+		return nil
+	case given("ephemeral") && c.ephemeral < time.Millisecond:
+		return cli.Usagef("--ephemeral %s: give how long a machine may be offline, such as 15m", c.ephemeral)
+	case given("succeeds") && c.req.Succeeds == "":
+		return cli.Usagef("--succeeds: give a token's id; list them with: dominion token list")
+	}
+
+	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	if err != nil {
+		return err
+	}
+	if status.Msg.GetLevel() < ephemeralLevel {
+		return call.Errorf(call.Unavailable, "the overlord's program is too old for ephemeral machines; upgrade it first")
+	}
+
+	c.req.EphemeralMs = uint64(c.ephemeral.Milliseconds())
+	if !given("uses") {
+		c.req.Uses = enrol.MaxTokenUses
+	}
+	if !given("ttl") {
+		c.life = enrol.MaxTokenLife
+	}
+	if !given("succeeds") {
+		return nil
+	}
+	return c.inheritTerms(ctx, conn, given)
+}
+
+// inheritTerms takes from the token that the new one succeeds what the flags do not say.
+func (c *tokenCreate) inheritTerms(ctx context.Context, conn *client.Conn, given func(flag string) bool) error {
+	resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+	if err != nil {
+		return err
+	}
+	all := slices.Concat(resp.Msg.GetTokens(), resp.Msg.GetFormer())
+	at := slices.IndexFunc(all, func(t *apipb.Token) bool { return t.GetId() == c.req.Succeeds && t.GetEphemeralMs() > 0 })
+	if at < 0 {
+		return call.Errorf(call.NotFound, "no ephemeral token has the id %.20q; see: dominion token list", c.req.Succeeds)
+	}
+
+	former := all[at]
+	if former.GetName() == "" && !given("name") {
+		return cli.Usagef("a restore has lost the terms of token %s; give --name, and its labels and networks again",
+			former.GetId())
+	}
+	if !given("ttl") {
+		c.life = min(c.life, time.Duration(former.GetExpiresMs()-former.GetCreatedMs())*time.Millisecond)
+	}
+	if (c.line || c.cloudInit) && c.proxy == (cli.ProxyFlags{}) {
+		c.a.Note("A token does not remember a proxy. If the old line had one, repeat this command with --proxy.")
+	}
+	if !given("ephemeral") {
+		c.req.EphemeralMs = former.GetEphemeralMs()
+	}
+	if !given("name") {
+		c.req.Name = former.GetName()
+	}
+	if !given("uses") {
+		c.req.Uses = former.GetUses()
+	}
+	if !given("network") {
+		c.req.Networks = former.GetNetworks()
+	}
+	if !given("label") {
+		for key, value := range former.GetLabels() {
+			c.labels = append(c.labels, key+"="+value)
+		}
+	}
+	return nil
+}
