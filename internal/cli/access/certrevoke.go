@@ -135,15 +135,7 @@ func showRevocation(
 			"the others learn of the revocation when the host that has the root key answers", name)
 	}
 	if a.Output != cli.OutText {
-		list := func(s []string) []string { return append([]string{}, s...) }
-		return a.Document(document.Revocation{
-			DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(), Tokens: tokenIDs(m.GetTokens()),
-			Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()), Streams: m.GetStreams(), Machines: m.GetMachines(),
-			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
-			SameKey: m.GetSameKey(), Labels: m.GetLabels(), Schedules: m.GetSchedules(), SchedulesMayRun: m.GetSchedulesMayRun(),
-			MayRun: document.UnreachedOf(m.GetUnreached()), Unrecorded: m.GetUnrecorded(), Barred: m.GetBarred(),
-			Steps: skipped,
-		})
+		return a.Document(describeRevocation(dry, m, skipped))
 	}
 	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
 		return err
@@ -151,6 +143,19 @@ func showRevocation(
 	serial, _ := conn.ServedRoster()
 	table := append(revocationTable(dry, serial > 0, m), admin.DescribeStoppedSteps(skipped)...)
 	return a.Write([]byte(a.FormatAdvice(table)))
+}
+
+func describeRevocation(dry bool, m *apipb.RevokeCertResponse, skipped []document.StoppedSteps) document.Revocation {
+	list := func(s []string) []string { return append([]string{}, s...) }
+	return document.Revocation{
+		DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(),
+		Tokens: tokenIDs(m.GetTokens()), Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()),
+		Streams: m.GetStreams(), Machines: m.GetMachines(), OtherSerials: list(m.GetOtherSerials()),
+		SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
+		SameKey: m.GetSameKey(), Labels: m.GetLabels(), Schedules: m.GetSchedules(),
+		SchedulesMayRun: m.GetSchedulesMayRun(), MayRun: document.UnreachedOf(m.GetUnreached()),
+		Unrecorded: m.GetUnrecorded(), Barred: m.GetBarred(), Steps: skipped,
+	}
 }
 
 func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {
@@ -185,6 +190,10 @@ func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Tab
 	}
 	for _, k := range m.GetTokens() {
 		t = append(t, []string{verb, fmt.Sprintf("token %s for %s %.80s, made by %s", k.GetId(), k.GetRole(), k.GetName(), k.GetCreatedBy())})
+		if k.GetEphemeralMs() > 0 {
+			t = append(t, []string{"WARNING", "launch templates with that token add no more machines; for a new one: " +
+				"dominion token create --cloud-init --succeeds " + k.GetId() + " --to user-data"})
+		}
 	}
 	for _, key := range m.GetRequests() {
 		t = append(t, []string{verb, "request for a certificate with key " + key})

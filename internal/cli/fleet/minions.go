@@ -28,7 +28,7 @@ func (a *app) minionsCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "machines [list | show] [TARGET]",
 		Aliases: []string{"minions", "machine", "hosts", "agents"},
-		Short:   "List machines, show their facts, rename or remove one",
+		Short:   "List machines, show their facts, rename or remove them",
 		Long: `List the enrolled machines with their state, agent version and address. Without
 TARGET, all machines are listed. "dominion machines show" also prints their
 groups, labels and facts.
@@ -192,16 +192,31 @@ An empty address restores the normal direction.`,
 }
 
 func (a *app) minionsRemoveCmd() *cobra.Command {
-	return access.RemoveCmd(a.App, &cobra.Command{
-		Short: "Remove a machine permanently",
-		Long: `Remove revokes the machine's certificates and tokens, takes it out of its groups
+	cmd := access.RemoveCmd(a.App, &cobra.Command{
+		Short: "Remove machines permanently",
+		Long: `Remove revokes a machine's certificates and tokens, takes it out of its groups
 and closes its events. It deletes the machine's facts, its inventory, and its
 network-boot node if it has one. The machine's jobs and audit records are kept.
 
-To give its name and groups to a new machine, use this instead:
-  dominion token create --name NAME --replace --install`,
+One name without a filter is removed at once. For any other target you must
+confirm the number of machines. Such a target covers only the overlord's own
+machines, and leaves out sub-overlords and the machines on the overlord's host.
+With --offline, a machine that reconnects while you confirm is left out too.
+
+If the revocation list has no room for all the machines, none is removed. If
+some machines cannot be removed, the others are, and the exit status is 3. After
+a failure or an interruption, the command prints how to remove the rest.
+
+To give a machine's name and groups to a new machine, use this instead:
+  dominion token create --name NAME --replace --install
+
+` + cli.TargetHelp,
 		Example: `  # Remove a machine
-  dominion machines remove db1 --reason 'sold'`,
+  dominion machines remove db1 --reason 'sold'
+  # See which web servers are offline, and what their removal would cancel
+  dominion machines remove 'web*' --offline --dry-run
+  # In a cron job, remove the machines that have been offline for a month
+  dominion machines remove '*' --offline-for 30d --max-machines 50 --yes`,
 
 		ValidArgsFunction: a.CompleteTarget,
 	}, pki.Minion, func(ctx context.Context, conn *client.Conn, name string, _ *apipb.RevokeCertResponse) error {
@@ -215,6 +230,7 @@ To give its name and groups to a new machine, use this instead:
 		a.Note("removed %s with %s; its history stays: dominion job list %[1]s", name, what)
 		return nil
 	})
+	return access.AcceptTargets(a.App, cmd)
 }
 
 // stateFlag is --state of dominion machines. In other commands that flag names the overlord's state
