@@ -124,6 +124,7 @@ func (a *app) listGroups(docs []document.Group) error {
 
 func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode) *cobra.Command {
 	req := &apipb.SetGroupRequest{Mode: mode}
+	var isPreview bool
 	var cmd *cobra.Command
 	cmd = &cobra.Command{
 		Use:     use + " NAME MEMBERS",
@@ -142,22 +143,27 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			}
 
 			_, statErr := os.Lstat(req.Members)
+			setting := cli.Setting{Kind: "group", Name: strings.ToLower(req.Name)}
+			if isPreview {
+				answer, err := admin.PreviewGroup(ctx, conn, req, statErr == nil)
+				if err == nil {
+					a.noteGroupCondition(req, answer.GetOutcome())
+				}
+				return a.ShowPreview(setting, answer.GetPreview(), err)
+			}
+
 			done, err := admin.ChangeGroup(ctx, conn, req, statErr == nil)
 			if err != nil {
 				return err
 			}
-
-			g := done.GetGroup()
-			for _, hint := range done.GetHints() {
-				a.Note("dominion group set: %s", hint)
+			a.noteGroupCondition(req, done)
+			if done.GetUnchanged() {
+				a.NoteUnchanged(setting)
 			}
-			if req.Where != "" && !done.GetByLabels() {
-				a.Note("dominion group set: a line of the policy that names @%s allows nothing, because this group "+
-					"depends on facts, which machines report themselves and could fake", g.GetName())
-			}
-			return a.listGroups([]document.Group{document.GroupOf(g)})
+			return a.listGroups([]document.Group{document.GroupOf(done.GetGroup())})
 		}),
 	}
+	cli.PreviewFlag(cmd, &isPreview)
 	if mode != apipb.SetGroupRequest_REMOVE {
 		cli.ForceFlag(cmd)
 	}
@@ -169,6 +175,16 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 		cmd.Flags().StringVar(&req.Where, "where", "", "with --dynamic: only machines whose facts or labels meet `CONDITION`")
 	}
 	return cmd
+}
+
+func (a *app) noteGroupCondition(req *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
+	for _, hint := range done.GetHints() {
+		a.Note("dominion group set: %s", hint)
+	}
+	if req.Where != "" && !done.GetByLabels() {
+		a.Note("dominion group set: a line of the policy that names @%s allows nothing, because this group "+
+			"depends on facts, which machines report themselves and could fake", done.GetGroup().GetName())
+	}
 }
 
 // checkGroupWords checks the arguments of set, add and remove. Without members, remove does not delete the group,
@@ -193,14 +209,20 @@ func refuseExistingGroup(ctx context.Context, conn *client.Conn, name string) er
 }
 
 func (a *app) groupDeleteCmd() *cobra.Command {
-	return &cobra.Command{
+	var isPreview bool
+	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a group", Long: "Delete removes a group. Its machines stay enrolled.",
 		Example: `  # Delete a group
   dominion group delete web`,
 		Args: cli.Args(1, 1, "a group's name"), ValidArgsFunction: a.CompleteGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			name := cli.GroupName(words[0])
-			if _, err := conn.Fleet.DeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})); err != nil {
+			req := connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})
+			if isPreview {
+				resp, err := conn.Previews.PreviewDeleteGroup(ctx, req)
+				return a.ShowPreviewAnswer(cli.Setting{Kind: "group", Name: name}, resp, err)
+			}
+			if _, err := conn.Fleet.DeleteGroup(ctx, req); err != nil {
 				return err
 			}
 			admin.NoteSchedulesOfGroup(ctx, conn, name)
@@ -210,4 +232,6 @@ func (a *app) groupDeleteCmd() *cobra.Command {
 			return a.Document(map[string]string{"deleted": name})
 		}),
 	}
+	cli.PreviewFlag(cmd, &isPreview)
+	return cmd
 }

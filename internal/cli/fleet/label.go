@@ -78,8 +78,6 @@ func (a *app) labelRemoveCmd() *cobra.Command {
 	})
 }
 
-const labelDryRun = "show which machines would change"
-
 // withLabelChange completes a command whose words are a target and a change, which read understands.
 func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, []string) error) *cobra.Command {
 	var which jobview.Selection
@@ -89,7 +87,7 @@ func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 			return cli.Usagef("%v", err)
 		}
 		names, err := jobview.ResolveNames(ctx, a.App, cmd, conn, &which, words[0])
-		if err == nil && !req.DryRun {
+		if err == nil {
 			err = mistake.Refuse(ctx, conn.Fleet)
 		}
 		if err != nil {
@@ -101,30 +99,50 @@ func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 	cmd.ValidArgsFunction = a.completeLabel
 	which.Register(cmd)
 	cli.ForceFlag(cmd)
-	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, labelDryRun)
+	cli.PreviewFlag(cmd, &req.DryRun)
 	return cmd
 }
 
 // changeLabels sends a request and shows its outcome. source is the table that it was made of, if any.
 func (a *app) changeLabels(ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest, source label.Table) error {
-	changed, unknown, err := admin.SetLabels(ctx, conn, r)
+	changed, unknown, differences, err := sendLabels(ctx, conn, r)
 	if err != nil {
 		return err
 	}
 	count := phrase.Plural(len(changed), "machine")
 	switch {
 	case a.Output != cli.OutText:
-		unknown = append(unknown, source.Unknown...)
-		return a.Document(document.LabelsChanged{
-			DryRun: r.DryRun, Changed: append([]string{}, changed...), Unknown: append([]string{}, unknown...),
-			Skipped: source.Skipped,
-		})
+		doc := document.LabelsChanged{
+			DryRun: r.DryRun, Changed: append([]string{}, changed...),
+			Unknown: append([]string{}, append(unknown, source.Unknown...)...), Skipped: source.Skipped,
+		}
+		if differences != nil {
+			doc.Differences = document.DifferencesOf(differences)
+		}
+		return a.Document(doc)
 	case len(changed) == 0:
 		return a.Text("no label changed\n")
 	case r.DryRun:
-		return a.Text("would change the labels of %s: %s\n", count, a.Fold(changed))
+		return a.ShowDifferences("would change the labels of "+count+": "+a.Fold(changed), differences)
 	}
 	return a.Text("changed the labels of %s: %s\n", count, a.Fold(changed))
+}
+
+// sendLabels makes a change, or previews it. differences is nil unless the overlord has previewed it.
+func sendLabels(
+	ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest,
+) (changed, unknown []string, differences *apipb.Preview, err error) {
+	if !r.DryRun {
+		changed, unknown, err = admin.SetLabels(ctx, conn, r)
+		return changed, unknown, nil, err
+	}
+
+	answer, err := admin.PreviewLabels(ctx, conn, r.Changes)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	changed, unknown, err = admin.ReadLabelOutcome(ctx, conn, answer.GetOutcome())
+	return changed, unknown, answer.GetPreview(), err
 }
 
 func (a *app) labelListCmd() *cobra.Command {

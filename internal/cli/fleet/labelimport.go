@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/admin"
 	"dominion/internal/machine/label"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
@@ -60,7 +60,7 @@ func (a *app) labelImportCmd() *cobra.Command {
 		"take the machine names from the column `HEADING` (default: name, machine, hostname or host)")
 	fl.BoolVar(&f.enrolled, "enrolled", false, "leave out the rows of machines that are not enrolled")
 	fl.BoolVar(&f.table.RemoveEmpty, "remove-empty", false, "remove a label whose cell is empty or a dash")
-	fl.BoolVar(&f.dryRun, "dry-run", false, labelDryRun)
+	cli.PreviewFlag(cmd, &f.dryRun)
 	cli.ForceFlag(cmd)
 	return cmd
 }
@@ -94,10 +94,8 @@ func (a *app) importLabels(
 	if err != nil {
 		return explainTableError(file, err)
 	}
-	if !f.dryRun {
-		if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
-			return err
-		}
+	if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+		return err
 	}
 
 	req := &apipb.SetLabelsRequest{Changes: foldLabelRows(table.Labels), DryRun: f.dryRun}
@@ -115,16 +113,11 @@ func explainTableError(file string, err error) error {
 
 // findUnknownMachines asks with an empty change, whose answer also knows the machines below sub-overlords.
 func findUnknownMachines(ctx context.Context, conn *client.Conn, machines []string) ([]string, error) {
-	if err := conn.CanLabel(ctx); err != nil {
-		return nil, err
-	}
-
-	req := &apipb.SetLabelsRequest{DryRun: true, Changes: []*apipb.LabelChange{{Machines: target.Fold(machines)}}}
-	resp, err := conn.Labels.SetLabels(ctx, connect.NewRequest(req))
+	answer, err := admin.PreviewLabels(ctx, conn, []*apipb.LabelChange{{Machines: target.Fold(machines)}})
 	if err != nil {
 		return nil, err
 	}
-	return target.Unfold(resp.Msg.GetUnknown())
+	return target.Unfold(answer.GetOutcome().GetUnknown())
 }
 
 // noteOmissions names all that a table has and the import does not use.

@@ -28,16 +28,36 @@ func ChangeGroup(
 		return nil, err
 	}
 
+	noteAddedMembers(ctx, conn, r, resp.Msg)
+	NoteSchedulesOfGroup(ctx, conn, r.Name)
+	return resp.Msg, nil
+}
+
+// PreviewGroup is ChangeGroup without the change.
+func PreviewGroup(
+	ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, isFile bool,
+) (*apipb.PreviewGroupResponse, error) {
+	if err := checkGroupChange(ctx, conn, r, isFile); err != nil {
+		return nil, err
+	}
+	resp, err := conn.Previews.PreviewSetGroup(ctx, connect.NewRequest(r))
+	if err != nil {
+		return nil, err
+	}
+
+	noteAddedMembers(ctx, conn, r, resp.Msg.GetOutcome())
+	return resp.Msg, nil
+}
+
+func noteAddedMembers(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
 	adds := r.Mode != apipb.SetGroupRequest_REMOVE
-	if unknown := resp.Msg.GetUnknown(); adds && unknown != "" {
+	if unknown := done.GetUnknown(); adds && unknown != "" {
 		noteUnenrolled(ctx, conn, unknown)
 	}
 	if adds && !r.Live && strings.ContainsAny(r.Members, "*?") {
-		count := phrase.Plural(int(resp.Msg.GetGroup().GetCount()), "machine")
+		count := phrase.Plural(int(done.GetGroup().GetCount()), "machine")
 		mistake.Note(ctx, count+", fixed; to include machines that enrol later, use group set --dynamic")
 	}
-	NoteSchedulesOfGroup(ctx, conn, r.Name)
-	return resp.Msg, nil
 }
 
 func checkGroupChange(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, isFile bool) error {

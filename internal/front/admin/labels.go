@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
+	"dominion/internal/text/errkind"
 	"dominion/target"
 )
 
@@ -25,16 +26,47 @@ func SetLabels(
 		return nil, nil, err
 	}
 
-	changed, errChanged := target.Unfold(resp.Msg.GetChanged())
-	unknown, err = target.Unfold(resp.Msg.GetUnknown())
+	changed, unknown, err = ReadLabelOutcome(ctx, conn, resp.Msg)
+	if len(changed) > 0 {
+		noteSchedulesOfMachines(ctx, conn, changed)
+	}
+	return changed, unknown, err
+}
+
+// PreviewLabels asks what a change of labels would do. A released overlord has only a dry run, whose answer lacks the
+// preview.
+func PreviewLabels(
+	ctx context.Context, conn *client.Conn, changes []*apipb.LabelChange,
+) (*apipb.PreviewLabelsResponse, error) {
+	if err := conn.CanLabel(ctx); err != nil {
+		return nil, err
+	}
+	r := &apipb.SetLabelsRequest{Changes: changes, DryRun: true}
+	resp, err := conn.Previews.PreviewSetLabels(ctx, connect.NewRequest(r))
+	if err == nil {
+		return resp.Msg, nil
+	} else if !errkind.Is(err, errkind.NoService) {
+		return nil, err
+	}
+
+	dry, err := conn.Labels.SetLabels(ctx, connect.NewRequest(r))
+	if err != nil {
+		return nil, err
+	}
+	return &apipb.PreviewLabelsResponse{Outcome: dry.Msg}, nil
+}
+
+// ReadLabelOutcome returns the changed machines and the unknown names of an answer, and warns of the unknown ones.
+func ReadLabelOutcome(
+	ctx context.Context, conn *client.Conn, m *apipb.SetLabelsResponse,
+) (changed, unknown []string, err error) {
+	changed, errChanged := target.Unfold(m.GetChanged())
+	unknown, err = target.Unfold(m.GetUnknown())
 	if err = cmp.Or(errChanged, err); err != nil {
 		return nil, nil, err
 	}
 	if len(unknown) > 0 {
-		noteUnenrolled(ctx, conn, resp.Msg.GetUnknown())
-	}
-	if len(changed) > 0 && !r.DryRun {
-		noteSchedulesOfMachines(ctx, conn, changed)
+		noteUnenrolled(ctx, conn, m.GetUnknown())
 	}
 	return changed, unknown, nil
 }

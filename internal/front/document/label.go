@@ -17,4 +17,7 @@ type LabelsChanged struct {
 	Unknown []string `json:"unknown"` // These names are neither enrolled nor in the map.
 
 	Skipped []label.SkippedRow `json:"skipped,omitempty"` // Skipped has the rows of a file that name no machine.
+
+	// Differences is nil unless this is a dry run, at an overlord that can preview.
+	Differences []SettingDifference `json:"differences,omitzero"`
 }
