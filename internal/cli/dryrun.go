@@ -8,10 +8,11 @@ import (
 
 // noteDryRun ends the output of every dry run that has got as far as results, because they look like real ones.
 func (a *App) noteDryRun(cmd *cobra.Command, outcome error) {
-	flagged, _ := cmd.Flags().GetBool("dry-run")               // most commands have no such flag
-	if strings.HasSuffix(cmd.CommandPath(), " schedule set") { // Its runs are dry, but it has set them.
-		return
+	name := "dry-run"
+	if strings.HasSuffix(cmd.CommandPath(), " schedule set") { // Its --dry-run sets a schedule whose runs are dry.
+		name = "diff"
 	}
+	flagged, _ := cmd.Flags().GetBool(name) // most commands have no such flag
 	exit := exitErrorOf(outcome)
 	if (flagged || a.SentDryRun) && (outcome == nil || exit != nil && exit.Code != ExitUsage) {
 		a.Note("dry run: nothing was done")

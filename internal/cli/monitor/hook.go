@@ -20,12 +20,14 @@ import (
 	"dominion/internal/machine/notify"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/settings"
+	"dominion/internal/text/preview"
 )
 
 // hooks holds the commands that manage the destinations of alerts.
 type hooks struct {
-	a      *app
-	config string
+	a         *app
+	config    string
+	isPreview bool
 }
 
 func (a *app) hookCmd() *cobra.Command {
@@ -59,11 +61,7 @@ overlord.alerts. Changes take effect without a restart.`
 			Example: "  # Test the destination named mail\n  dominion alert test mail",
 			Args:    cli.Args(1, 1, "a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.test),
 		},
-		&cobra.Command{
-			Use: "remove NAME", Short: "Remove a destination and its undelivered alerts",
-			Example: "  # Remove the destination named mail\n  dominion alert remove mail",
-			Args:    cli.Args(1, 1, "a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.remove),
-		},
+		h.removeCmd(),
 		&cobra.Command{
 			Use: "send FILE", Short: "Deliver the event on standard input", Hidden: true,
 			Example: "  # The line in a hook's file\n  dominion hook send \"$0\"",
@@ -134,9 +132,22 @@ func (h *hooks) list(_ context.Context, p *hookPlace, words []string) error {
 	return err
 }
 
+func (h *hooks) removeCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "remove NAME", Short: "Remove a destination and its undelivered alerts",
+		Example: "  # Remove the destination named mail\n  dominion alert remove mail",
+		Args:    cli.Args(1, 1, "a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.remove),
+	}
+	cli.PreviewFlag(cmd, &h.isPreview)
+	return cmd
+}
+
 func (h *hooks) remove(ctx context.Context, p *hookPlace, words []string) error {
 	if file := p.fileOf(words[0]); file != "" {
 		d, err := notify.DescribeFile(file)
+		if h.isPreview {
+			return h.a.ShowPreview(settingOfHook(d.GetName()), preview.Compare(listFileFields(file), nil), err)
+		}
 		if err == nil {
 			err = os.Remove(file)
 		}
@@ -147,6 +158,10 @@ func (h *hooks) remove(ctx context.Context, p *hookPlace, words []string) error 
 		return h.say(d, "removed", "")
 	}
 	req := &apipb.RemoveDestinationRequest{Name: words[0]}
+	if h.isPreview {
+		resp, err := p.conn.Previews.PreviewRemoveDestination(ctx, connect.NewRequest(req))
+		return h.a.ShowPreviewAnswer(settingOfHook(req.Name), resp, err)
+	}
 	resp, err := p.conn.Alerts.RemoveDestination(ctx, connect.NewRequest(req))
 	if err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,12 +19,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/hook"
-	"dominion/internal/sys/place"
-	"dominion/internal/sys/process"
-	"dominion/internal/sys/selinux"
-	"dominion/internal/text/shellword"
 	"dominion/target"
 )
 
@@ -38,6 +32,7 @@ type hookFlags struct {
 }
 
 func (h *hooks) addFlags(cmd *cobra.Command, f *hookFlags, smtp string) {
+	cli.PreviewFlag(cmd, &h.isPreview)
 	fl := cmd.Flags()
 	fl.StringVar(&f.level, "level", "", "send only events of `LEVEL` or worse, and a notice when they are resolved")
 	fl.StringSliceVar(&f.Groups, "group", nil, "send only events of the machines in `GROUP`; may be repeated")
@@ -232,30 +227,13 @@ func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, notify.ErrDamaged) {
 		return err
 	}
-	if err := writeHook(file, to); err != nil {
+	if err := h.saveFile(p, file, to, verb); err != nil {
 		return err
 	}
-	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) {
+	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) && !h.isPreview {
 		h.a.Note("dominion alert add: no alert is sent yet: %v", p.silent)
 	}
-	return h.say(to.Describe(name, file), verb, "; try it: sudo dominion alert test "+name)
-}
-
-func writeHook(file string, to notify.Hook) error {
-	program, err := cli.OwnPath()
-	if err != nil {
-		return err
-	}
-	if host, _ := os.Hostname(); to.Kind() == notify.Mail { // An older program needs the sender in the file.
-		to.From = cmp.Or(to.From, "dominion@"+cmp.Or(host, "localhost"))
-	}
-	dir := filepath.Dir(file)
-	err = place.MkdirAll(dir, 0o755) // others read /etc/dominion
-	if err = cmp.Or(err, process.SafeDir(dir)); err != nil {
-		return err
-	}
-	script := fileop.File{Name: file, Mode: 0o700, Label: selinux.LabelReplacement}
-	return script.Write(to.Script(shellword.Quote(program)))
+	return nil
 }
 
 // store adds or changes a hook that the overlord keeps.
@@ -264,9 +242,16 @@ func (h *hooks) store(ctx context.Context, p *hookPlace, name string, to notify.
 		return fmt.Errorf("nothing was stored: %w", p.silent)
 	}
 	req := &apipb.SetDestinationRequest{Name: name, Settings: to.ToAPI(), Only: only}
+	if h.isPreview {
+		resp, err := p.conn.Previews.PreviewSetDestination(ctx, connect.NewRequest(req))
+		return h.a.ShowPreviewAnswer(settingOfHook(name), resp, err)
+	}
 	resp, err := p.conn.Alerts.SetDestination(ctx, connect.NewRequest(req))
 	if err != nil {
 		return err
+	}
+	if resp.Msg.GetUnchanged() {
+		return h.sayUnchanged(resp.Msg.GetDestination())
 	}
 	verb := "added"
 	if old := resp.Msg.GetReplaced(); len(only) > 0 {
@@ -316,7 +301,7 @@ Give them again in the same command.`,
 		}
 		if file := p.fileOf(words[0]); file != "" {
 			h.noteUnknownGroups(ctx, p, with)
-			return h.changeFile(file, with, only)
+			return h.changeFile(p, file, with, only)
 		}
 		return h.store(ctx, p, words[0], with, only)
 	})
@@ -335,14 +320,14 @@ func changedSettings(cmd *cobra.Command) (fields []string) {
 		"merge-offline": "merge_offline",
 	}
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed {
+		if f.Changed && f.Name != "dry-run" {
 			fields = append(fields, cmp.Or(renamed[f.Name], f.Name))
 		}
 	})
 	return fields
 }
 
-func (h *hooks) changeFile(file string, with notify.Hook, only []string) error {
+func (h *hooks) changeFile(p *hookPlace, file string, with notify.Hook, only []string) error {
 	old, plain, err := notify.ReadFile(file)
 	if err != nil {
 		return err
@@ -355,10 +340,9 @@ func (h *hooks) changeFile(file string, with notify.Hook, only []string) error {
 	if err != nil {
 		return cli.Usagef("%v", err)
 	}
-	if err := writeHook(file, to); err != nil {
+	if err := h.saveFile(p, file, to, "changed"); err != nil || h.isPreview {
 		return err
 	}
 	h.noteDropped(dropped)
-	name := filepath.Base(file)
-	return h.say(to.Describe(name, file), "changed", "; try it: sudo dominion alert test "+name)
+	return nil
 }

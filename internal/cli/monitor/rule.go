@@ -81,8 +81,10 @@ func readRules(ctx context.Context, conn *client.Conn) (docs []groupRules, err e
 	return docs, nil
 }
 
-// changeRules signs and stores the next document of a group, and lists it.
-func (a *app) changeRules(ctx context.Context, conn *client.Conn, group string, change func(*groupRules) error) error {
+// changeRules signs and stores the next document of a group, unless that would change nothing, and lists it.
+func (a *app) changeRules(
+	ctx context.Context, conn *client.Conn, group string, isPreview bool, change func(*groupRules) error,
+) error {
 	docs, err := readRules(ctx, conn)
 	if err != nil {
 		return err
@@ -115,11 +117,21 @@ func (a *app) changeRules(ctx context.Context, conn *client.Conn, group string, 
 		return fmt.Errorf("these rules have stopped because their signer was revoked; read them with dominion rule "+
 			"list, then: dominion rule sign %s", shellword.Quote(doc.Group))
 	}
+
+	doc.Overlord, doc.Replaces = status.Msg.GetName(), doc.Serial
+	doc.Serial = max(doc.Serial+1, uint64(time.Now().Unix()))
+	if isPreview {
+		return a.previewRules(ctx, conn, &served, &doc)
+	}
+	if areRulesSet(ctx, conn, &served, &doc) {
+		a.NoteUnchanged(doc.setting())
+		return a.listRules(ctx, conn, []string{doc.Group})
+	}
+
 	if err := a.checkKeptRules(&served, &doc); err != nil {
 		return err
 	}
 	a.noteTakeover(conn, &served, &doc)
-	doc.Overlord, doc.Replaces, doc.Serial = status.Msg.GetName(), doc.Serial, max(doc.Serial+1, uint64(time.Now().Unix()))
 	key, cert, err := conn.Signer()
 	if err != nil {
 		return err
@@ -157,6 +169,7 @@ func isAboutChanges(r rules.Shared) bool { return r.Outside() != nil }
 func (a *app) ruleSetCmd() *cobra.Command {
 	var outside []string
 	var r rules.Shared
+	var isPreview bool
 	var cmd *cobra.Command
 	cmd = &cobra.Command{
 		Use: "set GROUP NAME --when CONDITION", Aliases: []string{"add"},
@@ -195,13 +208,15 @@ for a group takes precedence over a rule for '*'.`,
 			if err := checkRuleConditions(ctx, conn, words[0], r); err != nil {
 				return err
 			}
-			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error {
+			return a.changeRules(ctx, conn, words[0], isPreview, func(d *groupRules) error {
 				isReplaced := func(x rules.Shared) bool { return x.Name == r.Name }
 				if cli.WantsNew(cmd) && slices.ContainsFunc(d.Rules, isReplaced) {
 					return fmt.Errorf("%s has a rule %q; to replace it, write set in place of %s",
 						d.Group, r.Name, cmd.CalledAs())
 				}
-				d.Rules = append(slices.DeleteFunc(d.Rules, isReplaced), r)
+				if !slices.Contains(d.Rules, r) {
+					d.Rules = append(slices.DeleteFunc(d.Rules, isReplaced), r)
+				}
 				return nil
 			})
 		}),
@@ -217,11 +232,13 @@ for a group takes precedence over a rule for '*'.`,
 	fl.DurationVar(&r.Every, "every", 30*time.Second, "check the rule every `DURATION`")
 	fl.StringVar(&r.Text, "text", "", "`TEXT` of the event")
 	cli.ForceFlag(cmd)
+	cli.PreviewFlag(cmd, &isPreview)
 	return cmd
 }
 
 func (a *app) ruleRemoveCmd() *cobra.Command {
-	return &cobra.Command{
+	var isPreview bool
+	cmd := &cobra.Command{
 		Use:   "remove GROUP NAME",
 		Short: "Remove a rule and close its events",
 		Example: `  # Remove a rule of a group
@@ -230,7 +247,7 @@ func (a *app) ruleRemoveCmd() *cobra.Command {
 
 		ValidArgsFunction: a.CompleteGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error {
+			return a.changeRules(ctx, conn, words[0], isPreview, func(d *groupRules) error {
 				before := len(d.Rules)
 				if d.Rules = slices.DeleteFunc(d.Rules, func(x rules.Shared) bool { return x.Name == words[1] }); len(d.Rules) == before {
 					return fmt.Errorf("%s has no rule %q; see: dominion rule list", d.Group, words[1])
@@ -239,6 +256,8 @@ func (a *app) ruleRemoveCmd() *cobra.Command {
 			})
 		}),
 	}
+	cli.PreviewFlag(cmd, &isPreview)
+	return cmd
 }
 
 func (a *app) ruleListCmd() *cobra.Command {

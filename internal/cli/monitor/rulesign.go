@@ -34,7 +34,8 @@ computer has signed a later version than the overlord has.`,
 
 		ValidArgsFunction: a.CompleteGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error { return a.takeOverRules(ctx, d, yes) })
+			takeOver := func(d *groupRules) error { return a.takeOverRules(ctx, d, yes) }
+			return a.changeRules(ctx, conn, words[0], false, takeOver)
 		}),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "if the fleet has a roster: do not ask for confirmation")

@@ -137,7 +137,8 @@ func (a *app) scheduleShowCmd() *cobra.Command {
 }
 
 func (a *app) scheduleStopCmd() (cmd *cobra.Command) {
-	return &cobra.Command{
+	var isPreview bool
+	cmd = &cobra.Command{
 		Use: "remove NAME", Aliases: []string{"stop"}, Short: "Remove a schedule, and cancel its runs",
 		Long: `Remove takes a schedule off its machines, cancels its runs and deletes its
 steps. To keep the steps, use "dominion schedule pause" instead.
@@ -150,6 +151,11 @@ need the right overlord.schedules.`,
 		SuggestFor: []string{"cancel"},
 		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			if isPreview {
+				p, err := conn.PreviewStopSchedule(ctx, words[0])
+				return a.ShowPreview(cli.Setting{Kind: "schedule", Name: words[0]}, p, err)
+			}
+
 			s, err := conn.StopSchedule(ctx, words[0])
 			if err != nil {
 				return err
@@ -166,6 +172,8 @@ need the right overlord.schedules.`,
 			return a.showWithdrawal("removed", s)
 		}),
 	}
+	cli.PreviewFlag(cmd, &isPreview)
+	return cmd
 }
 
 // showWithdrawal reports a stop or a pause.

@@ -43,7 +43,10 @@ missed, unless that run is more than --within overdue.
 
 With --drift, each run is a dry run: it changes nothing, and raises an event if
 it would change something. In this command, --dry-run is an older name for
---drift. It is not a preview: the schedule is really set.`
+--drift. It is not a preview: the schedule is really set. The preview is --diff.
+
+If you have already signed an equal schedule, and it is in force, the command
+changes nothing. The expiry must be equal too, so give --until a fixed date.`
 
 // scheduleFlags are the flags of schedule set.
 type scheduleFlags struct {
@@ -53,6 +56,7 @@ type scheduleFlags struct {
 	timeout     time.Duration
 	drift       bool
 	dryRun      bool
+	isPreview   bool
 	command     runFlags
 	options     client.Options
 }
@@ -92,6 +96,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
 	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run, with an event if it would change something")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift; this is not a preview, and sets the schedule")
+	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
 	fl.BoolVar(&f.command.shell, "shell", false, "run the command with /bin/sh -c")
@@ -142,7 +147,10 @@ func (a *app) setSchedule(
 		return err
 	}
 	if f.drift && f.dryRun {
-		return cli.Usagef("a schedule has no preview, and --dry-run is an older name of --drift; give only --drift to set it")
+		return cli.Usagef("--dry-run is an older name of --drift; give only --drift, and for a preview add --diff")
+	}
+	if f.isPreview && a.InTerm && a.ErrTerm { // The real command would ask, and not refuse.
+		f.options.Confirm = func(_ context.Context, g client.Guarded) (int, error) { return len(g.Names), nil }
 	}
 	if f.times.Cron != "" && f.times.Zone == "" {
 		if f.times.Zone = findOwnZone(); f.times.Zone == "" {
@@ -184,15 +192,34 @@ func (a *app) setSchedule(
 			" with one that changes nothing; to report drift beside it, give another name and --drift")
 	}
 
+	if cmd.ArgsLenAtDash() == 2 && words[len(words)-1] == "--diff" && !f.isPreview {
+		mistake.Report(ctx, "--diff after -- is an argument of the command, so the schedule would really be set; "+
+			"for a preview, put --diff before --")
+	}
+
+	setting := cli.Setting{Kind: "schedule", Name: words[0]}
+	if f.isPreview {
+		p, err := c.PreviewSchedule(ctx, words[0], f.times, list)
+		if d := p.GetDifferences(); len(d) == 1 && d[0].GetField() == "until" {
+			p.Notes = append(p.Notes, "only the expiry differs; with a fixed date in --until, a repeated command "+
+				"changes nothing")
+		}
+		return a.ShowPreview(setting, p, err)
+	}
+
 	s, err := c.SetSchedule(ctx, words[0], f.times, list)
 	if err != nil {
 		return err
 	}
-	if named.UsesGroups {
+	if s.Unchanged {
+		a.NoteUnchanged(setting)
+	}
+	if named.UsesGroups && !s.Unchanged {
 		v.Tell("the schedule is limited to the %s matching now; %s", phrase.Plural(len(named.Names), "machine"),
 			describeUpkeep(ctx, conn, s))
 	}
-	if old.State == "active" || old.State == schedules.Paused || old.State == schedules.Blocked {
+	wasLive := old.State == "active" || old.State == schedules.Paused || old.State == schedules.Blocked
+	if wasLive && !s.Unchanged {
 		v.Tell("replaced the schedule that %s had signed", old.Signer)
 	}
 	if f.dryRun {
