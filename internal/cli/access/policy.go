@@ -44,6 +44,8 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
   when       a condition in CEL over args, count, labels and now
   read       what they may read: facts, jobs, outputs. If no line has this key,
              every operator may read everything
+  roster     required: the line counts only for people of the roster.
+             approvals: and only for methods that they cannot call alone there
 
 Administrative actions, such as token.create, are listed under methods too, and
 their line needs targets: "*". The glob "*" under methods does not include the
@@ -138,7 +140,7 @@ that apply to you.`,
 }
 
 func (a *app) policyCheckCmd() *cobra.Command {
-	var at string
+	var at, draftFile string
 	req := new(apipb.CheckPolicyRequest)
 	cmd := &cobra.Command{
 		Use: "check OPERATOR TARGET METHOD [ARGUMENT]...", Short: "Say whether a call is allowed, and by which line",
@@ -147,13 +149,19 @@ nothing. Write the arguments as for dominion call.
 
 The exit status is 3 unless the operator may make the call on every machine of
 TARGET without a second person's approval. To ask about another operator, you
-need the right overlord.policy.`,
+need the right overlord.policy.
+
+With --draft, check evaluates a file in place of the policy in force, with the
+fleet's real groups and labels. The file is not put in force. You need the right
+overlord.policy, and must be allowed to read the facts of all machines.`,
 		Example: `  # May alice restart sshd?
   dominion policy check alice web1 service.restart sshd
   # And nginx, on Saturday?
   dominion policy check alice 'web*' service.restart nginx --at 'sat 10:00'
   # Try an administrative action
-  dominion policy check bob '*' token.create`,
+  dominion policy check bob '*' token.create
+  # Try a policy before it is deployed
+  dominion policy check bob web1 service.restart nginx --draft policy.yaml`,
 		Args: cli.Args(3, -1, "an operator, a target and a method"),
 		ValidArgsFunction: func(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 			if len(words) == 0 {
@@ -184,8 +192,12 @@ need the right overlord.policy.`,
 				return err
 			}
 		}
+		if cmd.Flags().Changed("draft") {
+			return a.checkDraft(ctx, conn, req, draftFile)
+		}
 		return a.checkPolicy(ctx, conn, req)
 	})
+	cmd.Flags().StringVar(&draftFile, "draft", "", "evaluate the policy in `FILE` instead of the one in force")
 	cmd.Flags().StringVar(&at, "at", "", "evaluate the policy for this `TIME` instead of now")
 	cmd.Flags().StringSliceVar(&req.Teams, "team", nil, "assume that single sign-on has put the operator into this `TEAM`")
 	return cmd
@@ -199,6 +211,27 @@ func (a *app) checkPolicy(ctx context.Context, conn *client.Conn, req *apipb.Che
 	if err != nil {
 		return err
 	}
+	return a.showCheck(check, req.Method)
+}
+
+// checkDraft parses the file here too, so that a mistake is reported with the file's name.
+func (a *app) checkDraft(ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest, file string) error {
+	draft, err := cli.ReadInput(a.Stdin, file, policy.MaxFile)
+	if err == nil {
+		_, err = policy.Parse(draft)
+	}
+	if err != nil {
+		return cli.Usagef("--draft %s: %v", file, err)
+	}
+
+	check, err := order.CheckCallInDraft(ctx, conn, req, draft)
+	if err != nil {
+		return err
+	}
+	return a.showCheck(check, req.Method)
+}
+
+func (a *app) showCheck(check document.Check, method string) error {
 	var exit error
 	if !check.Allowed {
 		exit = cli.QuietExit(cli.ExitIncomplete)
@@ -207,7 +240,7 @@ func (a *app) checkPolicy(ctx context.Context, conn *client.Conn, req *apipb.Che
 		return cmp.Or(a.Document(check), exit)
 	}
 
-	rows := jobview.ListVerdictRows(check.Verdicts, req.Method)
+	rows := jobview.ListVerdictRows(check.Verdicts, method)
 	for _, note := range check.Notes {
 		rows = append(rows, []string{"note", note})
 	}

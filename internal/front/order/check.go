@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
+	"dominion/internal/text/errkind"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/approval"
@@ -26,7 +27,28 @@ func CheckCall(ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyReq
 	if err != nil {
 		return document.Check{}, err
 	}
-	check := document.CheckOf(resp.Msg)
+	return completeCheck(ctx, conn, req, resp.Msg)
+}
+
+// CheckCallInDraft is CheckCall with the text of a policy in place of the overlord's.
+func CheckCallInDraft(
+	ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest, draft []byte,
+) (document.Check, error) {
+	question := &apipb.PreviewPolicyRequest{Check: req, Draft: draft}
+	resp, err := conn.Previews.PreviewPolicy(ctx, connect.NewRequest(question))
+	if errkind.Is(err, errkind.NoService) {
+		err = call.Errorf(call.Unavailable, "the overlord's program is too old to try a draft; upgrade it first")
+	}
+	if err != nil {
+		return document.Check{}, err
+	}
+	return completeCheck(ctx, conn, req, resp.Msg)
+}
+
+func completeCheck(
+	ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest, answer *apipb.CheckPolicyResponse,
+) (document.Check, error) {
+	check := document.CheckOf(answer)
 	if policy.IsAction(req.Method) {
 		return check, nil
 	}
