@@ -75,6 +75,8 @@ func (f *forgingFront) chooseTransport(rpc protoreflect.MethodDescriptor) *http.
 // ServeHTTP implements http.Handler for the protocol Connect, with binary messages.
 func (f *forgingFront) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.URL.Scheme, r.URL.Host = "https", f.overlord
+	r.Header.Del("Accept-Encoding") // A compressed answer could not be forged.
+	r.Header.Del("Connect-Accept-Encoding")
 	name := protoreflect.FullName(strings.ReplaceAll(r.URL.Path[1:], "/", "."))
 	found, _ := protoregistry.GlobalFiles.FindDescriptorByName(name)
 	rpc, ok := found.(protoreflect.MethodDescriptor)
