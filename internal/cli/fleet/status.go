@@ -31,9 +31,10 @@ func isFailing(d document.Status, strict bool) bool {
 
 func (a *app) statusCmd() *cobra.Command {
 	var strict bool
+	var bundle bundleFlags
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the overlord's health",
+		Short: "Show the overlord's health, or collect a support bundle",
 		Long: `Status shows the overlord's numbers of machines, jobs and audit records, its
 problems, and the versions of the agents.
 
@@ -48,19 +49,35 @@ refuses orders. With --strict, the exit status is 3 for any problem.
 With --delegate, the lines about machines and agents include the machines below
 sub-overlords, and each sub-overlord gets a line. A line that begins with
 SUB-OVERLORD reports a problem of a sub-overlord itself, such as a restore. All
-other lines are only about the overlord that you asked.`,
+other lines are only about the overlord that you asked.
+
+With --bundle, status writes a support bundle in place of its output. This is a
+tar.gz archive for a bug report, with the status, the machines, open events and
+denials, and with this host's configuration and logs. It also works while the
+overlord is down, and on a machine that has only an agent. Run it as root. The
+archive has names and addresses, but no key, token or password, and neither the
+arguments nor the output of a job. The command lists what it could not collect.`,
 		Example: `  # Show the health
   dominion status
   # Include the machines below sub-overlords
   dominion status --delegate
   # Print it for a monitoring script
-  dominion status -o json`,
+  dominion status -o json
+  # Collect a support bundle
+  sudo dominion status --bundle support.tar.gz`,
 		Args: cli.Args(0, 0, "nothing"),
 	}
-	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+	show := a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		return a.showStatus(ctx, cmd, conn, strict)
 	})
+	cmd.RunE = func(cmd *cobra.Command, words []string) error {
+		if cmd.Flags().Changed("bundle") || cmd.Flags().Changed("include") {
+			return a.Action(bundle.write)(cmd, words)
+		}
+		return show(cmd, words)
+	}
 	registerTreeFlag(cmd)
+	bundle.register(a, cmd)
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with status 3 if there is any problem")
 	return cmd
 }
@@ -138,8 +155,8 @@ func statusTable(d document.Status) ui.Table {
 // addMachines adds the agents' versions, the gaps of the map, and the machines further down. It returns the line that
 // counts those, if it has left them out. Without a census, as from a released overlord, it asks for the lists.
 func addMachines(ctx context.Context, d *document.Status, v treeView, census *apipb.Census) (closing string) {
-	rows := machinelist.ExpandCensus(census)
 	if !v.whole {
+		rows := machinelist.ExpandCensus(census)
 		s := rows.GetSummary()
 		if rows == nil {
 			d.Versions, s = agentVersions(ctx, v.conn), v.askSummary(ctx)
@@ -150,17 +167,19 @@ func addMachines(ctx context.Context, d *document.Status, v treeView, census *ap
 		return countFurtherDown(s)
 	}
 
-	if rows == nil {
-		resp, err := v.conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{}))
-		if err != nil { // the rest of the status may say why, as when the store is down
-			text := "only this overlord's own machines are counted: " + call.DetailOf(err)
-			d.Notices = append(d.Notices, document.Notice{Subject: "tree", Level: apipb.NoticeFailure, Text: text})
-			return ""
-		}
-		rows = resp.Msg
+	if d.CountCensus(census) {
+		d.ReplaceMapNotices(census.GetSummary())
+		return ""
 	}
-	d.ReplaceMapNotices(rows.GetSummary())
-	d.CountTree(rows)
+
+	resp, err := v.conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{}))
+	if err != nil { // the rest of the status may say why, as when the store is down
+		text := "only this overlord's own machines are counted: " + call.DetailOf(err)
+		d.Notices = append(d.Notices, document.Notice{Subject: "tree", Level: apipb.NoticeFailure, Text: text})
+		return ""
+	}
+	d.ReplaceMapNotices(resp.Msg.GetSummary())
+	d.CountTree(resp.Msg)
 	return ""
 }
 
