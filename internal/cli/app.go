@@ -179,6 +179,9 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 	if w := conn.Warning(); w != "" {
 		a.Note("dominion: %s", a.AddressHints(w))
 	}
+	if a.ErrTerm && endpoint == (client.Endpoint{}) && conn.HasOtherFleets() {
+		a.Note("dominion: using the login %s at %s", conn.ContextName(), conn.Where())
+	}
 	conn.OnNotice(func(text string) { fmt.Fprintln(a.Stderr, "dominion:", ui.EscapeLine(a.AddressHints(text))) })
 	return conn, nil
 }

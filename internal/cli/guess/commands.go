@@ -39,14 +39,19 @@ var topCommands = []row{
 	{"disk df disks", "call TARGET disk.usage"},
 	{"ps process processes", "call TARGET process.list"},
 	{"uptime", "run TARGET -- uptime"},
-	{"top htop metrics stats monitor", "watch TARGET"},
+	{"top htop stats monitor", "watch TARGET"},
+	{"metrics prometheus grafana exporter", "for the load of machines: dominion watch TARGET; " +
+		"for Prometheus and Grafana, see docs/operate/metrics.md"},
+	{"bundle support support-bundle diag diagnose diagnostics sosreport", "status --bundle FILE"},
+	{"ephemeral autoscale autoscaling", "token create --cloud-init --ephemeral 15m"},
 	{"user users", "for accounts on machines: dominion call TARGET user.list; " +
 		"for people who give orders: dominion operator list"},
 	{"role roles rbac acl permissions access rights", "policy show"},
 	{"key keys salt-key accept", "for machines that wait: dominion cert pending; to accept one: dominion cert sign NAME"},
 	{"add join enrol enroll register bootstrap onboard", addMachine},
 	{"remove rm delete decommission deregister", "machines remove NAME"},
-	{"uninstall", "for a machine: dominion machines remove NAME; for the program, see docs/start/install.md"},
+	{"uninstall", "for the program, see docs/operate/remove.md, and do that first; " +
+		"for the machine's membership: dominion machines remove NAME"},
 	{"rename mv", "machines rename OLD NEW"},
 	{"revoke", "cert revoke NAME"},
 	{"history tasks runs", "job list"},
@@ -83,7 +88,9 @@ var subcommands = map[string][]row{
 		{"accept approve add", "cert sign NAME"},
 		{"remove delete rm", "cert revoke NAME"},
 	},
-	"config": {{"validate test verify lint", "config check"}, {"reload", "reload"}},
+	"cluster candidate": {{"list ls show", "cluster show"}},
+	"cluster node":      {{"list ls show", "cluster show"}},
+	"config":            {{"validate test verify lint", "config check"}, {"reload", "reload"}},
 	"group": {
 		{"rm del", "for the whole group: dominion group delete NAME; " +
 			"for some of its machines: dominion group remove NAME MEMBERS"},
@@ -111,7 +118,7 @@ var subcommands = map[string][]row{
 	"operator":   {{"revoke disable", "operator remove NAME"}},
 	"policy": {
 		{"test try simulate", "policy check OPERATOR TARGET METHOD"},
-		{"set add edit", "for a change, edit /etc/dominion/policy.yaml on the overlord's host; " +
+		{"set add edit", "for a change, edit policy.yaml in the overlord's state directory; " +
 			"see docs/security/access.md"},
 	},
 	"request": {{"list ls", "approve"}, {"show", "approve ID --show"}, {"remove delete cancel", "reject ID"}},

@@ -35,6 +35,10 @@ var flags = []struct {
 		"exclude-files",
 		"leave it out: directories, compression and progress need no flag",
 	}},
+	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{
+		"drift",
+		"to see what the command would change, give --diff",
+	}},
 	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{Flag: "dry-run"}},
 	{"--tail --last", FlagAdvice{Flag: "lines"}},
 	{"--live --tail --watch", FlagAdvice{Flag: "follow"}},
