@@ -94,7 +94,8 @@ func (p *proposal) show(ctx context.Context, v *client.Roster) []string {
 func (p *proposal) warn(ctx context.Context, v *client.Roster) []string {
 	warnings := findWaysAround(ctx, p.conn, v, listTreeNames(ctx, p.conn))
 	if p.previous != nil {
-		warnings = slices.Concat(warnings, describeKeyChanges(p.previous, v), listStops(ctx, p.conn, v))
+		warnings = slices.Concat(warnings, describeKeyChanges(p.previous, v), listStops(ctx, p.conn, v),
+			listFreedLogins(ctx, p.conn, p.previous, v))
 	}
 	for _, text := range warnings {
 		p.a.Note("warning: %s", ui.EscapeLine(p.a.AddressHints(text)))
