@@ -78,6 +78,7 @@ command -v ansible-inventory >/dev/null 2>&1 || need="$need ansible-core"
 command -v dnf >/dev/null 2>&1 || need="$need dnf"
 command -v zypper >/dev/null 2>&1 || need="$need zypper"
 command -v prometheus-alertmanager >/dev/null 2>&1 || need="$need prometheus-alertmanager"
+command -v prometheus >/dev/null 2>&1 && command -v promtool >/dev/null 2>&1 || need="$need prometheus"
 command -v rpmbuild >/dev/null 2>&1 || need="$need rpm"
 command -v createrepo_c >/dev/null 2>&1 || need="$need createrepo-c"
 command -v ipmitool >/dev/null 2>&1 && command -v ipmi_sim >/dev/null 2>&1 || need="$need ipmitool openipmi" # a simulated BMC
