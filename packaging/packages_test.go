@@ -20,6 +20,8 @@ func TestContents(t *testing.T) {
 		"/completions/dominion", "/_dominion", "/dominion.fish", "/LICENSE", "/THIRD-PARTY-LICENCES", "/examples/overlord.yaml", "/docs/start/install.md",
 	}
 	want = append(want, "/examples/nodescripts/init/all/20-capsule", "/contrib/ansible/dominion.py")
+	want = append(want, "/contrib/prometheus/dominion-alerts.yml", "/contrib/grafana/dominion.json")
+	want = append(want, "/contrib/uninstall/uninstall.sh", "/contrib/checks/check_certificate")
 	dest := t.TempDir()
 	here(t, "make -C .. -o build install DESTDIR='"+dest+"/a b' PREFIX=/opt; find "+dest+"; grep -r ^ExecStart=/opt/bin/dominion "+dest+"/*/opt/lib", want...)
 	checkLinks(t, dest+"/a b/opt/share/doc/dominion")
