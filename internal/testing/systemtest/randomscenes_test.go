@@ -23,6 +23,7 @@ var lifeScenes = []func(*life) bool{
 	(*life).holdOverlord,
 	(*life).missSlot,
 	(*life).skipCleanup,
+	(*life).replaceEphemeral,
 }
 
 func isAnyMachine(*modelMachine) bool  { return true }

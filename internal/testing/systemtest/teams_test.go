@@ -296,7 +296,7 @@ const localCommands = `backup boot completion confd config console demo help imp
 	minion nodescript overlord provisiond reload restore setup store version vnfs`
 
 const remoteCommands = `alert audit call cert changes check cluster connect copy events fetch forward group inventory job
-	label logs machines maintenance map module modules move node operator pin ping policy recover rule run schedule script
+	label logs machines maintenance map mcp module modules move node operator pin ping policy recover rule run schedule script
 	shell ssh-config status steps token upgrade watch whoami approve reject request roster`
 
 // listCommands finds subcommands by their descriptions in the completion.

@@ -322,7 +322,8 @@ func TestFleetWaitingWork(t *testing.T) {
 func TestFleetWaitingTableIsWhole(t *testing.T) {
 	t.Parallel()
 	for _, g := range judge.Grounds() {
-		if !slices.ContainsFunc(changes, func(c change) bool { return c.ground == g }) {
+		hasColumn := slices.ContainsFunc(changes, func(c change) bool { return c.ground == g })
+		if !hasColumn && !slices.Contains(ephemeralGrounds, g) {
 			t.Errorf("the ground %q has no column", g)
 		}
 	}

@@ -63,7 +63,8 @@ type member struct {
 	bystander bool // No change aims at it.
 	streams   bool // It has the terminals and tunnels. The other machines run one call at a time.
 	released  bool
-	steps     bool // It runs the list of steps, and no other order.
+	steps     bool     // It runs the list of steps, and no other order.
+	flags     []string // flags are further ones of its agent.
 	agent     *daemon
 	pids      []string // pids has those of all its agents, as a ledger shows them.
 }
@@ -148,7 +149,7 @@ func (f *waitingFleet) switchOn(m *member) {
 		config += "max_running: 1\n"
 	}
 	s.config = s.write(m.name+".yaml", config)
-	m.agent = s.agent(m.name, "--overlord", address)
+	m.agent = s.agent(m.name, append([]string{"--overlord", address}, m.flags...)...)
 	m.pids = append(m.pids, strconv.Itoa(m.agent.pid()))
 }
 

@@ -1,0 +1,417 @@
+//go:build system
+
+package systemtest_test
+
+import (
+	"encoding/json"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"dominion/internal/testing/fleettest/clock"
+	"dominion/internal/testing/fleettest/program"
+)
+
+// pool is an ephemeral token of one overlord.
+type pool struct {
+	*site
+	clock    *clock.Clock
+	id, file string
+}
+
+func (s *site) createPool(c *clock.Clock, by *user, flags string) *pool {
+	s.t.Helper()
+	var token struct{ ID, Token string }
+	noError(s.t, json.Unmarshal(by.do("token create -o json "+flags).out.Bytes(), &token))
+	return &pool{site: s, clock: c, id: token.ID, file: s.write(token.ID+".token", token.Token)}
+}
+
+// launchAs starts the agent of a machine on a disk, which is the name of its state directory.
+func (p *pool) launchAs(name, disk string) *daemon {
+	return p.minion(disk, "--name", name, "--token-file", p.file)
+}
+
+func (p *pool) startAs(name, disk string) *daemon {
+	p.t.Helper()
+	d := p.launchAs(name, disk)
+	p.until(name+" is connected", func() bool { return p.machine(name).GetConnected() })
+	return d
+}
+
+func (p *pool) start(name string) *daemon {
+	p.t.Helper()
+	return p.startAs(name, name)
+}
+
+// passUntil lets time pass in steps that are short enough for an overlord to go on listening.
+func (s *site) passUntil(c *clock.Clock, what string, ok func() bool) {
+	s.t.Helper()
+	s.until(what, func() bool {
+		if ok() {
+			return true
+		}
+		c.Pass(5 * time.Second)
+		time.Sleep(time.Second / 4)
+		return false
+	})
+}
+
+func (p *pool) awaitRetired(name string) {
+	p.t.Helper()
+	p.passUntil(p.clock, name+" is retired", func() bool { return p.machine(name) == nil })
+}
+
+func (s *site) countRecords(action, subject string) (n int) {
+	s.t.Helper()
+	for line := range strings.Lines(s.root.do("audit list -o jsonl --limit 10000").out.String()) {
+		var r struct{ Action, Subject string }
+		if json.Unmarshal([]byte(line), &r) == nil && r.Action == action && r.Subject == subject {
+			n++
+		}
+	}
+	return n
+}
+
+// listAlarms returns the events that were ever raised, except for those that say that all is well.
+func (s *site) listAlarms() (alarms []string) {
+	s.t.Helper()
+	for line := range strings.Lines(s.root.do("events -o jsonl --limit 1000").out.String()) {
+		var e struct{ Machine, Name, Level, Text string }
+		noError(s.t, json.Unmarshal([]byte(line), &e))
+		if e.Level != "ok" {
+			alarms = append(alarms, e.Level+" "+e.Name+" "+e.Machine+": "+e.Text)
+		}
+	}
+	return alarms
+}
+
+func (s *site) wantNoAlarm() {
+	s.t.Helper()
+	if alarms := s.listAlarms(); alarms != nil {
+		s.t.Errorf("false alarms:\n%s", strings.Join(alarms, "\n"))
+	}
+}
+
+// startEphemeralTree returns an overlord that orders by its map, with the permanent machine m01 and a sub-overlord.
+func startEphemeralTree(t *testing.T, c *clock.Clock) (top, low *site) {
+	top = newSite(t, program.Clock(t), c.Env())
+	top.up("--autosign", "m*", "--config", top.write("overlord.yaml", "delegate: true\n"))
+	low = top.sub(top, "low")
+	top.minion("m01")
+	top.await(2)
+	top.root.do("map build")
+	return top, low
+}
+
+func TestFleetEphemeralMachineComesAndGoes(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"at the top", "below a sub-overlord"} {
+		t.Run(level, func(t *testing.T) {
+			t.Parallel()
+			c := clock.New(t, 1)
+			top, at := startEphemeralTree(t, c)
+			if level == "at the top" {
+				at = top
+			}
+			p, root := at.createPool(c, at.root, "--name e* --ephemeral 10s --label role=web"), top.root
+
+			p.start("e1")
+			leaving := p.start("e2")
+			root.sees("map show", "e[1,2]")
+			root.sees("call e* test.ping", "e[1,2]") // A sub-overlord may report the enrolment before the session.
+			root.do("call * test.ping -o json").account("e1", "e2", "low", "m01")
+			root.do("machines --delegate e1").prints("ephemeral")
+			root.do("map build --append")
+			root.do("label set e2 rack=7")
+			root.do("group set db e1,e2")
+			root.do("schedule set listed e1,e2 --every 300d -- true")
+			root.do("schedule set matched e* --every 300d -- true")
+			at.until("e2 has the schedules", func() bool { return at.keepsSchedule("e2") })
+
+			leaving.stop()
+			top.until("an order leaves e2 out", func() bool {
+				return strings.Contains(root.run("call", "e*", "test.ping").err.String(), "ephemeral and offline: e2")
+			})
+			root.do("call @db test.ping -o json").prints(`"offline"`).account("e1")
+			root.ends(3, "call e1,e2 test.ping")
+			root.ends(4, "call e* -x e1 test.ping").tells("are offline: e2")
+			root.do("status --delegate").lacks("AWAY", "OFFLINE")
+			at.root.ends(4, "machines remove e* --offline --dry-run").prints("retired by itself")
+			ran := top.ledger("ran")
+			waiting := root.do("run e2 --async --wait-for 1d --shell --", ran.command(0)).word()
+
+			p.awaitRetired("e2")
+			if r := top.resultsOf(waiting)["e2"]; !strings.Contains(r.Reason, "the machine was retired") {
+				t.Errorf("the waiting call is %s: %s; want it stopped by the retirement", r.Status, r.Reason)
+			}
+			top.until("e2 has left the map", func() bool { return !strings.Contains(root.do("map show").out.String(), "e[1,2]") })
+			root.do("group list").prints("e1").lacks("e2", "e[1,2]")
+			if n, list := at.countRecords("minion.retire", "e2"), at.status().RevocationNumber; n != 1 || list != 0 {
+				t.Errorf("%d records of the retirement, and the revocation list %d; want one record and no list", n, list)
+			}
+			top.wantNoAlarm()
+
+			p.startAs("e2", "successor")
+			root.sees("schedule show listed", "older than the ephemeral machine")
+			root.do("schedule show matched").lacks("older than")
+			root.do("schedule set listed e1,e2 --every 300d --diff -- true").prints("ephemeral machine that has enrolled")
+			root.do("machines --delegate e2 -o json").prints(`"role"`).lacks(`"rack"`)
+			root.sees("call e2 test.ping -o json", "answered")
+			ran.once(0)
+
+			predecessor := p.launchAs("e2", "e2")
+			at.until("the predecessor is refused", func() bool { return strings.Contains(predecessor.said(), "replaced") })
+			root.do("run e2 --shell --", ran.command(0))
+			if got := ran.lines(); len(got) != 1 || got[0] == strconv.Itoa(predecessor.pid()) {
+				t.Errorf("the order ran in the agents %q; want only the successor", got)
+			}
+		})
+	}
+}
+
+func TestFleetRetiredMachineReturnsAndStaysRevocable(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	p := s.createPool(c, s.root, "--name e* --ephemeral 10s --label role=web")
+	returning, stolen, spared := p.start("e1"), p.start("e2"), p.start("e3")
+	s.root.sees("machines --where has(facts.os) --fields name -o csv", "e1")
+	s.root.do("call e1 agent.inventory")
+	s.root.do("maintenance set e3 --for 1d")
+	for _, d := range []*daemon{spared, returning, stolen} {
+		d.stop()
+	}
+	p.awaitRetired("e1")
+	p.awaitRetired("e2")
+	if s.machine("e3") == nil {
+		t.Error("a machine in maintenance was retired")
+	}
+	s.root.do("inventory e1 users root").prints("e1")
+
+	s.overlord.stop()
+	s.up()
+	s.root.do("machines --fields name").lacks("e1", "e2")
+	s.root.do("cert revoke e2")
+	p.launchAs("e2", "e2").awaitSaid("revoked")
+
+	s.minion("e1") // It has no token.
+	s.root.sees(`machines --where has(facts.os)&&labels.role=="web" --fields name -o csv`, "e1")
+	if m := s.machine("e1"); !m.Ephemeral || s.machine("e2") != nil {
+		t.Errorf("e1 is %v, and e2 %v; want only e1, as an ephemeral machine", m, s.machine("e2"))
+	}
+	s.wantNoAlarm()
+}
+
+func TestFleetOverlordThatWasDownRetiresNoLivingMachine(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	p := s.createPool(c, s.root, "--name e* --ephemeral 10s")
+	living := p.start("e1")
+
+	// The living machine is frozen, as if its next attempt to connect were still far off.
+	faults := []struct {
+		name  string
+		cause func()
+	}{
+		{"a restart after an hour", func() { s.overlord.kill(); c.Pass(time.Hour); s.up() }},
+		{"a restart after its certificate has expired", func() { s.overlord.kill(); c.Pass(72 * time.Hour); s.up() }},
+		{"a pause", func() {
+			s.overlord.kill()
+			s.up()
+			s.overlord.freeze()
+			c.Pass(time.Hour)
+			s.overlord.signal(syscall.SIGCONT)
+		}},
+	}
+	for _, fault := range faults {
+		living.freeze()
+		fault.cause()
+		for range 14 { // These are more looks than the timeout needs.
+			c.Pass(2 * time.Second)
+			time.Sleep(time.Second / 2)
+		}
+		living.signal(syscall.SIGCONT)
+		s.until("e1 is back after "+fault.name, func() bool { return s.machine("e1").GetConnected() })
+	}
+
+	p.start("e2").kill() // It shows that the overlord retires at all.
+	p.awaitRetired("e2")
+	if n := s.countRecords("minion.retire", "e1"); n != 0 {
+		t.Errorf("the living machine was retired %d times", n)
+	}
+}
+
+func TestFleetSuccessorWaitsAMinuteForItsName(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	first := s.createPool(c, s.root, "--name e* --ephemeral 1h")
+	next := s.createPool(c, s.root, "--succeeds "+first.id)
+	predecessor := first.start("e1")
+	key := s.machine("e1").Fingerprint
+
+	next.launchAs("e1", "successor").awaitSaid("offline for a minute")
+	predecessor.kill()
+	s.passUntil(c, "the successor has the name", func() bool {
+		m := s.machine("e1")
+		return m.GetConnected() && m.Fingerprint != key
+	})
+	s.root.do("audit list --limit 100").prints("a successor takes its name")
+	s.root.do("cert pending -o json").lacks(`"e1"`, `/e1"`)
+	s.wantNoAlarm()
+}
+
+func TestFleetRestoreLeavesEphemeralMachinesEphemeral(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	p := s.createPool(c, s.root, "--name e* --ephemeral 10s")
+	predecessor := p.start("e1")
+	s.root.do("label set e1 rack=7")
+	s.root.do("backup backup.tar.gz")
+
+	predecessor.stop()
+	p.awaitRetired("e1")
+	p.startAs("e1", "successor")
+	later := s.createPool(c, s.root, "--name e* --ephemeral 10s")
+	newcomer := later.start("e2")
+	key := s.machine("e1").Fingerprint
+
+	s.overlord.kill()
+	s.restore("--replace").exits(0)
+	s.up()
+	s.await(2)
+	s.root.do("recover --confirm --force")
+	s.until("the successor is recorded, without the label", func() bool {
+		m := s.machine("e1")
+		return m.Fingerprint == key && m.Ephemeral && len(m.Labels) == 0
+	})
+	s.root.do("call e* test.ping -o json").account("e1", "e2")
+
+	s.root.sees("status", "a restore has lost the ephemeral token "+later.id)
+	s.root.ends(2, "token create --cloud-init --succeeds "+later.id).tells("give --name")
+	s.root.do("token create --succeeds " + later.id + " --name e*")
+
+	c.Pass(42 * time.Hour)
+	newcomer.stop()
+	p.awaitRetired("e2")
+}
+
+func TestFleetPoolThatVanishesRaisesOneEvent(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	p := s.createPool(c, s.root, "--name e* --ephemeral 10s")
+	for _, d := range []*daemon{p.start("e1"), p.start("e2"), p.start("e3")} {
+		d.kill()
+	}
+
+	p.awaitRetired("e3")
+	s.root.sees("events --open", "overlord-outage")
+	if got := s.listAlarms(); len(got) != 1 || !strings.Contains(got[0], "critical overlord-outage") {
+		t.Errorf("the events are %q; want one about the outage", got)
+	}
+
+	s.overlord.kill()
+	s.up()
+	s.root.ends(3, "status --strict").prints("3 of the 3 ephemeral machines")
+	p.start("e1")
+	p.start("e4")
+	s.passUntil(c, "the outage is over", func() bool { return s.noticesOf("outage") == "" })
+}
+
+func TestFleetRestartHidesNoMachineOfAPool(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	p := s.createPool(c, s.root, "--name e* --ephemeral 1m")
+	lost, scaledIn := []*daemon{p.start("e1"), p.start("e2"), p.start("e3")}, p.start("e4")
+	p.start("e5")
+	scaledIn.stop()
+	s.until("e4 is offline", func() bool { return !s.machine("e4").GetConnected() })
+
+	s.overlord.stop()
+	for _, d := range lost {
+		d.kill()
+	}
+	s.up()
+	s.root.do("run e* --dry-run -- true").tells("ephemeral and offline: e4\n")
+
+	p.awaitRetired("e3")
+	s.root.sees("status", "3 of the 4 ephemeral machines of pool "+p.id+" have not returned")
+}
+
+func TestFleetPoolIsWarnedOfItsToken(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	p := s.createPool(c, s.login("alice"), "--name e* --ephemeral 15m --label role=web --network 127.0.0.0/8")
+	p.start("e1")
+
+	const hint = "dominion token create --cloud-init --succeeds "
+	s.root.do("operator remove alice").prints(hint + p.id)
+	s.root.sees("status", hint+p.id+" --to user-data")
+	s.root.do("token create --cloud-init --succeeds " + p.id + " --to user-data")
+	s.until("the warning is gone", func() bool { return s.noticesOf("tokens") == "" })
+	s.root.do("token list").prints("e*", "ephemeral 15m, pool "+p.id, "from 127.0.0.0/8")
+	s.root.do("token list -o json").prints(`"role": "web"`)
+}
+
+func TestFleetConnectedLeavesOutEveryOfflineMachine(t *testing.T) {
+	t.Parallel()
+	top := startSite(t, program.Today(t), 1)
+	low := top.sub(top, "low")
+	low.minion("low-1")
+	offline := []*daemon{top.minion("m02"), low.minion("low-2")}
+	top.await(3)
+	low.await(2)
+	top.root.do("map build")
+	for _, d := range offline {
+		d.stop()
+	}
+	top.await(2)
+	low.await(1)
+
+	top.root.do("call m01,m02 --connected test.ping -o json").tells("because they are offline: m02").account("m01")
+	top.root.do("call * --delegate --connected --max-machines 3 test.ping -o json").account("low", "low-1", "m01")
+	top.root.ends(4, "run m02 --connected -- true").tells("offline: m02; nothing was sent")
+	top.root.ends(2, "run m* --connected --wait-for 1h -- true").tells("cannot wait")
+
+	low.overlord.kill()
+	top.await(1)
+	top.root.do("call * --delegate --connected test.ping -o json").tells("low-[1,2]").account("m01")
+}
+
+func TestFleetReleasedProgramsMeetEphemeralMachines(t *testing.T) {
+	t.Parallel()
+	released := program.Release(t, "77fadbc")
+	top := startSite(t, released, 0)
+	today := top.user("today", "DOMINION_STATE="+top.state)
+	today.binary = program.Today(t)
+	today.ends(1, "token create --name e* --ephemeral 15m").tells("too old")
+	top.root.do("token list").lacks("e*")
+
+	// A released parent hears nothing of ephemeral machines, and a released agent can be one.
+	newer := *top
+	newer.binary = program.Today(t)
+	low := newer.sub(top, "low")
+	p := low.createPool(nil, low.root, "--name e* --ephemeral 15m")
+	low.binary = released
+	p.start("e1")
+	top.root.do("map build")
+	top.root.do("call --delegate e1 test.ping")
+	today.ends(1, "call --delegate e1 --connected test.ping").tells("too old")
+	if !low.machine("e1").Ephemeral || strings.Contains(low.overlord.said(), "background work failed") {
+		t.Errorf("e1 is %v; the sub-overlord's log:\n%s", low.machine("e1"), low.overlord.tail())
+	}
+}
