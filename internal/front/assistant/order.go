@@ -1,0 +1,111 @@
+package assistant
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/front/document"
+	"dominion/internal/front/order"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
+	"dominion/module"
+)
+
+// preparedOrder is an order whose machines and arguments are settled.
+type preparedOrder struct {
+	request order.Request
+	names   []string // They are sorted.
+	args    []byte
+	leftOut *nameList // leftOut has the target's machines that do not get the order, or is nil.
+}
+
+// prepareCall validates a method's arguments, and resolves the target.
+func (c *session) prepareCall(
+	ctx context.Context, s Selection, method string, values map[string]any, options client.Options,
+) (*preparedOrder, error) {
+	versions, err := c.conn.Versions(ctx, method)
+	if err != nil {
+		return nil, err
+	}
+
+	args := []byte("{}")
+	if values != nil {
+		args, _ = document.Marshal(values) // They have come from JSON. Sorted keys make equal arguments equal bytes.
+	}
+	if args, err = module.PlainArgs(versions, args); err != nil {
+		return nil, advise(err, fmt.Sprintf("Call the tool methods with the name %s to see its arguments.", method))
+	}
+	return c.prepareOrder(ctx, s, method, args, options)
+}
+
+// prepareOrder resolves the target. In a tree it does so by the map, and refuses a target with machines beyond the map.
+func (c *session) prepareOrder(
+	ctx context.Context, s Selection, method string, args []byte, options client.Options,
+) (*preparedOrder, error) {
+	listed, err := c.resolve(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	options.Where = s.Where
+	if options.Delegate, err = c.needsMap(ctx, listed.Names); err != nil {
+		return nil, err
+	}
+
+	o := &preparedOrder{args: args, request: order.Request{
+		Target: s.Target, Method: method, Options: options, Way: order.WayDirect, SkipHints: true,
+		Arguments: func(module.Schema) ([]byte, error) { return args, nil },
+	}}
+	if options.Delegate {
+		o.request.Way = order.WayByMap
+	}
+	found, err := c.newSender().Resolve(ctx, &o.request)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkAllReached(listed, found); err != nil {
+		return nil, err
+	}
+
+	o.names = found.Names
+	if leftOut := append(nameset.Subtract(listed.Names, o.names), listed.Unjudged...); len(leftOut) > 0 {
+		o.leftOut = new(foldNames(leftOut))
+	}
+	order.TellFiltered(c.Tell, &options, found)
+	return o, nil
+}
+
+// needsMap reports whether some of the machines are below a sub-overlord.
+func (c *session) needsMap(ctx context.Context, names []string) (bool, error) {
+	if !c.access.hasSubs {
+		return false, nil
+	}
+	own, err := c.conn.Target("*", client.Options{Narrow: true, Among: names})
+	if err != nil {
+		return false, err
+	}
+
+	found, err := own.Resolve(ctx)
+	if call.CodeOf(err) == call.NoMatch {
+		return true, nil
+	}
+	return len(found.Names) < len(names), err
+}
+
+// checkAllReached returns an error if an order would silently miss machines that the tool machines lists.
+func checkAllReached(listed, found client.Resolved) error {
+	reached := slices.Concat(found.Names, found.Offline, found.Unjudged)
+	for _, m := range found.Maintenance {
+		reached = append(reached, m.Names...)
+	}
+	slices.Sort(reached)
+
+	missed := nameset.Subtract(listed.Names, reached)
+	if len(missed) == 0 {
+		return refuseUnknown(found)
+	}
+	return advise(call.Errorf(call.Conflict, "the map of sub-overlords has no route to %s; a person can update it: "+
+		"dominion map build", phrase.FoldedNames(missed)), "Leave these machines out of the target, or tell the person.")
+}
