@@ -13,6 +13,7 @@ import (
 	"dominion/internal/cli/funcimport"
 	"dominion/internal/cli/host"
 	"dominion/internal/cli/mapping"
+	"dominion/internal/cli/mcpserver"
 	"dominion/internal/cli/monitor"
 	"dominion/internal/cli/nodes"
 	"dominion/internal/cli/orders"
@@ -36,6 +37,7 @@ func program() *cli.Program {
 			mapping.Part(),
 			access.Part(),
 			rosters.Part(),
+			mcpserver.Part(),
 			auditlog.Part(),
 			host.Part(),
 			agents.Part(),

@@ -34,6 +34,7 @@ var mayMatchErrorTexts = map[string]string{
 	"internal/text/private/private.go":       "it only removes secrets from a message",
 
 	"audit/record.go":                         "no error, but the stored form of an audit record",
+	"internal/front/support/overlord.go":      "no error, but the stored form of an audit record",
 	"internal/store/auditindex/block.go":      "no error, but the stored form of an audit record",
 	"internal/overlord/recovery/redo.go":      "no error, but the stored form of an audit record",
 	"internal/overlord/scheduler/redact.go":   "no error, but the stored form of an audit record",
