@@ -34,7 +34,7 @@ var isExemptFromRace = matchAny(
 // for each core. They begin first, so that no core waits for them at the end.
 var isHeavy = matchAny(
 	`^packaging/`, ` TestBoot`, ` TestFleetDemo`, `^internal/front/console/`, `^internal/testing/fleettest/survive`,
-	`/systemtest/(years|waiting|tree|evil|random|wrongclock)`,
+	`/systemtest/(years|waiting|tree|evil|random|wrongclock|ephemeralmonth)`, ` TestFleetAssistantsAnswers`,
 )
 
 // nightParts divides all tests among the parts of make night. A test belongs to the first part that matches it.
@@ -47,6 +47,7 @@ var nightParts = []struct {
 	{"distributions", matchAny(`^packaging/(selinux|neighbours)_`, `/systemtest/(emulated|image)_`)},
 	{"packages", matchAny(`^packaging/`)},
 	{"boot", matchAny(`^internal/provision/boot/`)},
+	{"ephemeral", matchAny(`/systemtest/ephemeral`)},
 	{"waiting", matchAny(`/systemtest/waiting`)},
 	{"random", matchAny(`/systemtest/random`, `^internal/testing/fleettest/`)},
 	{"upgrades", matchAny(`/systemtest/(upgrade|released)`, `^internal/(deploy/upgrade|testing/repotest)/`)},
