@@ -66,6 +66,12 @@ func guides() []page {
 			"dominion machines": {status: 4},
 		},
 	}, {
+		path: "docs/daily/patch-report.md",
+		on:   "laptop",
+		notes: map[string]note{
+			"notes.txt": {after: `sh "$WORK"/block && cat installed.csv`, says: "web1,packages,libwebp-tools,1.2-1,1.2-2"},
+		},
+	}, {
 		path: "docs/start/production.md",
 		before: `db1$ sudo systemd-run -q python3 -m smtpd -n -c DebuggingServer 0.0.0.0:25
 			until (: >/dev/tcp/db1/25) 2>/dev/null; do sleep 0.1; done`,

@@ -129,6 +129,13 @@ func dailyWork() []page {
 		path:  "docs/daily/maintenance.md",
 		notes: map[string]note{"maintenance list": {says: "new disk"}},
 	}, {
+		path: "docs/operate/ephemeral.md",
+		notes: map[string]note{
+			"--ephemeral 15m":    {varies: `reach .* by TCP`},
+			"group set frontend": {after: "dominion group delete frontend"},
+			"--succeeds":         {by: "TestFleetPoolIsWarnedOfItsToken"},
+		},
+	}, {
 		path:  "docs/operate/rename.md",
 		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion machines rename shop2 web2\nweb2$ dominion setup minion --name web2",
 	}, {
@@ -167,19 +174,28 @@ func dailyWork() []page {
 		path: "docs/daily/steps.md",
 		notes: map[string]note{
 			"id: up": {by: "TestFleetPatchDayAsSteps"},
+			"for machine in": {
+				after: "sed 's/lb1/db1/; s,/usr/local/bin/,echo ,; s/systemctl/echo/' block >roll.sh; sh roll.sh",
+				says:  "undrain web2",
+			},
 			"dominion steps": {
 				before: `echo '[{call: test.ping}, {run: test -e /srv/mended}]' >patch.yaml`, status: 3, says: "step 2 of 2",
 			},
 			"job rerun": {
-				before: "JOB=$(dominion job list --limit 1 -o jsonl | jq -r .job); dominion run @web -- touch /srv/mended",
-				says:   "from step 2",
+				before: "JOB=$(dominion job list --method '*steps*' --limit 1 -o jsonl | jq -r .job); " +
+					"dominion run @web -- touch /srv/mended",
+				says: "from step 2",
 			},
 		},
 	}, {
 		path:   "docs/daily/schedules.md",
 		before: "echo '- call: test.ping' >base.yaml",
-		notes:  map[string]note{"set drift": {says: "drift, active"}},
-		after:  "dominion schedule remove trim; dominion schedule remove drift",
+		notes: map[string]note{
+			"set drift":    {says: "drift, active"},
+			"id: marker":   {after: "cp block baseline.yaml; echo true >baseline.sh"},
+			"set baseline": {says: "baseline, active", after: "dominion schedule remove baseline"},
+		},
+		after: "dominion schedule remove trim; dominion schedule remove drift",
 	}, {
 		path:  "docs/security/audit-explain.md",
 		notes: map[string]note{"audit explain": {by: "TestFleetOperatorExplainsARevertedMachine"}},
@@ -219,6 +235,20 @@ func dailyWork() []page {
 			"mitogen_linear":   {by: "TestFleetAnsiblePlaybook"},
 		},
 	}, {
+		path: "docs/operate/tls-expiry.md",
+		before: `cp contrib/checks/check_certificate .
+			openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=shop.example.org -days 14 -keyout shop.key -out shop.pem
+			dominion copy shop.pem 'web*:/etc/ssl/'`,
+		after: "dominion call 'web*' file.block /etc/dominion/minion.yaml name=tls absent=true\n" + restartWebAgents +
+			"while dominion events --open | grep -q tls-shop; do sleep 0.2; done",
+		notes: map[string]note{
+			"tls-shop": {after: "cp block tls.yaml"},
+			"--open": {
+				before: "until dominion events --open | grep -q tls-shop; do sleep 0.2; done",
+				says:   "(CN=shop.example.org)",
+			},
+		},
+	}, {
 		path:  "docs/operate/monitoring.md",
 		after: "rm -r /etc/dominion/hooks.d/event; dominion machines remove web3",
 		notes: map[string]note{
@@ -231,8 +261,30 @@ func dailyWork() []page {
 				tar -C /usr/local --strip-components=1 -xf ` + tarball + `; printf 'overlords: dc1\npin: %s\n' "$(cat pin)" >/etc/dominion/minion.yaml
 				web2$ tar -C /var/lib/dominion -cf clone.tar minion || [ $? = 1 ] # a file may change meanwhile
 				tar -C /var/lib/dominion -xf clone.tar`, after: "systemctl stop dominion-minion; rm token"},
-			"--fleet":  {on: "laptop"},
-			"--cursor": {before: "(until [ -s audit.jsonl ]; do sleep 0.1; done; echo written) & disown", dialogue: []string{"written", ctrlC}, status: 130},
+			"--fleet":   {on: "laptop"},
+			"ExecStart": {after: "cp block /etc/systemd/system/dominion-audit.service"},
+			"journalctl": {
+				before: "until journalctl -t dominion-audit -o cat | grep leaf_hash >/dev/null; do sleep 0.2; done",
+				says:   "leaf_hash",
+				after:  "systemctl -q disable --now dominion-audit",
+			},
+			">> audit.jsonl": {before: "(until [ -s audit.jsonl ]; do sleep 0.1; done; echo written) & disown", dialogue: []string{"written", ctrlC}, status: 130},
+		},
+	}, {
+		path: "docs/operate/metrics.md",
+		notes: map[string]note{
+			"operators: prometheus": {after: checkPolicy},
+			"dominion reload":       {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"operator add":          {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"install -d":            {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"dominion-tokyo":        {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"dominion login":        {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"dominion whoami":       {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"scrape_configs":        {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"contrib/prometheus":    {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"promtool check":        {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"systemctl reload":      {by: "TestFleetDemoIsScrapedAsTheManualSays"},
+			"promtool query":        {by: "TestFleetDemoIsScrapedAsTheManualSays"},
 		},
 	}, {
 		path:   "docs/operate/hooks.md",
@@ -368,11 +420,24 @@ func networkBoot() []page {
 	}}
 }
 
+// bundleHasLog checks that a support bundle has read the real journal.
+const bundleHasLog = `tar -xzOf support.tar.gz dominion-bundle/overlord.log | grep -c '"msg":'; rm -f support.tar.gz`
+
 func largerFleets() []page {
 	return []page{{
 		path: "docs/operate/troubleshooting.md",
 		notes: map[string]note{
 			"journalctl": {on: "web1"},
+			"--bundle":   {says: "wrote support.tar.gz", after: bundleHasLog},
+		},
+	}, {
+		path: "docs/operate/remove.md",
+		notes: map[string]note{
+			"--dry-run":        {by: "TestScripts"},
+			"asks you to type": {by: "TestScripts"},
+			"--offline-for":    {by: "TestScripts"},
+			"dominion script":  {by: "TestUninstallFromAfar"},
+			"--reason":         {by: "TestUninstallFromAfar"},
 		},
 	}, {
 		path: "docs/operate/alerts.md",
@@ -437,6 +502,18 @@ func largerFleets() []page {
 			rm token`,
 		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
 		notes: map[string]note{"auditor": {after: usePolicy}, "policy check": {status: 3}},
+	}, {
+		path:   "docs/operate/settings-from-git.md",
+		before: "ci1$ PIN=$(cat pin)",
+		after: `dominion alert remove oncall; dominion schedule remove updates; dominion rule remove shop disk-full
+			dominion group delete shop; dominion label remove '*' site role; dominion operator remove deploy
+			rm token policy.yaml netbox.csv settings.sh /var/lib/dominion/overlord/policy.yaml
+			dominion reload --without-policy`,
+		notes: map[string]note{
+			"operators: deploy": {after: "cp block policy.yaml"},
+			"Name,Status":       {after: "cp block netbox.csv"},
+			"set -eu":           {after: "cp block settings.sh"},
+		},
 	}, {
 		path: "docs/security/sso.md",
 		notes: map[string]note{
@@ -503,8 +580,9 @@ func largerFleets() []page {
 
 // rosterPages come last, since root gives no orders afterwards. Alice and Bob share a laptop here.
 func rosterPages() []page {
-	const asAlice, asBob = "export DOMINION_CONTEXT=a DOMINION_SSH_KEY=a\n",
-		"export DOMINION_CONTEXT=b DOMINION_SSH_KEY=b\n"
+	const asAlice, asBob = "export DOMINION_CONTEXT=a DOMINION_SSH_KEY=a; unset XDG_CONFIG_HOME\n",
+		"export DOMINION_CONTEXT=b DOMINION_SSH_KEY=b; unset XDG_CONFIG_HOME\n"
+	const asAssistant = "unset DOMINION_CONTEXT DOMINION_SSH_KEY; export XDG_CONFIG_HOME=/srv/assistant\n"
 	const digest = `[0-9a-f]{64}`
 	yes := []string{"[y/N]", "y\n"}
 	return []page{{
@@ -525,12 +603,29 @@ func rosterPages() []page {
 		notes: map[string]note{
 			"emergency": {after: `dominion roster show | sed '/^teams:/,$d' | cat - block | dominion roster edit --file -
 				` + asAlice + `dominion roster sign --yes $(dominion roster show --draft -o json | jq -r .digest)`},
-			"--show":  {before: asBob + "ID=$(dominion approve -o jsonl | jq -r .id)", varies: digest},
-			"$ID\"\n": {dialogue: yes, says: "approved by bob"},
+			"--show":           {before: asBob + "ID=$(dominion approve -o jsonl | jq -r .id)", varies: digest},
+			"$ID\"\n":          {dialogue: yes, says: "approved by bob"},
+			"roster: required": {after: "cp block policy.yaml; chmod 600 policy.yaml; dominion config check policy.yaml"},
 		},
 	}, {
 		path:  "docs/security/roster-work.md",
 		on:    "laptop",
 		notes: map[string]note{"policy check": {status: 3, varies: `line \d+`}},
+	}, {
+		path:   "docs/daily/assistant.md",
+		on:     "laptop",
+		before: asAssistant,
+		notes: map[string]note{
+			"dominion login": {before: "PIN=$(cat pin)"},
+			"mcp check": {before: asBob + `jq -r .roster_person setup.json >person
+				{ dominion roster show | sed '/^people:/r person'; jq -r .roster_policy setup.json; } >next.yaml
+				dominion roster edit --file - <next.yaml
+				` + asAlice + `dominion roster sign --yes $(dominion roster show --draft -o json | jq -r .digest)
+				` + asAssistant},
+			".detail":         {varies: `line \d+`},
+			"--show":          {before: asBob, varies: digest},
+			"asked.json)\"\n": {dialogue: yes, says: "approved by bob"},
+			"tool job":        {before: asAssistant},
+		},
 	}}
 }
