@@ -117,20 +117,24 @@ func TestUploadFillsALongLinkButNotTheQueueOfAThinOne(t *testing.T) {
 func TestPacedUploadEndsAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		end  func(w http.ResponseWriter, cancel func())
+		end  func(w http.ResponseWriter, interrupt func())
 		want string
 	}{
 		"a refusal":      {func(w http.ResponseWriter, _ func()) { _, _ = io.WriteString(w, "no room") }, "no room"},
 		"a break":        {func(http.ResponseWriter, func()) { panic(http.ErrAbortHandler) }, "error"},
-		"Ctrl-C":         {func(_ http.ResponseWriter, cancel func()) { cancel() }, "context canceled"},
+		"Ctrl-C":         {func(_ http.ResponseWriter, interrupt func()) { interrupt() }, "context canceled"},
 		"a false report": {func(w http.ResponseWriter, _ func()) { w.WriteHeader(http.StatusProcessing) }, "error"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+			interrupt := func() {
+				cancel()
+				<-t.Context().Done() // A handler that returns would answer, and that answer could come first.
+			}
 			h := serving.WithArrivals(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodPut {
-					c.end(w, cancel)
+					c.end(w, interrupt)
 				}
 			}))
 
