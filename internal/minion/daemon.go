@@ -186,7 +186,7 @@ func (d *daemon) openAgent() error {
 		Version: d.cfg.version, Now: d.cfg.Now, Log: d.log,
 	}
 	if !isOnTrial { // After a rollback, a released program could not restore records from the journal.
-		opt.CarriedLog = d.own
+		opt.CarriedLog = thriftyLog{FileLog: d.own, state: d.cfg.State}
 	}
 	d.identity.Identify(&opt)
 	d.key = opt.Key

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"dominion/api/auditpb"
+	"dominion/audit"
 	"dominion/internal/machine/event"
 	"dominion/internal/minion/agent"
 	"dominion/internal/minion/events"
@@ -44,4 +46,21 @@ func (d *daemon) reserveRoom() {
 	case free > 4*fullBelow:
 		events.Report(d.agent, fullEvent, event.OK, "the disk of "+d.cfg.State+" has room again")
 	}
+}
+
+// A thriftyLog is the agent's own log, which stops using the journal when the disk is nearly full. The journal can then
+// no longer be compacted, and the copies of the records would use up its reserve.
+type thriftyLog struct {
+	*audit.FileLog
+	state string
+}
+
+// AppendUnsynced syncs the record after all, if the disk is nearly full.
+func (l thriftyLog) AppendUnsynced(r *auditpb.MinionRecord) error {
+	free, _, ok := diskfree.Of(l.state)
+	if !ok || free >= 2*roomAhead {
+		return l.FileLog.AppendUnsynced(r)
+	}
+	_, err := l.Append(r)
+	return err
 }

@@ -209,7 +209,7 @@ func TestFleetAgentOnAFullDisk(t *testing.T) {
 		t.Fatalf("fill the disk: %v", err)
 	}
 	c, _ := s.conn.Target("m01", client.Options{})
-	for i := range night.Or(100, 1000) {
+	for i := range night.Or(600, 1000) {
 		job, err := c.Call(t.Context(), "command.run", map[string]any{"argv": []string{"echo", "some text"}})
 		if err != nil {
 			t.Fatal(err)
