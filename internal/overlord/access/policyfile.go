@@ -240,6 +240,9 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 	for _, text := range p.UnknownGroups() {
 		add(apipb.NoticeWarning, "%s", text)
 	}
+	if idle := p.DescribeIdleLines(); idle != "" {
+		add(apipb.NoticeWarning, "%s", idle)
+	}
 	switch digest, err := policy.DigestOf(path); {
 	case refused != nil:
 		add(apipb.NoticeFailure, "%v; once the file is right, run: dominion reload", refused)

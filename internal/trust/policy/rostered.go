@@ -3,6 +3,8 @@ package policy
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 )
 
 // The values of the key roster. Either keeps an operator from gaining a right by leaving the roster.
@@ -76,4 +78,29 @@ func (p *Policy) FindApprovalsLine(who Subject) int {
 		}
 	}
 	return 0
+}
+
+// DescribeIdleLines says which lines count for nobody because of their key roster, or returns "".
+func (p *Policy) DescribeIdleLines() string {
+	if p == nil || p.findRoster == nil {
+		return ""
+	}
+	var numbers []string
+	for _, l := range p.lines {
+		if l.roster != "" {
+			numbers = append(numbers, strconv.Itoa(l.number))
+		}
+	}
+	if numbers == nil {
+		return ""
+	}
+
+	idle := "lines with the key roster allow nothing (line " + strings.Join(numbers, ", ") + "), because "
+	switch r := p.findRoster(); {
+	case r == nil:
+		return idle + "the overlord has no roster; to make one, run: dominion roster init"
+	case !r.HasApprovals():
+		return idle + "no line of the roster has approvals; a keeper runs: dominion roster edit"
+	}
+	return ""
 }

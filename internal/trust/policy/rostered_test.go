@@ -54,6 +54,10 @@ func TestLineWithTheKeyRosterCountsOnlyWhileTheRosterLimitsItsOperator(t *testin
 		if got := p.Explain(who, "command.run"); !strings.HasSuffix(got, c.gap) || (got == "") != want {
 			t.Errorf("%+v: the operator is told %q", c, got)
 		}
+		isIdle := c.roster == "none" || c.roster == others+others
+		if got := p.DescribeIdleLines(); (got != "") != isIdle || isIdle && !strings.Contains(got, "(line 2), because "+c.gap) {
+			t.Errorf("%+v: status would say %q", c, got)
+		}
 		if !p.Allow(who, "test.ping", "web1") || p.Explain(who, "file.write") != "" || len(p.ListLinesOf(who)) != 2 {
 			t.Errorf("%+v: the key affects other methods, or hides a line", c)
 		}
