@@ -27,7 +27,8 @@ func (a *app) checkCmd() *cobra.Command {
 		Use: "check", Short: "Show what an assistant's login may read and propose",
 		Long: `Check makes the checks with which "dominion mcp" starts. It fails if the login
 could change anything without a person's approval, and says how to limit it. It
-warns if this account can also use the key of another person.`,
+warns if this account can also use the key of another person, and names the
+sub-overlords that need a check or an upgrade of their own.`,
 		Example: `  # Check the login named assistant
   dominion mcp check --context assistant`,
 		Args: cli.Args(0, 0, "flags only; name the login with --context"),
@@ -41,6 +42,11 @@ warns if this account can also use the key of another person.`,
 		if err != nil {
 			return err
 		}
+		ofSubs, err := describeSubOverlords(ctx, conn, access)
+		if err != nil {
+			return err
+		}
+		access.Warnings = append(access.Warnings, ofSubs...)
 		return a.showAccess(access)
 	})
 	addKeyFlag(cmd, &key)

@@ -176,6 +176,19 @@ func TestFleetAssistantChangesNothingWithoutAnApproval(t *testing.T) {
 	ran.once(3)
 }
 
+func TestFleetCheckOfAnAssistantNamesSubOverlordsAndTheOutdatedOnes(t *testing.T) {
+	t.Parallel()
+	s := newProposingSite(t)
+	s.bot.do("mcp check").lacks("sub-overlord")
+	sub := s.sub(s.site, "new")
+	s.bot.do("mcp check").prints("a sub-overlord (new)", "mcp check --context assistant --overlord").lacks("upgrade")
+
+	released := *sub
+	released.binary = program.Release(t, "77fadbc")
+	released.sub(s.site, "old")
+	s.bot.sees("mcp check", "upgrade the sub-overlord old first")
+}
+
 func TestFleetKeepersAreWarnedThatALeaverNeedsNoApprovalWithoutTheRoster(t *testing.T) {
 	t.Parallel()
 	s := newProposingSite(t)
@@ -214,7 +227,11 @@ func TestFleetAssistantGainsNoRightWhenTheRosterStopsLimitingIt(t *testing.T) {
 			ran, old := s.ledger("ran"), *s.bot
 			old.binary = program.Released(t) // It ignores the roster, and sends no personal signature.
 			s.bot.env = append(s.bot.env, "DOMINION_SSH_KEY="+s.setup.Key)
+			s.root.run("status").lacks("allow nothing")
 			change(s)
+			if strings.HasPrefix(name, "no ") {
+				s.root.run("status").prints("lines with the key roster allow nothing")
+			}
 			old.run("run", "web1", "--shell", "--", ran.command(0)).exits(1).tells("has roster: approvals, and")
 			s.bot.run("run", "db1,web1", "--shell", "--", ran.command(0))
 			ran.once(0)

@@ -1,0 +1,47 @@
+package mcpserver
+
+import (
+	"context"
+	"fmt"
+
+	"dominion/client"
+	"dominion/internal/front/assistant"
+	"dominion/internal/front/machinelist"
+	"dominion/internal/text/phrase"
+)
+
+// describeSubOverlords warns of what no check at this overlord can see. A login is valid at every overlord, and one
+// with a policy of its own decides alone what the login may do there.
+func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assistant.Access) ([]string, error) {
+	if !access.HasSubOverlords() {
+		return nil, nil
+	}
+	outline, err := machinelist.TakeOutline(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+
+	var subs, outdated []string
+	for _, m := range outline.Machines {
+		if !m.Overlord {
+			continue
+		}
+		subs = append(subs, m.Name)
+		if m.Version != outline.Status.GetVersion() {
+			outdated = append(outdated, m.Name)
+		}
+	}
+
+	which := ""
+	if subs != nil { // The policy may hide them from this login.
+		which = " (" + phrase.FoldedNames(subs) + ")"
+	}
+	warnings := []string{fmt.Sprintf("a sub-overlord%s that has a policy of its own may allow %s more; for each, run: "+
+		"dominion mcp check --context %s --overlord ADDRESS", which, access.Operator, conn.Login().Context)}
+	if outdated != nil {
+		warnings = append(warnings, fmt.Sprintf("upgrade the sub-overlord %s first, which has another version than this "+
+			"overlord: up to 0.3.0 it cannot read roster: approvals, so a line there can let %s act WITHOUT APPROVAL",
+			phrase.FoldedNames(outdated), access.Operator))
+	}
+	return warnings, nil
+}
