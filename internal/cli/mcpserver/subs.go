@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/assistant"
 	"dominion/internal/front/machinelist"
@@ -20,6 +23,10 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 	if err != nil {
 		return nil, err
 	}
+	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest))) // The outline has no version.
+	if err != nil {
+		return nil, err
+	}
 
 	var subs, outdated []string
 	for _, m := range outline.Machines {
@@ -27,7 +34,7 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 			continue
 		}
 		subs = append(subs, m.Name)
-		if m.Version != outline.Status.GetVersion() {
+		if m.Version != status.Msg.GetVersion() {
 			outdated = append(outdated, m.Name)
 		}
 	}
