@@ -98,7 +98,7 @@ func (p *Policy) DescribeIdleLines() string {
 	idle := "lines with the key roster allow nothing (line " + strings.Join(numbers, ", ") + "), because "
 	switch r := p.findRoster(); {
 	case r == nil:
-		return idle + "the overlord has no roster; to make one, run: dominion roster init"
+		return idle + "the overlord has no roster; see: dominion roster status"
 	case !r.HasApprovals():
 		return idle + "no line of the roster has approvals; a keeper runs: dominion roster edit"
 	}
