@@ -52,6 +52,9 @@ func (k *Keeper) findToWithdrawLocked(ctx context.Context, name string) (*entry,
 	case len(unasked) > 0:
 		return nil, call.Errorf(call.NotFound, "there is no schedule %.60q in the backup, and nothing was stopped; it MAY "+
 			"RUN until the hold ends on machines that are offline or too old to tell: %.300s", name, fold(unasked))
+	case k.Access.Roster.Load() != nil:
+		return nil, call.Errorf(call.NotFound, "there is no schedule %.60q; see: dominion schedule list; to stop one that "+
+			"is approved but not set yet, reject its request, which this lists: dominion approve --all", name)
 	}
 	return nil, errNoSchedule(name)
 }
