@@ -102,6 +102,11 @@ func inspectLogin(ctx context.Context, conn *client.Conn, key string) (*assistan
 			"name the right file with --key, and check %s", key, access.Operator, keyVariable)
 	}
 
+	if serial, _ := conn.ServedRoster(); serial == 0 { // This account remembers a roster that the overlord has forgotten.
+		access.Proposes = []string{}
+		access.Warnings = append(access.Warnings, "the overlord has no roster, so it takes no proposal; a keeper runs: "+
+			"dominion roster status")
+	}
 	gaps, err := describeGaps(ctx, conn, access)
 	access.Warnings = slices.Concat(access.Warnings, gaps, describeOtherKeys(version, access.Operator))
 	return access, err

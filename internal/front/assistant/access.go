@@ -42,6 +42,7 @@ type Access struct {
 
 	hasRoster  bool // The login is one of the people of a roster.
 	hasSubs    bool
+	readsAll   bool
 	lacksFacts bool
 	methods    []module.Schema
 }
@@ -116,6 +117,7 @@ func (a *Access) evaluate(rights document.Rights, r *roster.Roster) error {
 	}
 
 	a.listUses(byPolicy, deciding)
+	a.readsAll = rights.ReadsAll
 	showsFacts := func(l policy.Written) bool { return strings.Contains(l.Keys["read"], "facts") || l.Keys["read"] == "*" }
 	if a.lacksFacts = !rights.ReadsAll && !slices.ContainsFunc(rights.Lines, showsFacts); a.lacksFacts {
 		a.warn("%s", noFacts)
@@ -264,6 +266,9 @@ func (a *Access) findUse(method string) string {
 
 // HasSubOverlords reports whether some machines may be reached only with --delegate.
 func (a *Access) HasSubOverlords() bool { return a.hasSubs }
+
+// IsReadingLimited reports whether the policy may hide machines from the login.
+func (a *Access) IsReadingLimited() bool { return !a.readsAll }
 
 // NeedsKey reports whether the login's orders need the signature of an ssh key.
 func (a *Access) NeedsKey() bool { return a.hasRoster }

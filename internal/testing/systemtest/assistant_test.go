@@ -187,6 +187,10 @@ func TestFleetCheckOfAnAssistantNamesSubOverlordsAndTheOutdatedOnes(t *testing.T
 	released.binary = program.Release(t, "77fadbc")
 	released.sub(s.site, "old")
 	s.bot.sees("mcp check", "upgrade the sub-overlord old first")
+
+	s.setPolicy("- {operators: 'alice,bob', methods: '*', targets: '*', read: '*'}\n" +
+		"- {operators: assistant, methods: test.ping, targets: 'web*', read: facts}\n")
+	s.bot.do("mcp check").prints("may not see the version of every sub-overlord", "WITHOUT APPROVAL")
 }
 
 func TestFleetKeepersAreWarnedThatALeaverNeedsNoApprovalWithoutTheRoster(t *testing.T) {
@@ -228,9 +232,13 @@ func TestFleetAssistantGainsNoRightWhenTheRosterStopsLimitingIt(t *testing.T) {
 			old.binary = program.Released(t) // It ignores the roster, and sends no personal signature.
 			s.bot.env = append(s.bot.env, "DOMINION_SSH_KEY="+s.setup.Key)
 			s.root.run("status").lacks("allow nothing")
+			s.bot.do("mcp check").lacks("no roster")
 			change(s)
 			if strings.HasPrefix(name, "no ") {
 				s.root.run("status").prints("lines with the key roster allow nothing")
+			}
+			if name == "no roster" {
+				s.bot.do("mcp check").prints("proposes  nothing", "the overlord has no roster")
 			}
 			old.run("run", "web1", "--shell", "--", ran.command(0)).exits(1).tells("has roster: approvals, and")
 			s.bot.run("run", "db1,web1", "--shell", "--", ran.command(0))
@@ -257,6 +265,7 @@ func TestFleetAssistantCannotResumeItsApprovedWork(t *testing.T) {
 	set := s.bot.start("schedule", "set", "yearly", "web1", "--cron", "0 3 1 6 *", "--", "true")
 	s.bob.do("approve --yes " + set.awaitRequest())
 	set.exits(0)
+	s.bob.run("schedule", "remove", "monthly").exits(1).tells("there is no schedule", "reject its request")
 	s.root.do("schedule pause yearly --reason doubts")
 	s.bot.do("schedule pause yearly --reason none")
 	s.bot.run("schedule", "resume", "yearly").exits(1).tells("ask a person")
