@@ -29,7 +29,7 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 	}
 
 	var subs, outdated []string
-	var direct uint64 // It counts the sub-overlords directly below this overlord whose version the login may read.
+	isComplete := access.SeesAllFacts()
 	for _, m := range outline.Machines {
 		if !m.Overlord {
 			continue
@@ -38,9 +38,7 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 		if m.Version != "" && m.Version != status.Msg.GetVersion() {
 			outdated = append(outdated, m.Name)
 		}
-		if m.Version != "" && m.Via == "" {
-			direct++
-		}
+		isComplete = isComplete && m.Connected && m.Version != "" // One that is offline may hide others.
 	}
 
 	which := ""
@@ -57,9 +55,9 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 		warnings = append(warnings, fmt.Sprintf("upgrade the sub-overlord %s first, which has another version than this "+
 			"overlord: %s", phrase.FoldedNames(outdated), danger))
 	}
-	if access.IsReadingLimited() || direct < outline.Status.GetSubOverlords() {
-		warnings = append(warnings, "this login may not see the version of every sub-overlord, so an administrator "+
-			"must upgrade each one first: "+danger+"; for their versions, see: dominion machines --delegate")
+	if !isComplete {
+		warnings = append(warnings, "a sub-overlord is offline, or may be hidden from this login, so its version is "+
+			"unknown: "+danger+"; to see the versions, an administrator runs: dominion machines --delegate")
 	}
 	return warnings, nil
 }

@@ -42,7 +42,7 @@ type Access struct {
 
 	hasRoster  bool // The login is one of the people of a roster.
 	hasSubs    bool
-	readsAll   bool
+	seesAll    bool // The login may read the facts of every machine.
 	lacksFacts bool
 	methods    []module.Schema
 }
@@ -117,8 +117,9 @@ func (a *Access) evaluate(rights document.Rights, r *roster.Roster) error {
 	}
 
 	a.listUses(byPolicy, deciding)
-	a.readsAll = rights.ReadsAll
 	showsFacts := func(l policy.Written) bool { return strings.Contains(l.Keys["read"], "facts") || l.Keys["read"] == "*" }
+	showsAll := func(l policy.Written) bool { return showsFacts(l) && l.Keys["targets"] == "*" }
+	a.seesAll = rights.ReadsAll || slices.ContainsFunc(rights.Lines, showsAll)
 	if a.lacksFacts = !rights.ReadsAll && !slices.ContainsFunc(rights.Lines, showsFacts); a.lacksFacts {
 		a.warn("%s", noFacts)
 	}
@@ -267,8 +268,8 @@ func (a *Access) findUse(method string) string {
 // HasSubOverlords reports whether some machines may be reached only with --delegate.
 func (a *Access) HasSubOverlords() bool { return a.hasSubs }
 
-// IsReadingLimited reports whether the policy may hide machines from the login.
-func (a *Access) IsReadingLimited() bool { return !a.readsAll }
+// SeesAllFacts reports whether the policy shows the login every machine with its facts.
+func (a *Access) SeesAllFacts() bool { return a.seesAll }
 
 // NeedsKey reports whether the login's orders need the signature of an ssh key.
 func (a *Access) NeedsKey() bool { return a.hasRoster }

@@ -188,9 +188,15 @@ func TestFleetCheckOfAnAssistantNamesSubOverlordsAndTheOutdatedOnes(t *testing.T
 	released.sub(s.site, "old")
 	s.bot.sees("mcp check", "upgrade the sub-overlord old first")
 
-	s.setPolicy("- {operators: 'alice,bob', methods: '*', targets: '*', read: '*'}\n" +
-		"- {operators: assistant, methods: test.ping, targets: 'web*', read: facts}\n")
-	s.bot.do("mcp check").prints("may not see the version of every sub-overlord", "WITHOUT APPROVAL")
+	const unknown = "its version is unknown"
+	const limits = "- {operators: 'alice,bob', methods: '*', targets: '*', read: '*'}\n" +
+		"- {operators: assistant, methods: test.ping, targets: '%s', read: facts}\n"
+	s.setPolicy(fmt.Sprintf(limits, "web*"))
+	s.bot.do("mcp check").prints(unknown, "WITHOUT APPROVAL")
+	s.setPolicy(fmt.Sprintf(limits, "*"))
+	s.bot.do("mcp check").prints("upgrade the sub-overlord old first").lacks(unknown)
+	sub.overlord.stop()
+	s.bot.sees("mcp check", unknown)
 }
 
 func TestFleetKeepersAreWarnedThatALeaverNeedsNoApprovalWithoutTheRoster(t *testing.T) {
