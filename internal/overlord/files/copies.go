@@ -177,6 +177,9 @@ func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, j
 		c.prepareToSend(ctx, d, job)
 	}
 	_, here := c.b.Blobs.Has(d)
+	if here && listed.pack != nil && d == listed.pack.Digest { // A prefetch may have brought it.
+		c.b.packs.add(listed.pack)
+	}
 	if !here && listed.pack == nil && c.b.Parent == nil {
 		if r := c.followUpload(d, listed.size, job); r != nil {
 			return r, nil

@@ -3,10 +3,38 @@ package files
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 
 	"dominion/blob"
 )
+
+// A sub-overlord's prefetch may end before the machine's request for the pack is served.
+func TestPackThatArrivedEarlyServesTheNextCopy(t *testing.T) {
+	t.Parallel()
+	sv, contents := newService(t), make(map[blob.Digest][]byte)
+	m := &blob.Manifest{Entries: []blob.Entry{{Path: ".", Type: blob.Dir, Mode: 0o755}}}
+	for _, name := range strings.Split("abcdefgh", "") {
+		d := digestOf(name)
+		m.Entries = append(m.Entries, blob.Entry{Path: name, Type: blob.File, Mode: 0o644, Size: 1, Digest: &d})
+		contents[d] = []byte(name)
+	}
+	manifest, err := m.Append(nil)
+	must(t, err)
+	must(t, sv.keepWhole(t.Context(), "", digestOf(string(manifest)), manifest))
+	c, pack := sv.Begin(planCopy(t, string(manifest))), m.Packs()[0]
+	defer c.End()
+	listed, _, err := c.findFile(t.Context(), pack.Digest, "")
+	must(t, err)
+
+	must(t, sv.keepWhole(t.Context(), "", pack.Digest, assemblePack(pack, contents)))
+	f, err := c.openFile(t.Context(), pack.Digest, listed, "")
+	must(t, err)
+	must(t, f.Close())
+	if got := string(sv.readSmall(digestOf("c"))); got != "c" {
+		t.Errorf("the next pack gets %q for a file of this one; want c", got)
+	}
+}
 
 func FuzzOutline(f *testing.F) {
 	known := make([]byte, 4+len(blob.Digest{}))
