@@ -96,7 +96,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.schedules.Cleanups = o.jobs.Cleanups
 	o.rosters = rosters.New(co, rosters.Parts{
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs, Routes: o.routes,
-		IsScheduleSet: o.schedules.IsSetWith,
+		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})
 	o.schedules.AdmitApproval = o.rosters.AdmitSchedule
 	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected

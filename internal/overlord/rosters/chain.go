@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -48,6 +49,8 @@ type Parts struct {
 	Routes *routes.Router
 	// IsScheduleSet reports whether a schedule was set with the evidence of a request.
 	IsScheduleSet func(request string) bool
+	// FindRemoval returns when a schedule was removed. The time is zero if it is unknown or was set again.
+	FindRemoval func(schedule string) time.Time
 }
 
 // Keeper serves dominion.v1.RosterService.

@@ -59,7 +59,8 @@ func (k *Keeper) AskApproval(
 	summarize(m, opened)
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()
-	r := &request{id: opened.ID(), evidence: opened.Evidence, judgedBy: v, isSaved: true}
+	r := &request{id: opened.ID(), evidence: opened.Evidence, isSaved: true}
+	r.noteJudged(opened, v)
 	if known := k.requests.all[r.id]; known != nil {
 		return connect.NewResponse(withoutWork(known.stored)), nil
 	}
@@ -153,6 +154,9 @@ func (k *Keeper) ListRequests(
 	}
 	out := new(apipb.ListRequestsResponse)
 	for _, r := range k.selectLocked(ctx, req.Msg.Id) {
+		if r.isOpen() && k.isVoidedByRemoval(r) { // A command that is repeated at once must not join it.
+			k.closeLocked(ctx, r, k.Actor(), roster.Ended, whyRemoved)
+		}
 		if req.Msg.Id != "" && caller.From(ctx).Name == r.evidence.Author {
 			r.awaited = time.Now()
 		}

@@ -52,6 +52,7 @@ type request struct {
 	id       string
 	stored   *apipb.ApprovalRequest // It is replaced, and never changed.
 	evidence *roster.Evidence
+	schedule string // It is the name of the requested schedule, if any, once the request has been judged.
 	changed  time.Time
 	awaited  time.Time // Its author has last asked for it then.
 	isSaved  bool
@@ -255,6 +256,8 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 		err = errors.New("its time is over")
 	case r.stored.CreatedMs < k.Storage.Restore().Ended.UnixMilli():
 		err = errors.New(whyRestored)
+	case k.isVoidedByRemoval(r):
+		err = errors.New(whyRemoved)
 	case r.stored.Schedule != nil && r.stored.State == roster.Waiting &&
 		min(time.Since(r.awaited), time.Since(r.changed)) > time.Minute:
 		err = errors.New("its author's command is no longer waiting, and only that command can set the schedule")
@@ -289,8 +292,15 @@ func (k *Keeper) reassessLocked(r *request, v *roster.Version) error {
 			"dominion schedule sign %s", v.Serial, opened.Author, opened.Schedule.Name)
 	}
 	k.useLocked(r, m)
-	r.judgedBy = v
+	r.noteJudged(opened, v)
 	return nil
+}
+
+func (r *request) noteJudged(opened *approval.Request, v *roster.Version) {
+	r.judgedBy = v
+	if opened.Schedule != nil {
+		r.schedule = opened.Schedule.Name
+	}
 }
 
 func (k *Keeper) hasStarted(ctx context.Context, r *request) bool {

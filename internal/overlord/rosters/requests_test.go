@@ -38,6 +38,26 @@ func TestApprovedScheduleRequestNeverWaitsAgain(t *testing.T) {
 	}
 }
 
+func TestRemovalOfAScheduleEndsItsUnusedRequests(t *testing.T) {
+	onSite(t, func(_ *testing.T, s *site) {
+		s.begin(guardedLine)
+		used, approved, waiting := s.ask(s.newSchedule("alice")), s.ask(s.newSchedule("carol")), s.ask(s.newSchedule("bob"))
+		s.must(s.approve("bob", used))
+		s.must(s.approve("bob", approved))
+		s.IsScheduleSet = func(id string) bool { return id == used }
+		s.pass(time.Second)
+
+		removed := time.Now()
+		s.FindRemoval = func(name string) time.Time { return map[string]time.Time{"backup": removed}[name] }
+		s.wantState("at once", approved, roster.Ended, "the schedule was removed")
+		s.pass(time.Second)
+		s.wantEvent("after the removal", requestEvent, "")
+		s.wantState("without an approval", waiting, roster.Ended, "the schedule was removed")
+		s.wantState("if it was used", used, roster.Approved, "")
+		s.wantState("if it was made later", s.ask(s.newSchedule("alice")), roster.Waiting, "")
+	})
+}
+
 func TestScheduleRequestWaitsOnlyWhileItsAuthorDoes(t *testing.T) {
 	onSite(t, func(_ *testing.T, s *site) {
 		s.begin(guardedLine)

@@ -8,6 +8,8 @@ import (
 	"dominion/internal/trust/roster"
 )
 
+const whyRemoved = "the schedule was removed after the request was made; to ask again, repeat the command"
+
 // AdmitSchedule refuses a schedule whose approval no longer counts. Its author's command sets it, and could keep an
 // approval for later. signed is the author's time of signing, and removed is zero unless a schedule of this name was
 // removed. The caller may hold the scheduler's lock.
@@ -26,11 +28,16 @@ func (k *Keeper) AdmitSchedule(e *roster.Evidence, signed, removed time.Time) er
 	case asked.UnixMilli() < k.Storage.Restore().Ended.UnixMilli():
 		why = whyRestored
 	case asked.UnixMilli() < removed.UnixMilli():
-		why = "the schedule was removed after it was made; to ask again, repeat the command"
+		why = whyRemoved
 	default:
 		return nil
 	}
 	return call.Errorf(call.Denied, "the request %s is over: %s", e.ID(), why)
+}
+
+// isVoidedByRemoval reports whether a request is unused, and AdmitSchedule would refuse it because of a removal.
+func (k *Keeper) isVoidedByRemoval(r *request) bool {
+	return r.schedule != "" && r.stored.CreatedMs < k.FindRemoval(r.schedule).UnixMilli() && !k.IsScheduleSet(r.id)
 }
 
 // rejectScheduleLocked rejects an approved request, unless its author has already set the schedule.

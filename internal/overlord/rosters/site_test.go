@@ -77,6 +77,7 @@ func (s *site) start(co *core.Core) {
 	p := Parts{
 		Access: ac, Events: events.New(co, resolver), Files: files.New(co, ac), Routes: routes.New(co, ac, resolver),
 		IsScheduleSet: func(string) bool { return true },
+		FindRemoval:   func(string) time.Time { return time.Time{} },
 	}
 	p.Jobs = jobs.New(co, ac, catalogue, resolver, p.Routes, p.Files)
 	s.Keeper = New(co, p)

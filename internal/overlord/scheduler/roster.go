@@ -16,11 +16,21 @@ func (k *Keeper) admitApprovalLocked(e, old *entry) error {
 	if k.AdmitApproval == nil {
 		return nil
 	}
-	var removed time.Time
-	if old != nil && old.State == stopped {
-		removed = old.Since
+	return k.AdmitApproval(e.Claim.Evidence, e.From, findRemoval(old))
+}
+
+// FindRemoval returns when a schedule was removed. The time is zero if it is unknown or was set again.
+func (k *Keeper) FindRemoval(name string) time.Time {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return findRemoval(k.findLocked(name))
+}
+
+func findRemoval(e *entry) time.Time {
+	if e == nil || e.State != stopped {
+		return time.Time{}
 	}
-	return k.AdmitApproval(e.Claim.Evidence, e.From, removed)
+	return e.Since
 }
 
 // IsSetWith reports whether some version of a schedule has the evidence of a request.

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/night"
@@ -282,8 +283,10 @@ func TestFleetApprovalOfAScheduleCannotBeKeptForLater(t *testing.T) {
 	t.Parallel()
 	s := newProposingSite(t)
 	s.bot.env = append(s.bot.env, "DOMINION_SSH_KEY="+s.setup.Key)
+	until := time.Now().AddDate(0, 13, 0).Format(time.DateOnly)
 	ask := func(cron string) (*command, string) {
-		c := s.bot.start("schedule", "set", "yearly", "web1", "--cron", cron, "--", "true")
+		// With a fixed end, the repeated commands are equal, and could join each other's requests.
+		c := s.bot.start("schedule", "set", "yearly", "web1", "--cron", cron, "--until", until, "--", "true")
 		return c, c.awaitRequest()
 	}
 	holdApprovalDuring := func(meanwhile func(request string)) *command {
