@@ -134,7 +134,7 @@ func TestFleetAnsibleRunsNoTemplateInAName(t *testing.T) {
 func TestFleetAnsiblePlaybook(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	comparePlaybook(t, 2, "plain", "tunnel", "mitogen")
+	comparePlaybook(t, 2, "mitogen", "tunnel", "plain")
 }
 
 // readMitogenSettings returns the variables of Ansible that the manual sets in ansible.cfg.
@@ -164,6 +164,9 @@ func comparePlaybook(t *testing.T, machines int, ways ...string) map[string]time
 	settings := map[string]string{"mitogen": readMitogenSettings(t)}
 	playbook, err := filepath.Abs("testdata/playbook.yml")
 	noError(t, err)
+	if ways[0] == "mitogen" { // It accepts no new host key. The manual has this step.
+		sh.run("-c", `ANSIBLE_SSH_ARGS="-F $PWD/tunnel.conf" ANSIBLE_STRATEGY=linear ansible all -m ping`).exits(0)
+	}
 	took, first := map[string]time.Duration{}, ""
 	for i, way := range ways { // each run has its own connections and its own folder
 		c := sh.run("-c", settings[way]+fmt.Sprintf(`ANSIBLE_SSH_ARGS="-F $PWD/%[1]s.conf -o ControlMaster=auto -o ControlPersist=60s" ANSIBLE_SSH_CONTROL_PATH='%%(directory)s/%[2]d-%%%%n' `+
