@@ -1,6 +1,6 @@
 version: "2"
 run:
-  build-tags: [bench, faults, night, shake, soak, system]
+  build-tags: [bench, faults, night, soak, system]
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0

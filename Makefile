@@ -10,27 +10,20 @@ RELEASES = ae6d57e 428b84a 77fadbc
 export CGO_ENABLED = 0
 export GOFLAGS := $(sort $(shell GOTOOLCHAIN=local $(GO) env GOFLAGS 2>/dev/null || true) -trimpath)
 
-# make shake sets these three.
-BIN = bin
-TAGS =
-OVERLAY =
-
-BUILD_FLAGS = -ldflags '-s -w -X main.version=$(VERSION)' -overlay '$(OVERLAY)'
+BUILD_FLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
 BUILD = $(GO) build $(BUILD_FLAGS)
 CORES := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
 
-# RUNNER runs the tests that internal/testing/repotest/runner plans for a target. RUN takes the arguments of go test instead.
+# RUN runs the tests that internal/testing/repotest/runner plans for a target, or go test with the given arguments.
 export DOMINION_ONLY = $(value ONLY)
-RUNNER = DOMINION_PROGRAMS='$(abspath $(BIN))' DOMINION_BOOT_KERNEL='$(BOOT)/kernel' \
-  DOMINION_TAGS='$(TAGS)' DOMINION_OVERLAY='$(OVERLAY)' tools/testrun.sh $@
-RUN = $(RUNNER) -overlay '$(OVERLAY)'
+RUN = DOMINION_PROGRAMS='$(abspath bin)' DOMINION_BOOT_KERNEL='$(BOOT)/kernel' tools/testrun.sh $@
 LIST_TESTS = $(GO) run ./internal/testing/repotest/runner list
 # Unit tests often wait for a timer, so more of them run at once than there are cores.
 UNIT_FLAGS = -p $$((2 * $(CORES))) -parallel $$((2 * $(CORES)))
 
-RELEASED = $(RELEASES:%=$(BIN)/dominion-%)
-PROGRAMS = $(addprefix $(BIN)/,dominion provisiond dominion-clock) $(RELEASED)
+RELEASED = $(RELEASES:%=bin/dominion-%)
+PROGRAMS = $(addprefix bin/,dominion provisiond dominion-clock) $(RELEASED)
 
 # $(call tagged,TAG) lists the packages that have tests with a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^//go:build (.* )?$(1)\b' .)))
@@ -42,20 +35,20 @@ SLOWEST = ./cmd/dominion ./internal/overlord/... ./internal/minion ./internal/mi
 
 ## build: bin/dominion, bin/provisiond for initial file systems, and the licences of what they link
 .PHONY: build
-build: $(BIN)/dominion $(BIN)/provisiond $(BIN)/THIRD-PARTY-LICENCES
+build: bin/dominion bin/provisiond bin/THIRD-PARTY-LICENCES
 
-$(BIN)/THIRD-PARTY-LICENCES: $(BIN)/dominion
+bin/THIRD-PARTY-LICENCES: bin/dominion
 	@tools/licences.sh >$@.new && mv $@.new $@
 
 # Go knows when a program is out of date. Package internal/testing/fleettest/program describes the builds.
 .PHONY: $(PROGRAMS)
-$(BIN)/dominion $(BIN)/provisiond: check-go
-	$(BUILD) -tags '$(TAGS)' -o $@ ./cmd/$(@F)
-$(BIN)/dominion-clock:
+bin/dominion bin/provisiond: check-go
+	$(BUILD) -o $@ ./cmd/$(@F)
+bin/dominion-clock:
 	GOROOT=$$(tools/overlay-goroot.sh $(GO)) && export GOROOT && \
-	  overlay=$$("$$GOROOT/bin/go" run ./internal/testing/fleettest/clock/overlay .test/clock $(OVERLAY)) && \
-	  "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags 'faults,$(TAGS)' -overlay "$$overlay" -o $@ ./cmd/dominion
-$(RELEASED): $(BIN)/dominion-%:
+	  overlay=$$("$$GOROOT/bin/go" run ./internal/testing/fleettest/clock/overlay .test/clock) && \
+	  "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags faults -overlay "$$overlay" -o $@ ./cmd/dominion
+$(RELEASED): bin/dominion-%:
 	tools/build-released.sh $* $(abspath $@)
 
 .PHONY: check-go
@@ -94,7 +87,7 @@ test: check-go
 	@[ -z "$$DOMINION_ONLY" ] || echo "test: ONLY chooses system tests; for one unit test, use go test -run" >&2
 	@echo "test: building and running; an empty build cache adds several minutes"
 ifeq ($(shell uname),Linux)
-	@$(RUN) -tags '$(TAGS)' $(UNIT_FLAGS) $(SLOWEST) ./...
+	@$(RUN) $(UNIT_FLAGS) $(SLOWEST) ./...
 else
 	@echo "test: the tests of daemons, modules and stores need Linux, and are left out"
 	@$(RUN) $(UNIT_FLAGS) $$(GO='$(GO)' tools/portable.sh)
@@ -107,7 +100,7 @@ test-system: check-root setup setup-boot
 	@echo "test-system: build the programs"
 	@tests=$$($(LIST_TESTS)) && \
 	  $(MAKE) -s -j$(CORES) $$(case $$tests in (*' packaging/'*) echo test-packages ;; esac) $(PROGRAMS)
-	@$(RUNNER)
+	@$(RUN)
 
 ## list-tests: each test with its tier and its part of the night (ONLY=REGEXP)
 .PHONY: list-tests
@@ -158,7 +151,7 @@ manual: check-root test-packages
 
 ## screenshots: every page of the console in .test/screenshots, and the README's picture
 .PHONY: screenshots
-screenshots: setup $(BIN)/dominion
+screenshots: setup bin/dominion
 	@mkdir -p .test/screenshots
 	@UPDATE_MANUAL=1 DOMINION_SCREENSHOTS=$(CURDIR)/.test/screenshots $(RUN) -tags system -run 'Demo|Browser' ./internal/front/console/
 
@@ -176,7 +169,7 @@ night-parts:
 
 $(NIGHT_TESTS:%=night-%): export DOMINION_NIGHT = 1
 $(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS)
-	@$(RUNNER)
+	@$(RUN)
 night-boot night-patching night-distributions night-manual: setup-boot
 night-distributions night-packages night-manual: test-packages
 
@@ -185,7 +178,7 @@ night-checks: vulncheck
 
 # The records of the first two tiers name the tests that promise a time.
 night-promises: check-root $(PROGRAMS)
-	@DOMINION_PROGRAMS='$(abspath $(BIN))' tools/promises.sh .test/test.json .test/test-system.json
+	@DOMINION_PROGRAMS='$(abspath bin)' tools/promises.sh .test/test.json .test/test-system.json
 
 night-benchmarks:
 	@$(MAKE) --no-print-directory -k -j1 bench bench-scale TRIAL=1
@@ -201,21 +194,12 @@ boots: check-root setup-boot build
 
 ## years: three years pass over a fleet on each store (DOMINION_WEEKS=n: as many weeks)
 .PHONY: years
-years: setup $(BIN)/dominion-clock
+years: setup bin/dominion-clock
 	@DOMINION_NIGHT=1 DOMINION_WEEKS=$${DOMINION_WEEKS:-156} $(RUN) -tags system -run TestFleetYears -parallel 2 -timeout 150m ./internal/testing/systemtest/
-
-## shake: the first two tiers, without the tests in packaging, on a build that sleeps at random
-.PHONY: shake
-shake: setup
-	@rm -rf .test/shake/src && mkdir -p .test/shake/src
-	@$(GO) run ./internal/sys/shake/overlay $(CURDIR)/.test/shake/src >.test/shake/overlay.json \
-	  $$($(GO) list -deps -f '{{if and .Module .Module.Main}}{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}{{end}}' ./cmd/...)
-	@$(MAKE) --no-print-directory -k test test-system ONLY='^[^p]' \
-	  TAGS=shake BIN=.test/shake OVERLAY=.test/shake/overlay.json
 
 ## soak: 200 machines, 20 orders, and 40 by the map, while everything breaks (DOMINION_SEED repeats a run)
 .PHONY: soak
-soak: $(BIN)/dominion-clock
+soak: bin/dominion-clock
 	@$(RUN) -tags soak -run TestSoak -timeout 90m ./internal/testing/fleettest/
 
 ## fuzz: each fuzz test for FUZZTIME
@@ -224,19 +208,12 @@ FUZZTIME = 60s
 fuzz:
 	@tools/fuzz.sh $(FUZZTIME)
 
-## mutate: how many of DRAWS conditions make quick misses when they are disabled (DOMINION_SEED repeats a draw)
-DRAWS = 60
-MUTATE = $(addprefix internal/,overlord work/job work/journal minion deploy/upgrade trust/pki trust/policy)
-.PHONY: mutate
-mutate:
-	@$(GO) run ./internal/testing/repotest/mutate -n $(DRAWS) $(if $(DOMINION_SEED),-seed $(DOMINION_SEED)) $(MUTATE)
-
 ## vulncheck: govulncheck, where its database can be reached
 .PHONY: vulncheck
 vulncheck:
 	@tools/vulncheck.sh
 
-BENCH = DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) run ./internal/testing/fleettest/budget/bench \
+BENCH = DOMINION_PROGRAMS=$(abspath bin) $(GO) run ./internal/testing/fleettest/budget/bench \
   -only '$(ONLY)' $(if $(TRIAL),-trial)
 
 ## bench: times beside their goals, into docs/reference/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)

@@ -15,7 +15,6 @@ import (
 	"dominion/internal/store/scan"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
-	"dominion/internal/sys/shake"
 )
 
 // maxGroup is how many writes share one transaction at most.
@@ -333,7 +332,6 @@ func (w *writer) newTx() *Tx {
 }
 
 func (w *writer) commit(ctx context.Context) error {
-	shake.Sleep()
 	if w.db.opt.commit != nil {
 		return w.db.opt.commit(ctx, w.link.Commit)
 	}

@@ -59,10 +59,9 @@ func TestClientLinksNoCodeOfDaemons(t *testing.T) {
 
 // Tests elsewhere do not tell a reader what a package promises, and go test of that package does not run them.
 func TestEveryPackageWithFunctionsHasTests(t *testing.T) {
-	const shakeSupport = "internal/sys/shake" // This package does nothing outside make shake.
 	hasFunctions, hasTests := make(map[string]bool), make(map[string]bool)
 	for name, file := range parse(t, top, parser.ParseComments) {
-		isProduct := !testOnly.MatchString(name) && !ast.IsGenerated(file) && path.Dir(name) != shakeSupport
+		isProduct := !testOnly.MatchString(name) && !ast.IsGenerated(file)
 		for _, declaration := range file.Decls {
 			function, ok := declaration.(*ast.FuncDecl)
 			switch {

@@ -16,7 +16,6 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/sys/shake"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
@@ -427,9 +426,6 @@ func (s *Session) send(t Type, id uint64, parts ...[]byte) error {
 	frame = Header{Length: n, Type: t, ID: id}.Append(frame)
 	for _, p := range parts {
 		frame = append(frame, p...)
-	}
-	if t != TypeData {
-		shake.Sleep()
 	}
 	for range copies(t) {
 		if _, err := s.conn.Write(frame); err != nil { // one call: crypto/tls keeps frames whole

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -64,7 +63,7 @@ func buildTests(ctx context.Context, r *report, jobs []job, folder string) (map[
 
 func buildGroup(ctx context.Context, r *report, group []binary, out string) error {
 	title := fmt.Sprintf("build test binaries: %d", len(group))
-	tags := "system,night," + os.Getenv("DOMINION_TAGS")
+	tags := "system,night"
 	cmd := newGoCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", out+"/")
 	if group[0].race {
 		title += " (race)"
@@ -72,7 +71,7 @@ func buildGroup(ctx context.Context, r *report, group []binary, out string) erro
 		cmd.Args = append(cmd.Args, raceFlags...)
 		cmd.Env = append(cmd.Env, "CGO_ENABLED=1")
 	}
-	cmd.Args = append(cmd.Args, "-tags="+tags, "-overlay="+os.Getenv("DOMINION_OVERLAY"))
+	cmd.Args = append(cmd.Args, "-tags="+tags)
 	for _, b := range group {
 		cmd.Args = append(cmd.Args, "./"+b.dir)
 	}

@@ -37,7 +37,6 @@ func begin(t *testing.T) (first bool) {
 func runSample(t *testing.T, source string, args ...string) (string, error) {
 	t.Chdir(t.TempDir())
 	t.Setenv("DOMINION_ONLY", "")
-	t.Setenv("DOMINION_OVERLAY", "")
 	screen, err := os.Create("screen") // The sample's failures must not look like this test's.
 	err = errors.Join(err, os.Mkdir("p", 0o700), os.Mkdir(".test", 0o700),
 		os.WriteFile("go.mod", []byte("module dominion\n"), 0o600), os.WriteFile("p/p_test.go", []byte(source), 0o600))
