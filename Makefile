@@ -7,11 +7,13 @@ RELEASES = ae6d57e 428b84a 77fadbc
 
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
 # has compiled. Without cgo the program is static, and runs with any C library.
+# The linker discards debug data, so the compiler writes none.
 export CGO_ENABLED = 0
-export GOFLAGS := $(sort $(shell GOTOOLCHAIN=local $(GO) env GOFLAGS 2>/dev/null || true) -trimpath)
+export GOFLAGS := $(sort $(shell GOTOOLCHAIN=local $(GO) env GOFLAGS 2>/dev/null || true) -trimpath -gcflags=all=-dwarf=false)
 
 BUILD_FLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
-BUILD = $(GO) build $(BUILD_FLAGS)
+# Compiler and linker need less time if they collect garbage less often.
+BUILD = env GOGC=400 $(GO) build $(BUILD_FLAGS)
 CORES := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
 
@@ -47,7 +49,7 @@ bin/dominion bin/provisiond: check-go
 bin/dominion-clock:
 	GOROOT=$$(tools/overlay-goroot.sh $(GO)) && export GOROOT && \
 	  overlay=$$("$$GOROOT/bin/go" run ./internal/testing/fleettest/clock/overlay .test/clock) && \
-	  "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags faults -overlay "$$overlay" -o $@ ./cmd/dominion
+	  GOGC=400 "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags faults -overlay "$$overlay" -o $@ ./cmd/dominion
 $(RELEASED): bin/dominion-%:
 	tools/build-released.sh $* $(abspath $@)
 
@@ -78,7 +80,7 @@ install uninstall:
 ## demo: a small fleet on this machine and its console, until Ctrl-C
 .PHONY: demo
 demo: check-go
-	@tools/progress.sh $(BUILD) -v -o bin/dominion ./cmd/dominion
+	@GO='$(GO)' tools/progress.sh $(BUILD) -v -o bin/dominion ./cmd/dominion
 	@exec bin/dominion demo --console
 
 ## test: unit tests, command scripts and small fleets; needs only Go, git and make

@@ -17,6 +17,6 @@ if [ ! -e "$source/.$commit" ]; then
 fi
 # A release's go.mod may choose another toolchain, which would compile every dependency again.
 GOROOT=$(go env GOROOT)
-export GOROOT GOTOOLCHAIN=local
+export GOROOT GOTOOLCHAIN=local GOGC=400
 "$GOROOT/bin/go" build -C "$source" -buildvcs=false -ldflags "-s -w -X main.version=$commit" \
 	-o "$program" ./cmd/dominion

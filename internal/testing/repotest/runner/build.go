@@ -20,8 +20,8 @@ type binary struct {
 // there, and makes it many times slower.
 var raceFlags = []string{
 	"-race",
-	"-gcflags=modernc.org/sqlite/lib=-race=false -d=checkptr=0",
-	"-gcflags=modernc.org/libc=-race=false -d=checkptr=0",
+	"-gcflags=modernc.org/sqlite/lib=-race=false -d=checkptr=0 -dwarf=false",
+	"-gcflags=modernc.org/libc=-race=false -d=checkptr=0 -dwarf=false",
 }
 
 // groupBuilds divides the binaries of jobs among as few runs of go test as possible. One run has one set of flags, and
