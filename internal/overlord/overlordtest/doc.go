@@ -1,4 +1,5 @@
-// Package overlordtest has the helpers that the tests of several parts of the overlord share. They talk to a whole
-// overlord from package fleettest, as operators, machines, nodes and sub-overlords do. A test that needs only one
-// part takes its Core from package coretest.
+// Package overlordtest has the tests of a whole overlord, and their helpers. They talk to an overlord from package
+// fleettest, as operators, machines, nodes and sub-overlords do. Beside a part's own tests, they would make Go compile
+// every package between that part and fleettest again. A test that needs only one part lies beside it, and takes its
+// Core from package coretest.
 package overlordtest
