@@ -1,8 +1,7 @@
 // Overlay writes changed copies of files of Go's package time into a folder and prints
 // the path of an overlay with which `go build -overlay` makes any program one whose
 // clock a test can move: see package clock. The program's own code is not changed.
-// Overlays that are named after the folder become part of it. Go refuses the overlay if GOROOT
-// is in its module cache; tools/overlay-goroot.sh prints one that is not.
+// Go refuses the overlay if GOROOT is in its module cache; tools/overlay-goroot.sh prints one that is not.
 //
 //	go build -overlay "$(go run ./internal/testing/fleettest/clock/overlay FOLDER)" ./cmd/dominion
 package main
@@ -17,11 +16,11 @@ import (
 )
 
 func main() {
-	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: overlay FOLDER [OVERLAY...]")
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: overlay FOLDER")
 		os.Exit(2)
 	}
-	path, err := write(os.Args[1], os.Args[2:])
+	path, err := write(os.Args[1])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "overlay:", err)
 		os.Exit(1)
@@ -110,22 +109,7 @@ func divided(d Duration) Duration {
 }
 `
 
-// read joins the replacements of overlays.
-func read(paths []string) (map[string]string, error) {
-	all := struct{ Replace map[string]string }{make(map[string]string)}
-	for _, path := range paths {
-		b, err := os.ReadFile(path)
-		if err == nil {
-			err = json.Unmarshal(b, &all)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read overlay %s: %w", path, err)
-		}
-	}
-	return all.Replace, nil
-}
-
-func write(folder string, others []string) (path string, err error) {
+func write(folder string) (path string, err error) {
 	if folder, err = filepath.Abs(folder); err != nil {
 		return "", err
 	}
@@ -137,10 +121,7 @@ func write(folder string, others []string) (path string, err error) {
 		return "", fmt.Errorf("go env GOROOT: %w", err)
 	}
 	source := filepath.Join(strings.TrimSpace(string(out)), "src", "time")
-	replace, err := read(others)
-	if err != nil {
-		return "", err
-	}
+	replace := make(map[string]string)
 	keep := func(name, text string) error {
 		copied := filepath.Join(folder, name)
 		replace[filepath.Join(source, name)] = copied
