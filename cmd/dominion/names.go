@@ -17,7 +17,6 @@ import (
 	"dominion/internal/cli/monitor"
 	"dominion/internal/cli/nodes"
 	"dominion/internal/cli/orders"
-	"dominion/internal/cli/perceus"
 	"dominion/internal/cli/rosters"
 	"dominion/internal/cli/streams"
 	"dominion/internal/cli/transfer"
@@ -48,7 +47,6 @@ func program() *cli.Program {
 			certmaster.Part(),
 			funcimport.Part(),
 			nodes.Part(),
-			perceus.Part(),
 		},
 	}
 }

@@ -24,7 +24,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/certmaster"
 	funccmd "dominion/internal/cli/func"
-	"dominion/internal/cli/perceus"
+	"dominion/internal/cli/nodes"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/text/phrase"
@@ -39,7 +39,7 @@ func (a *app) importCmd() *cobra.Command {
 		`  # See what would be imported from Func
   dominion import func /mnt/old --dry-run
   # The same for Perceus
-  dominion import perceus /mnt/old nodes.txt --dry-run`, a.importFuncCmd(), perceus.ImportCommand(a.App))
+  dominion import perceus /mnt/old nodes.txt --dry-run`, a.importFuncCmd(), nodes.ImportPerceusCommand(a.App))
 }
 
 // funcImport is one run of dominion import func.

@@ -1,4 +1,5 @@
-// Package nodes has the commands for network boot: node, nodescript, vnfs, boot and provisiond.
+// Package nodes has the commands for network boot: node, nodescript, vnfs, boot and provisiond. It also has the
+// commands of Perceus, with its options and columns.
 package nodes
 
 import (
@@ -29,6 +30,7 @@ func Part() cli.Part {
 			"nodescript":         {IsLinuxOnly: true, EmptyFlags: statedir},
 			"nodescript install": {IgnoredFlags: "overlord context"},
 			"nodescript lint":    {IgnoredFlags: "overlord context"},
+			"perceus vnfs":       {IsLinuxOnly: true},
 			"provisiond":         {IsLinuxOnly: true, IgnoredFlags: "state overlord context output"},
 			"vnfs":               {IsLinuxOnly: true, IgnoredFlags: "overlord context", EmptyFlags: statedir},
 		},
@@ -37,17 +39,16 @@ func Part() cli.Part {
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupBoot, a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd(), a.provisiondCmd())
+	boot := cli.InGroup(cli.GroupBoot, a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd(), a.provisiondCmd())
+	return append(boot, a.perceusCmd())
 }
 
-// listNames returns the programs that run on a node.
+// listNames returns the programs that run on a node, and perceus.
 func listNames() []cli.Name {
 	return []cli.Name{
 		{Name: provisiond.Name, Main: runProvisiond},
 		{Name: provisiond.Getfile, Main: runProvisiond, Inner: true},
 		{Name: provisiond.Unpack, Main: runProvisiond, Inner: true},
+		{Name: perceusName, Root: func(a *cli.App) *cobra.Command { return (&app{a}).perceusRoot() }},
 	}
 }
-
-// CompleteNode completes the name of a node.
-func CompleteNode(a *cli.App) cobra.CompletionFunc { return (&app{a}).completeNode }

@@ -1,4 +1,4 @@
-package perceus
+package nodes
 
 import (
 	"cmp"
@@ -18,7 +18,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/nodes"
 	"dominion/internal/provision/nodefile"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/provision/perceussite"
@@ -57,8 +56,8 @@ const (
 	didTodo   = "to do"
 )
 
-// ImportCommand returns dominion import perceus.
-func ImportCommand(a *cli.App) *cobra.Command {
+// ImportPerceusCommand returns dominion import perceus.
+func ImportPerceusCommand(a *cli.App) *cobra.Command {
 	s := &siteImport{a: a}
 	cmd := &cobra.Command{
 		Use: "perceus DIR NODES", Short: "Import the nodes, groups, capsules and scripts of Perceus",
@@ -254,7 +253,7 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 	byOutcome := make(map[string][]string)
 	req := &apipb.ImportNodesRequest{DryRun: dry}
 	for _, n := range s.site.Nodes {
-		req.Nodes = append(req.Nodes, nodes.ImportRow(n.Node))
+		req.Nodes = append(req.Nodes, ImportRow(n.Node))
 		if s.conn == nil {
 			byOutcome["added"] = append(byOutcome["added"], n.Name)
 		}

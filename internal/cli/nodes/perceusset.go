@@ -1,4 +1,4 @@
-package perceus
+package nodes
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/cli"
-	"dominion/internal/cli/nodes"
 )
 
 // set changes one field of the nodes that words name.
@@ -76,7 +75,7 @@ func perceusChange(key, value string) (req *apipb.SetNodesRequest, why string) {
 	case "desc":
 		req.Description = &value
 	case "enabled":
-		yes, err := nodes.ParseEnabled(value)
+		yes, err := ParseEnabled(value)
 		if err != nil && value != "" {
 			return nil, fmt.Sprintf("enabled is 1 or 0, not '%s'", value)
 		}

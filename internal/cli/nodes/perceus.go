@@ -1,4 +1,4 @@
-package perceus
+package nodes
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/nodes"
 	"dominion/internal/front/ui"
 )
 
@@ -127,7 +126,7 @@ func (p *perceus) command(use, short, example, title, options string, verbs []pe
 		}
 		for _, v := range verbs {
 			if v.name == words[0] && v.names {
-				return nodes.CompleteNode(p.a.App)(cmd, nil, word)
+				return p.a.completeNode(cmd, nil, word)
 			}
 		}
 		return nil, cobra.ShellCompDirectiveDefault

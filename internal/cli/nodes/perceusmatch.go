@@ -1,4 +1,4 @@
-package perceus
+package nodes
 
 import (
 	"fmt"

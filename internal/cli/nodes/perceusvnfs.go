@@ -1,4 +1,4 @@
-package perceus
+package nodes
 
 import (
 	"cmp"
@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"dominion/internal/cli"
-	"dominion/internal/cli/nodes"
 	"dominion/internal/provision/vnfs"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/text/lazyregexp"
@@ -49,11 +48,11 @@ func (p *perceus) vnfsVerbs() []perceusVerb {
 
 // capsules opens this host's capsules and runs a verb on them.
 func (p *perceus) capsules(ctx context.Context, words []string, run func(ctx context.Context, s *vnfs.Store, words []string) error) error {
-	dir, err := new(nodes.StatedirFlag).Find(ctx, p.a.App)
+	dir, err := new(StatedirFlag).Find(ctx, p.a.App)
 	if err != nil {
 		return err
 	}
-	s, err := nodes.OpenCapsules(p.a.App, dir)
+	s, err := OpenCapsules(p.a.App, dir)
 	if err != nil {
 		return err
 	}
@@ -125,7 +124,7 @@ func (p *perceus) vnfsDelete(ctx context.Context, s *vnfs.Store, words []string)
 	if err := vnfsName(s, name); err != nil {
 		return err
 	}
-	if err := nodes.CheckUnused(ctx, p.a.App, s, words); err != nil {
+	if err := CheckUnused(ctx, p.a.App, s, words); err != nil {
 		return fmt.Errorf("%w; dominion vnfs remove --force %s removes it all the same", err, name)
 	}
 	yes, err := p.confirm(ctx, "Are you sure you wish to delete VNFS '"+name+"'?", words)
@@ -159,7 +158,7 @@ func (p *perceus) vnfsImport(ctx context.Context, s *vnfs.Store, words []string)
 	if _, err := s.Get(name); err == nil {
 		return failedf("VNFS '%s' is already installed!", name)
 	}
-	c, err := s.Import(ctx, name, vnfs.Import{Source: words[0], Progress: nodes.Packing(p.a.App)})
+	c, err := s.Import(ctx, name, vnfs.Import{Source: words[0], Progress: Packing(p.a.App)})
 	if err != nil {
 		return errors.Join(err, p.info("There was an error importing the VNFS '%s'!", name))
 	}
