@@ -5,12 +5,10 @@ import (
 	"dominion/internal/cli/access"
 	"dominion/internal/cli/agents"
 	"dominion/internal/cli/auditlog"
-	"dominion/internal/cli/certmaster"
 	"dominion/internal/cli/cluster"
 	"dominion/internal/cli/demo"
 	"dominion/internal/cli/fleet"
 	funccmd "dominion/internal/cli/func"
-	"dominion/internal/cli/funcimport"
 	"dominion/internal/cli/host"
 	"dominion/internal/cli/mapping"
 	"dominion/internal/cli/mcpserver"
@@ -44,8 +42,6 @@ func program() *cli.Program {
 			demo.Part(),
 			cluster.Part(),
 			funccmd.Part(),
-			certmaster.Part(),
-			funcimport.Part(),
 			nodes.Part(),
 		},
 	}

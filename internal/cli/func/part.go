@@ -1,4 +1,5 @@
-// Package funccmd has the programs of Func: func, funcd and the func-* tools.
+// Package funccmd has the programs of Func: func, funcd, the func-* tools, certmaster-ca and certmaster-request. It
+// also has dominion import, which reads an installation of Func; package nodes adds the subcommand for Perceus.
 package funccmd
 
 import (
@@ -10,12 +11,24 @@ import (
 // Part returns what this package adds to the program.
 func Part() cli.Part {
 	return cli.Part{
-		Names: listNames(),
+		Commands: buildCommands,
+		Names:    listNames(),
 		Traits: map[string]cli.Traits{
-			"func check": {IsLinuxOnly: true},
-			"funcd":      {IsLinuxOnly: true, HasAgentState: true},
+			"certmaster-request": {IsLinuxOnly: true},
+			"func check":         {IsLinuxOnly: true},
+			"funcd":              {IsLinuxOnly: true, HasAgentState: true},
+			"import":             {IsLinuxOnly: true},
+			"import func": {EmptyFlags: []cli.EmptyFlag{
+				{Name: "network", Effect: "the token works from anywhere; name a network"},
+				{Name: "only", Effect: "all machines are imported; give a pattern"},
+			}},
 		},
 	}
+}
+
+func buildCommands(base *cli.App) []*cobra.Command {
+	a := &app{base}
+	return []*cobra.Command{a.importCmd()}
 }
 
 // listNames returns the programs of Func.
@@ -35,6 +48,8 @@ func listNames() []cli.Name {
 		{Name: funcListVMs, Root: wrapRoot((*app).listVMsRoot)},
 		{Name: funcMyName, Root: wrapRoot((*app).myNameRoot)},
 		{Name: funcCommand, Root: wrapRoot((*app).funcCommandRoot)},
+		{Name: certmasterCA, Root: wrapRoot((*app).certmasterRoot)},
+		{Name: certmasterRequest, Root: wrapRoot((*app).requestRoot)},
 	}
 }
 

@@ -1,4 +1,4 @@
-package funcimport
+package funccmd
 
 import (
 	"strings"

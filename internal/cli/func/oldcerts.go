@@ -1,4 +1,4 @@
-package funcimport
+package funccmd
 
 import (
 	"crypto/md5" //nolint:gosec // OpenSSL's name hash before 1.0; not used for security
@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"dominion/call"
-	funccmd "dominion/internal/cli/func"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/target"
@@ -76,7 +75,7 @@ func (p oldPlaces) site() oldSite {
 }
 
 // options reads a configuration file, which may be missing.
-func (p oldPlaces) options(name string) []funccmd.INIOption {
+func (p oldPlaces) options(name string) []INIOption {
 	s, err := p.spot("", name)
 	if err != nil {
 		return nil
@@ -86,7 +85,7 @@ func (p oldPlaces) options(name string) []funccmd.INIOption {
 	if err != nil {
 		return nil
 	}
-	options, _ := funccmd.ReadINI(text)
+	options, _ := ReadINI(text)
 	return options
 }
 

@@ -1,4 +1,4 @@
-package funcimport
+package funccmd
 
 import (
 	"errors"
@@ -14,7 +14,6 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/cli"
-	funccmd "dominion/internal/cli/func"
 	"dominion/internal/func/funcd"
 	"dominion/internal/text/input"
 	"dominion/internal/text/nameset"
@@ -118,7 +117,7 @@ func (s rootedPath) readBytes(below string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(err, errors.New("it is not a regular file"))
 	}
-	return cli.ReadLimited(f, funccmd.MaxOldFile)
+	return cli.ReadLimited(f, MaxOldFile)
 }
 
 // names returns the sorted names of the directory's files that have an ending, with the ending cut off.
@@ -250,7 +249,7 @@ func (o *oldFunc) readGroups(s rootedPath) error {
 }
 
 func (o *oldFunc) parseGroups(file string, text []byte) {
-	options, problems := funccmd.ReadINI(text)
+	options, problems := ReadINI(text)
 	for _, p := range problems {
 		o.leave("group", file, "%s", p)
 	}
@@ -334,11 +333,11 @@ func (o *oldFunc) readHostsDown(s rootedPath) error {
 	if names = nameset.Sort(names); len(names) == 0 {
 		return nil
 	}
-	note := fmt.Sprintf("%s that Func did not call; func and its tools leave out the group %s, and dominion does with -x @%[2]s", phrase.Plural(len(names), "machine"), funccmd.HostsDownGroup)
+	note := fmt.Sprintf("%s that Func did not call; func and its tools leave out the group %s, and dominion does with -x @%[2]s", phrase.Plural(len(names), "machine"), HostsDownGroup)
 	o.left = slices.Insert(o.left, 0, importDoc{"hosts down", s.name, didFind, note})
-	i, found := slices.BinarySearchFunc(o.groups, funccmd.HostsDownGroup, func(g oldGroup, name string) int { return strings.Compare(g.name, name) })
+	i, found := slices.BinarySearchFunc(o.groups, HostsDownGroup, func(g oldGroup, name string) int { return strings.Compare(g.name, name) })
 	if !found {
-		o.groups = slices.Insert(o.groups, i, oldGroup{name: funccmd.HostsDownGroup})
+		o.groups = slices.Insert(o.groups, i, oldGroup{name: HostsDownGroup})
 	}
 	o.groups[i].members = nameset.Sort(append(o.groups[i].members, names...))
 	return nil

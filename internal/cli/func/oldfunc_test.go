@@ -1,4 +1,4 @@
-package funcimport
+package funccmd
 
 import (
 	"crypto/x509"
@@ -10,7 +10,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	funccmd "dominion/internal/cli/func"
 	"dominion/internal/func/funcd"
 	"dominion/internal/trust/pki"
 	"dominion/target"
@@ -129,7 +128,7 @@ func FuzzOldGroups(f *testing.F) {
 	f.Add([]byte("[web]\nhost = web1.example.org,web*\n more\n"))
 	f.Add([]byte("[Web]\nhost: db-1;[a-z]*\n[web]\nHOST=?\n[a b]\nhost=*\nx"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		options, _ := funccmd.ReadINI(text)
+		options, _ := ReadINI(text)
 		for _, o := range options {
 			if o.Section == "" || o.Key == "" || strings.ContainsAny(o.Section, "\n]") || o.Line < 1 {
 				t.Fatalf("option %+v", o)

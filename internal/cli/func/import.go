@@ -1,4 +1,4 @@
-package funcimport
+package funccmd
 
 import (
 	"bytes"
@@ -22,8 +22,6 @@ import (
 	"dominion/client"
 	"dominion/delegation"
 	"dominion/internal/cli"
-	"dominion/internal/cli/certmaster"
-	funccmd "dominion/internal/cli/func"
 	"dominion/internal/cli/nodes"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/sys/fileop"
@@ -104,7 +102,7 @@ dominion machines shows which have enrolled. See also docs/migrate/func.md.`,
 	fl.BoolVar(&f.dry, "dry-run", false, "only show what would be done; works without an overlord")
 	fl.BoolVar(&f.replace, "replace", false, "replace existing groups and files")
 	fl.StringVar(&f.only, "only", "", "only machines whose names match `GLOB`")
-	funccmd.MarkSelectors(fl, "only")
+	MarkSelectors(fl, "only")
 	fl.StringVar(&f.token, "token", "", "make a join token for the machines and write it to `FILE`")
 	cli.TTLFlag(cmd, &f.life, 7*24*time.Hour)
 	fl.StringSliceVar(&f.networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
@@ -152,7 +150,7 @@ func (f *funcImport) run(ctx context.Context) error {
 
 // look fetches the overlord's enrolled minions and its groups.
 func (f *funcImport) look(ctx context.Context) (err error) {
-	if f.enrolled, err = certmaster.ListSigned(ctx, f.conn); err != nil {
+	if f.enrolled, err = ListSigned(ctx, f.conn); err != nil {
 		return err
 	}
 	resp, err := f.conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))

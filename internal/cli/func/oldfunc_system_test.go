@@ -1,6 +1,6 @@
 //go:build system
 
-package funcimport
+package funccmd
 
 import (
 	"os"

@@ -1,4 +1,4 @@
-package certmaster
+package funccmd
 
 import (
 	"context"
