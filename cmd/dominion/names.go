@@ -3,14 +3,12 @@ package main
 import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/access"
-	"dominion/internal/cli/agents"
 	"dominion/internal/cli/auditlog"
 	"dominion/internal/cli/cluster"
 	"dominion/internal/cli/demo"
 	"dominion/internal/cli/fleet"
 	funccmd "dominion/internal/cli/func"
 	"dominion/internal/cli/host"
-	"dominion/internal/cli/mapping"
 	"dominion/internal/cli/mcpserver"
 	"dominion/internal/cli/monitor"
 	"dominion/internal/cli/nodes"
@@ -31,13 +29,11 @@ func program() *cli.Program {
 			streams.Part(),
 			fleet.Part(),
 			monitor.Part(),
-			mapping.Part(),
 			access.Part(),
 			rosters.Part(),
 			mcpserver.Part(),
 			auditlog.Part(),
 			host.Part(),
-			agents.Part(),
 			webconsole.Part(),
 			demo.Part(),
 			cluster.Part(),

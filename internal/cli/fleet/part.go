@@ -1,8 +1,10 @@
-// Package fleet has the commands that list machines and sort them: machines, ping, status, group, label, maintenance,
-// inventory and changes.
+// Package fleet has the commands that list machines and sort them: machines, ping, status, map, group, label,
+// maintenance, inventory and changes. It also has those that look after their agents: install, upgrade and move.
 package fleet
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
@@ -35,16 +37,23 @@ func Part() cli.Part {
 					Effect: "every machine of the target is a member; give a condition, or leave the flag out",
 				},
 			}},
+			"install": {
+				Operand: &cli.Operand{Noun: "host", Exists: mayBeHost, ListCommand: "dominion machines"},
+			},
 			"inventory":          {Operand: cli.MachineOperand()},
 			"machines":           {Operand: machines},
 			"maintenance":        {Operand: maintenance},
 			"maintenance --here": {IsLocal: true},
+			"move":               {Operand: &cli.Operand{Noun: "host"}},
 		},
 	}
 }
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupFleet, a.minionsCmd(), a.groupCmd(), a.labelCmd(), a.statusCmd(),
-		a.maintenanceCmd(), a.inventoryCmd(), a.changesCmd())
+	return slices.Concat(
+		cli.InGroup(cli.GroupFleet, a.minionsCmd(), a.groupCmd(), a.labelCmd(), a.statusCmd(),
+			a.maintenanceCmd(), a.inventoryCmd(), a.changesCmd(), a.mapCmd()),
+		cli.InGroup(cli.GroupAgents, a.moveCmd(), a.installCmd(), a.upgradeCmd()),
+	)
 }

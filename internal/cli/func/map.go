@@ -11,7 +11,7 @@ import (
 	"dominion/client"
 	"dominion/delegation"
 	"dominion/internal/cli"
-	"dominion/internal/cli/mapping"
+	"dominion/internal/cli/fleet"
 	"dominion/internal/front/admin"
 )
 
@@ -20,7 +20,7 @@ const funcBuildMap = "func-build-map"
 // funcRoot builds the command func-build-map.
 func (a *app) funcRoot() *cobra.Command {
 	var (
-		f    mapping.MapBuildFlags
+		f    fleet.MapBuildFlags
 		copy string
 	)
 	cmd := a.toolRoot(&cobra.Command{
@@ -47,7 +47,7 @@ only the first fleet that writes the default file may update it; give the others
 				return err
 			}
 		}
-		m, err := mapping.BuildMap(ctx, a.App, conn, funcBuildMap, &f, false)
+		m, err := fleet.BuildMap(ctx, a.App, conn, funcBuildMap, &f, false)
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/mapping"
+	"dominion/internal/cli/fleet"
 	"dominion/internal/front/funccall"
 	"dominion/internal/front/order"
 	"dominion/internal/func/python"
@@ -94,7 +94,7 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 	fl.Var(&t.exclude, "exclude", "leave out the machines of `TARGET`; may be repeated")
 	fl.Func("timeout",
 		"how many `SECONDS` a machine may take (default: the method's own timeout)", func(text string) error {
-			var s mapping.Seconds
+			var s fleet.Seconds
 			err := s.Set(text)
 			t.timeout = int(math.Ceil(time.Duration(s).Seconds()))
 			return err

@@ -1,4 +1,4 @@
-package agents
+package fleet
 
 import (
 	"context"
