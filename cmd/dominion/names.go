@@ -13,7 +13,6 @@ import (
 	"dominion/internal/cli/monitor"
 	"dominion/internal/cli/nodes"
 	"dominion/internal/cli/orders"
-	"dominion/internal/cli/rosters"
 	"dominion/internal/cli/streams"
 	"dominion/internal/cli/transfer"
 	"dominion/internal/cli/webconsole"
@@ -30,7 +29,6 @@ func program() *cli.Program {
 			fleet.Part(),
 			monitor.Part(),
 			access.Part(),
-			rosters.Part(),
 			mcpserver.Part(),
 			auditlog.Part(),
 			host.Part(),

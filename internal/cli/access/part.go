@@ -1,8 +1,10 @@
 // Package access has the commands that decide who belongs to the fleet: cert, token, operator, policy, pin, login,
-// logout and whoami.
+// logout and whoami. It also has those that keep the roster and decide requests: roster, request, approve and reject.
 package access
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
@@ -16,6 +18,7 @@ func Part() cli.Part {
 	return cli.Part{
 		Commands: buildCommands,
 		Traits: map[string]cli.Traits{
+			"approve": {Operand: &cli.Operand{Noun: "request", Lists: true, Verbs: map[string]string{"show": "show"}}},
 			"cert": {EmptyFlags: []cli.EmptyFlag{
 				{Name: "fingerprint", Effect: "any key with that name is matched; copy the fingerprint from: " +
 					"dominion cert pending"},
@@ -30,6 +33,7 @@ func Part() cli.Part {
 				IgnoredFlags: "state output",
 				Operand:      &cli.Operand{Noun: "operator", Exists: hasPin, Lists: true},
 			},
+			"reject": {Operand: &cli.Operand{Noun: "request", ListCommand: "dominion approve"}},
 			"token create": {EmptyFlags: []cli.EmptyFlag{
 				{Name: "network", Effect: "the token works from anywhere; name a network"},
 			}},
@@ -39,6 +43,9 @@ func Part() cli.Part {
 
 func buildCommands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(),
-		a.policyCmd(), a.whoamiCmd(), a.logoutCmd())
+	return slices.Concat(
+		cli.InGroup(cli.GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(),
+			a.policyCmd(), a.whoamiCmd(), a.logoutCmd()),
+		cli.InGroup(cli.GroupApprovals, a.rosterCmd(), a.approveCmd(), a.rejectCmd(), a.requestCmd()),
+	)
 }

@@ -12,8 +12,8 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/cli/access"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/cli/rosters"
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/rollout"
@@ -138,7 +138,7 @@ them too, cancel the job a second time.`,
 		info, err := conn.FindJob(ctx, words[0])
 		if waiting, ok := errors.AsType[*client.WaitingError](err); ok {
 			request, err := conn.Reject(ctx, waiting.ID, "")
-			return rosters.ReportRequest(a.App, request, err)
+			return access.ReportRequest(a.App, request, err)
 		} else if call.CodeOf(err) == call.NotFound {
 			return a.cancelLostJob(ctx, conn, v, words[0], err)
 		} else if err != nil {
