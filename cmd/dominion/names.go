@@ -14,7 +14,6 @@ import (
 	"dominion/internal/cli/nodes"
 	"dominion/internal/cli/orders"
 	"dominion/internal/cli/streams"
-	"dominion/internal/cli/transfer"
 	"dominion/internal/cli/webconsole"
 )
 
@@ -24,7 +23,6 @@ func program() *cli.Program {
 		Version: cli.BuildVersion(version),
 		Parts: []cli.Part{
 			orders.Part(),
-			transfer.Part(),
 			streams.Part(),
 			fleet.Part(),
 			monitor.Part(),

@@ -27,7 +27,6 @@ import (
 	"dominion/internal/cli/auditlog"
 	"dominion/internal/cli/fleet"
 	"dominion/internal/cli/monitor"
-	"dominion/internal/cli/transfer"
 	"dominion/internal/modules/command"
 	"dominion/internal/modules/metric"
 	"dominion/internal/testing/fleettest/pty"
@@ -471,6 +470,6 @@ func TestAwaitedMachinesAreReadable(t *testing.T) {
 // newProgram returns the orders, and the other commands that these tests type.
 func newProgram() *cli.Program {
 	return &cli.Program{Parts: []cli.Part{
-		Part(), fleet.Part(), access.Part(), auditlog.Part(), transfer.Part(), monitor.Part(),
+		Part(), fleet.Part(), access.Part(), auditlog.Part(), monitor.Part(),
 	}}
 }

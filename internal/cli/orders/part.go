@@ -1,5 +1,5 @@
-// Package orders has the commands that give orders and look after their jobs: call, run, script, steps, check, logs,
-// job, schedule, module and modules.
+// Package orders has the commands that give orders and look after their jobs: call, run, script, copy, fetch, steps,
+// check, logs, job, schedule, module and modules.
 package orders
 
 import (
@@ -24,6 +24,8 @@ func Part() cli.Part {
 		Commands: buildCommands,
 		Orders: map[string]func(*cli.App) *cobra.Command{
 			"call":   func(a *cli.App) *cobra.Command { return (&app{a}).callCmd() },
+			"copy":   func(a *cli.App) *cobra.Command { return (&app{a}).copyCmd() },
+			"fetch":  func(a *cli.App) *cobra.Command { return (&app{a}).fetchCmd() },
 			"run":    func(a *cli.App) *cobra.Command { return (&app{a}).runCmd() },
 			"script": func(a *cli.App) *cobra.Command { return (&app{a}).scriptCmd() },
 		},

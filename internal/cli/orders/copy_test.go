@@ -1,4 +1,4 @@
-package transfer
+package orders
 
 import (
 	"encoding/binary"
