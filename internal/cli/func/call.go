@@ -102,7 +102,7 @@ do not match are not in the answer.`,
 	fl.StringVarP(&c.progress, "progress", "r", "", "wait until `HOST` has finished the job whose id is the only argument")
 	fl.StringVar(&c.filter, "filter", "", "call only machines whose facts match all terms of `EXPR`")
 	fl.StringVar(&c.filterOr, "filteror", "", "call only machines whose facts match at least one term of `EXPR`")
-	MarkSelectors(fl, "filter", "filteror")
+	markSelectors(fl, "filter", "filteror")
 	fl.StringVar(&c.forced, "async-methods", funcForced, "read force_async from `FILE`")
 	if err := fl.MarkHidden("async-methods"); err != nil {
 		panic(err) // a bug: the flag does not exist
@@ -149,11 +149,11 @@ func (l *funcLine) completeCall(cmd *cobra.Command, words []string, _ string) ([
 
 // force sets -a if the site's Func configuration lists the method in force_async.
 func (c *funcCall) force(words []string) {
-	b, err := cli.ReadText(c.a.Stdin, c.forced, MaxOldFile)
+	b, err := cli.ReadText(c.a.Stdin, c.forced, maxOldFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.tell("no method is called as with -a: %v", err)
 	}
-	options, _ := ReadINI(b) // malformed lines are ignored
+	options, _ := readINI(b) // malformed lines are ignored
 	for _, o := range options {
 		if len(words) > 1 && o.Section == "main" && o.Key == "force_async" {
 			c.async = c.async || slices.Contains(strings.FieldsFunc(o.Value, isListSeparator), words[0]+"."+words[1])

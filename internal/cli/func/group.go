@@ -77,7 +77,7 @@ pattern of group names. The options also have short names: --ag --rg --lg --la
 	fl.StringVar(&g.removeHost, "remove_host", "", "remove `MEMBERS` from their groups")
 	fl.StringVar(&g.listHosts, "list_hosts", "", "list `MEMBERS`")
 	fl.Var(&g.exclude, "exclude", "leave out the machines or groups of `TARGET`")
-	MarkSelectors(fl, "add_host", "remove_host", "remove_group")
+	markSelectors(fl, "add_host", "remove_host", "remove_group")
 	return cmd
 }
 

@@ -14,10 +14,10 @@ import (
 	"dominion/target"
 )
 
-// HostsDownGroup takes the place of Func's hosts_down.lst: Func's commands do not call its members.
-const HostsDownGroup = "func-hosts-down"
+// hostsDownGroup takes the place of Func's hosts_down.lst: Func's commands do not call its members.
+const hostsDownGroup = "func-hosts-down"
 
-// hostsDown keeps the members of HostsDownGroup out of the calls of one command.
+// hostsDown keeps the members of hostsDownGroup out of the calls of one command.
 type hostsDown struct {
 	ignore  bool   // the command lists machines, or looks for those that are down
 	fetched bool   // the first call of exclude sets this and members; later calls may run concurrently
@@ -40,7 +40,7 @@ func (h *hostsDown) exclude(ctx context.Context, conn *client.Conn, spec string,
 
 func (h *hostsDown) fetch(ctx context.Context, conn *client.Conn, spec string, o client.Options, tell func(string, ...any)) error {
 	h.fetched = true
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: HostsDownGroup}))
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: hostsDownGroup}))
 	if call.CodeOf(err) == call.NotFound {
 		return nil
 	}
@@ -72,7 +72,7 @@ func (h *hostsDown) fetch(ctx context.Context, conn *client.Conn, spec string, o
 		return !found
 	})
 	if len(down) > 0 {
-		tell("not called, because they are in the group %s: %s", HostsDownGroup, target.Fold(down))
+		tell("not called, because they are in the group %s: %s", hostsDownGroup, target.Fold(down))
 	}
 	return nil
 }

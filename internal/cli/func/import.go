@@ -102,7 +102,7 @@ dominion machines shows which have enrolled. See also docs/migrate/func.md.`,
 	fl.BoolVar(&f.dry, "dry-run", false, "only show what would be done; works without an overlord")
 	fl.BoolVar(&f.replace, "replace", false, "replace existing groups and files")
 	fl.StringVar(&f.only, "only", "", "only machines whose names match `GLOB`")
-	MarkSelectors(fl, "only")
+	markSelectors(fl, "only")
 	fl.StringVar(&f.token, "token", "", "make a join token for the machines and write it to `FILE`")
 	cli.TTLFlag(cmd, &f.life, 7*24*time.Hour)
 	fl.StringSliceVar(&f.networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")

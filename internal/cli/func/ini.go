@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// INIOption is one option in a file for Python 2's ConfigParser, which Func and certmaster use.
-type INIOption struct {
+// iniOption is one option in a file for Python 2's ConfigParser, which Func and certmaster use.
+type iniOption struct {
 	Section string
 	Key     string // lower case
 	Value   string // continuation lines are joined by line ends
@@ -19,10 +19,10 @@ type iniProblem struct {
 	Why  string
 }
 
-// ReadINI parses [sections] with lines KEY = VALUE or KEY: VALUE. A line that begins with # or ; is a
+// readINI parses [sections] with lines KEY = VALUE or KEY: VALUE. A line that begins with # or ; is a
 // comment, and so is the rest of a line from a ; after a blank. A line that begins with a blank continues
 // the previous value. Malformed lines are reported and skipped.
-func ReadINI(text []byte) (options []INIOption, problems []iniProblem) {
+func readINI(text []byte) (options []iniOption, problems []iniProblem) {
 	section, n := "", 0
 	open := false // the last option may be continued
 	bad := func(why string) { problems = append(problems, iniProblem{n, why}) }
@@ -52,7 +52,7 @@ func ReadINI(text []byte) (options []INIOption, problems []iniProblem) {
 				bad("it is not KEY = VALUE in a section")
 				continue
 			}
-			options = append(options, INIOption{section, key, strings.TrimSpace(uncommented(line[at+1:])), n})
+			options = append(options, iniOption{section, key, strings.TrimSpace(uncommented(line[at+1:])), n})
 		}
 	}
 	return options, problems
@@ -68,5 +68,5 @@ func uncommented(value string) string {
 
 func (p iniProblem) String() string { return fmt.Sprintf("line %d: %s", p.Line, p.Why) }
 
-// MaxOldFile limits the size of an old overlord's files, in bytes.
-const MaxOldFile = 8 << 20
+// maxOldFile limits the size of an old overlord's files, in bytes.
+const maxOldFile = 8 << 20

@@ -7,7 +7,7 @@ import (
 )
 
 func TestReadINI(t *testing.T) {
-	options, problems := ReadINI([]byte(`lost = 1
+	options, problems := readINI([]byte(`lost = 1
 # comment
 ; comment
 [main]
@@ -25,7 +25,7 @@ lost = 2
 []
 [other] rest
 x=1`))
-	want := []INIOption{
+	want := []iniOption{
 		{"main", "plain", "a = b", 5}, {"main", "colon", "c", 6}, {"main", "list", "a;b\n, c\nd", 7}, {"main", "empty", "", 11}, {"other", "x", "1", 18},
 	}
 	if d := cmp.Diff(want, options); d != "" {

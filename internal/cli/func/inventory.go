@@ -80,7 +80,7 @@ TREE must be new, empty, or an existing inventory of Func.`,
 	fl.BoolVarP(&v.noGit, "no-git", "n", false, "keep no history")
 	fl.BoolVarP(&xml, "xmlrpc", "x", false, "write answers as XML-RPC")
 	fl.BoolVarP(&json, "json", "j", false, "write answers as JSON")
-	MarkSelectors(fl, "server-spec")
+	markSelectors(fl, "server-spec")
 	cmd.MarkFlagsMutuallyExclusive("xmlrpc", "json")
 	return cmd
 }

@@ -50,7 +50,7 @@ acts on the machines of a Dominion overlord. Options come before the words that
 they apply to.
 
 TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'. Members of
-the group ` + HostsDownGroup + ` are not called.
+the group ` + hostsDownGroup + ` are not called.
 
 The exit statuses are those of dominion; see: dominion help statuses
 

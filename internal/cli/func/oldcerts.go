@@ -75,7 +75,7 @@ func (p oldPlaces) site() oldSite {
 }
 
 // options reads a configuration file, which may be missing.
-func (p oldPlaces) options(name string) []INIOption {
+func (p oldPlaces) options(name string) []iniOption {
 	s, err := p.spot("", name)
 	if err != nil {
 		return nil
@@ -85,7 +85,7 @@ func (p oldPlaces) options(name string) []INIOption {
 	if err != nil {
 		return nil
 	}
-	options, _ := ReadINI(text)
+	options, _ := readINI(text)
 	return options
 }
 

@@ -117,7 +117,7 @@ func (s rootedPath) readBytes(below string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(err, errors.New("it is not a regular file"))
 	}
-	return cli.ReadLimited(f, MaxOldFile)
+	return cli.ReadLimited(f, maxOldFile)
 }
 
 // names returns the sorted names of the directory's files that have an ending, with the ending cut off.
@@ -249,7 +249,7 @@ func (o *oldFunc) readGroups(s rootedPath) error {
 }
 
 func (o *oldFunc) parseGroups(file string, text []byte) {
-	options, problems := ReadINI(text)
+	options, problems := readINI(text)
 	for _, p := range problems {
 		o.leave("group", file, "%s", p)
 	}
@@ -309,7 +309,7 @@ func (o *oldFunc) members(where, hosts string) (out []string) {
 	return out
 }
 
-// readHostsDown turns Func's hosts_down.lst, one name on each line, into the group HostsDownGroup.
+// readHostsDown turns Func's hosts_down.lst, one name on each line, into the group hostsDownGroup.
 func (o *oldFunc) readHostsDown(s rootedPath) error {
 	text, err := s.read("")
 	if err != nil {
@@ -333,11 +333,11 @@ func (o *oldFunc) readHostsDown(s rootedPath) error {
 	if names = nameset.Sort(names); len(names) == 0 {
 		return nil
 	}
-	note := fmt.Sprintf("%s that Func did not call; func and its tools leave out the group %s, and dominion does with -x @%[2]s", phrase.Plural(len(names), "machine"), HostsDownGroup)
+	note := fmt.Sprintf("%s that Func did not call; func and its tools leave out the group %s, and dominion does with -x @%[2]s", phrase.Plural(len(names), "machine"), hostsDownGroup)
 	o.left = slices.Insert(o.left, 0, importDoc{"hosts down", s.name, didFind, note})
-	i, found := slices.BinarySearchFunc(o.groups, HostsDownGroup, func(g oldGroup, name string) int { return strings.Compare(g.name, name) })
+	i, found := slices.BinarySearchFunc(o.groups, hostsDownGroup, func(g oldGroup, name string) int { return strings.Compare(g.name, name) })
 	if !found {
-		o.groups = slices.Insert(o.groups, i, oldGroup{name: HostsDownGroup})
+		o.groups = slices.Insert(o.groups, i, oldGroup{name: hostsDownGroup})
 	}
 	o.groups[i].members = nameset.Sort(append(o.groups[i].members, names...))
 	return nil

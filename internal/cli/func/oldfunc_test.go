@@ -128,7 +128,7 @@ func FuzzOldGroups(f *testing.F) {
 	f.Add([]byte("[web]\nhost = web1.example.org,web*\n more\n"))
 	f.Add([]byte("[Web]\nhost: db-1;[a-z]*\n[web]\nHOST=?\n[a b]\nhost=*\nx"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		options, _ := ReadINI(text)
+		options, _ := readINI(text)
 		for _, o := range options {
 			if o.Section == "" || o.Key == "" || strings.ContainsAny(o.Section, "\n]") || o.Line < 1 {
 				t.Fatalf("option %+v", o)

@@ -62,8 +62,8 @@ func (s *selector) Set(value string) error {
 	return s.Value.Set(value)
 }
 
-// MarkSelectors makes selectors of the named string flags.
-func MarkSelectors(fl *pflag.FlagSet, names ...string) {
+// markSelectors makes selectors of the named string flags.
+func markSelectors(fl *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		f := fl.Lookup(name)
 		f.Value = &selector{Value: f.Value}

@@ -72,7 +72,7 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	fl := cmd.Flags()
 	fl.StringArrayVar(&t.hosts, "host", nil, "ask the machines of `TARGET`; may be repeated (default: all)")
 	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask the machines listed in `FILE`, one TARGET on each line; - is standard input")
-	MarkSelectors(fl, "hosts-from-file")
+	markSelectors(fl, "hosts-from-file")
 	fl.IntVar(&t.timeout, "timeout", timeout, "give up after `SECONDS`; 0: no limit")
 	fl.IntVar(&t.forks, "forks", 40, "ignored, whatever `N` is: all machines are asked at once")
 	fl.String("outputpath", "", "ignored: nothing is written to `DIR`")

@@ -19,7 +19,7 @@ import (
 
 // initramfsFlags choose the contents of an initramfs.
 type initramfsFlags struct {
-	statedir                                                    StatedirFlag
+	statedir                                                    statedirFlag
 	root, version, kernel, busybox, provisiond, pin, kernelCopy string
 	modules, omit                                               []string
 }
@@ -85,7 +85,7 @@ func (a *app) buildForAll(ctx context.Context, f *initramfsFlags) error {
 	if err != nil {
 		return err
 	}
-	s, err := OpenCapsules(a.App, dir) // checks that the directory exists
+	s, err := openCapsules(a.App, dir) // checks that the directory exists
 	if err != nil {
 		return err
 	}

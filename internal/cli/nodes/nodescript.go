@@ -41,14 +41,14 @@ settings. Flags override those settings.`,
 
 // nodeFlags describe a node and the rules that choose its scripts.
 type nodeFlags struct {
-	StatedirFlag
+	statedirFlag
 	node             nodescript.Node
 	rules, onFailure string
 	overlord         *apipb.ProvisionInfo // the overlord's provisioning settings; nil if unknown
 }
 
 func (f *nodeFlags) on(cmd *cobra.Command) {
-	f.StatedirFlag.on(cmd)
+	f.statedirFlag.on(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.node.Group, "group", "", "the node's `GROUP`")
 	fl.StringVar(&f.node.VNFS, "vnfs", "", "`NAME` of the node's capsule (image)")

@@ -21,7 +21,7 @@ type findingDoc struct {
 }
 
 func (a *app) nodescriptLintCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	var rulesWord string
 	cmd := &cobra.Command{
 		Use: "lint [STATE]", Short: "Find common mistakes in node scripts",
@@ -99,7 +99,7 @@ type installDoc struct {
 }
 
 func (a *app) nodescriptInstallCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	var replace bool
 	cmd := &cobra.Command{
 		Use: "install", Short: "Write the standard scripts 00-init and 90-finish",

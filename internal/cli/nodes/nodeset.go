@@ -87,8 +87,8 @@ func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string) e
 	return a.unknownNodes(resp.Msg.GetUnknown())
 }
 
-// ParseEnabled reads the value of a node's field enabled: yes or no in any form, or t or f.
-func ParseEnabled(value string) (bool, error) {
+// parseEnabled reads the value of a node's field enabled: yes or no in any form, or t or f.
+func parseEnabled(value string) (bool, error) {
 	if yes, err := strconv.ParseBool(value); err == nil {
 		return yes, nil
 	}
@@ -148,7 +148,7 @@ func setNodeKey(req *apipb.SetNodesRequest, key, value string) error {
 		}
 		req.Bmc.Password = &file
 	case "enabled":
-		yes, err := ParseEnabled(value)
+		yes, err := parseEnabled(value)
 		if err != nil {
 			return cli.Usagef("enabled=%q: use true or false, yes or no", value)
 		}

@@ -75,7 +75,7 @@ func perceusChange(key, value string) (req *apipb.SetNodesRequest, why string) {
 	case "desc":
 		req.Description = &value
 	case "enabled":
-		yes, err := ParseEnabled(value)
+		yes, err := parseEnabled(value)
 		if err != nil && value != "" {
 			return nil, fmt.Sprintf("enabled is 1 or 0, not '%s'", value)
 		}

@@ -48,11 +48,11 @@ func (p *perceus) vnfsVerbs() []perceusVerb {
 
 // capsules opens this host's capsules and runs a verb on them.
 func (p *perceus) capsules(ctx context.Context, words []string, run func(ctx context.Context, s *vnfs.Store, words []string) error) error {
-	dir, err := new(StatedirFlag).Find(ctx, p.a.App)
+	dir, err := new(statedirFlag).Find(ctx, p.a.App)
 	if err != nil {
 		return err
 	}
-	s, err := OpenCapsules(p.a.App, dir)
+	s, err := openCapsules(p.a.App, dir)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (p *perceus) vnfsDelete(ctx context.Context, s *vnfs.Store, words []string)
 	if err := vnfsName(s, name); err != nil {
 		return err
 	}
-	if err := CheckUnused(ctx, p.a.App, s, words); err != nil {
+	if err := checkUnused(ctx, p.a.App, s, words); err != nil {
 		return fmt.Errorf("%w; dominion vnfs remove --force %s removes it all the same", err, name)
 	}
 	yes, err := p.confirm(ctx, "Are you sure you wish to delete VNFS '"+name+"'?", words)

@@ -16,17 +16,17 @@ import (
 	"dominion/internal/overlord/settings"
 )
 
-// StatedirFlag names the directory that holds nodescripts/ and vnfs/.
-type StatedirFlag struct{ dir string }
+// statedirFlag names the directory that holds nodescripts/ and vnfs/.
+type statedirFlag struct{ dir string }
 
-func (f *StatedirFlag) on(cmd *cobra.Command) {
+func (f *statedirFlag) on(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.dir, "statedir", "",
 		"`DIR` that holds nodescripts/ and vnfs/ (default: the directory that the overlord on this host uses)")
 }
 
 // Find returns the directory from the flag, else from the running overlord on this host, else from its
 // configuration file. The default is perceus/ in the overlord's state directory.
-func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
+func (f *statedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 	if f.dir != "" {
 		return f.dir, nil
 	}
@@ -47,7 +47,7 @@ func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 
 // findForChange is Find for a command that writes there. It must not change this host's files in place of those of the
 // overlord that the flags name.
-func (f *StatedirFlag) findForChange(ctx context.Context, a *cli.App) (string, error) {
+func (f *statedirFlag) findForChange(ctx context.Context, a *cli.App) (string, error) {
 	if f.dir == "" && (a.Overlord != "" || a.Context != "") {
 		return "", cli.Usagef("this changes files of this host; run it on the overlord's own host, " +
 			"without --overlord and --context")

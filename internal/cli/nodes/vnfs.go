@@ -33,7 +33,7 @@ commands on the overlord's host; the overlord need not be running.`,
 }
 
 // vnfsDo wraps do as a command's RunE and passes it the open store of capsules.
-func (a *app) vnfsDo(f *StatedirFlag, do func(ctx context.Context, s *vnfs.Store, words []string) error) func(*cobra.Command, []string) error {
+func (a *app) vnfsDo(f *statedirFlag, do func(ctx context.Context, s *vnfs.Store, words []string) error) func(*cobra.Command, []string) error {
 	return a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if a.Overlord != "" || a.Context != "" {
 			return cli.Usagef("capsules are changed on the overlord's own host, without --overlord and --context")
@@ -42,7 +42,7 @@ func (a *app) vnfsDo(f *StatedirFlag, do func(ctx context.Context, s *vnfs.Store
 		if err != nil {
 			return err
 		}
-		s, err := OpenCapsules(a.App, dir)
+		s, err := openCapsules(a.App, dir)
 		if err != nil {
 			return err
 		}
@@ -54,8 +54,8 @@ func (a *app) vnfsDo(f *StatedirFlag, do func(ctx context.Context, s *vnfs.Store
 	})
 }
 
-// OpenCapsules opens STATEDIR. If that is missing, the error explains how to create it.
-func OpenCapsules(a *cli.App, dir string) (*vnfs.Store, error) {
+// openCapsules opens STATEDIR. If that is missing, the error explains how to create it.
+func openCapsules(a *cli.App, dir string) (*vnfs.Store, error) {
 	s, err := vnfs.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w; an overlord with provision: {enabled: true} makes it when it starts, and dominion nodescript install does; --statedir names another", err)
@@ -63,7 +63,7 @@ func OpenCapsules(a *cli.App, dir string) (*vnfs.Store, error) {
 	return s, err
 }
 
-func (a *app) completeCapsules(f *StatedirFlag, most int) cobra.CompletionFunc {
+func (a *app) completeCapsules(f *statedirFlag, most int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, words []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if most > 0 && len(words) >= most {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -130,7 +130,7 @@ func (a *app) capsuleMade(c vnfs.Capsule, statedir string) error {
 }
 
 func (a *app) vnfsImportCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	var in vnfs.Import
 	cmd := &cobra.Command{
 		Use: "import SOURCE [NAME]", Short: "Make a capsule from a directory, a tar or a container image",
@@ -207,7 +207,7 @@ func capsuleName(source string) string {
 }
 
 func (a *app) vnfsExportCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	cmd := &cobra.Command{
 		Use: "export NAME [FILE]", Short: "Write a capsule to a tar",
 		Long: `Export writes a capsule to FILE as a tar. FILE defaults to NAME.tar.zst, and "-"
@@ -273,7 +273,7 @@ func exportTo(file string, write func(io.Writer) error) (size int64, err error) 
 }
 
 func (a *app) vnfsListCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	cmd := &cobra.Command{
 		Use: "list [NAME]", Aliases: []string{"show"}, Short: "List the capsules",
 		Example: "  # List the images\n  dominion vnfs list\n  # For a script\n  dominion vnfs list -o json",
@@ -310,7 +310,7 @@ func (a *app) vnfsListCmd() *cobra.Command {
 }
 
 func (a *app) vnfsCloneCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	cmd := &cobra.Command{
 		Use: "clone NAME NEW", Short: "Copy a capsule",
 		Long:    "Clone copies a capsule with its node scripts, so that a change can be tried on a few nodes.",

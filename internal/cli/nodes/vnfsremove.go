@@ -14,7 +14,7 @@ import (
 )
 
 func (a *app) vnfsRemoveCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	var force bool
 	cmd := &cobra.Command{
 		Use: "remove NAME…", Aliases: []string{"delete"}, Short: "Remove capsules",
@@ -38,7 +38,7 @@ capsule.`,
 			}
 		}
 		if !force {
-			if err := CheckUnused(ctx, a.App, s, words); err != nil {
+			if err := checkUnused(ctx, a.App, s, words); err != nil {
 				return fmt.Errorf("%w; nothing was removed; --force removes it all the same", err)
 			}
 		}
@@ -62,9 +62,9 @@ capsule.`,
 	return cmd
 }
 
-// CheckUnused returns an error if nodes of this host's overlord are set to one of the capsules. It returns
+// checkUnused returns an error if nodes of this host's overlord are set to one of the capsules. It returns
 // nil if no overlord runs, or if the overlord keeps its capsules elsewhere.
-func CheckUnused(ctx context.Context, a *cli.App, s *vnfs.Store, capsules []string) error {
+func checkUnused(ctx context.Context, a *cli.App, s *vnfs.Store, capsules []string) error {
 	known := provisioning(ctx, a)
 	if known == nil || !cli.SameFile(known.GetProvision().GetStatedir(), s.Dir()) {
 		return nil

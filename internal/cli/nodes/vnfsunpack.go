@@ -24,7 +24,7 @@ type unpackDoc struct {
 }
 
 func (a *app) vnfsUnpackCmd() *cobra.Command {
-	var f StatedirFlag
+	var f statedirFlag
 	cmd := &cobra.Command{
 		Use: "unpack NAME DIR", Short: "Unpack a capsule's root file system as a node does",
 		Long: `Unpack writes the root file system of a capsule into DIR, which must be new or empty.
