@@ -32,6 +32,7 @@ tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*
 
 # These begin first, so that no core waits for them at the end.
 SLOWEST = ./cmd/dominion ./internal/overlord/... ./internal/minion ./internal/minion/agent
+UNIT_PACKAGES = $(if $(filter Linux,$(shell uname)),$(SLOWEST) ./...,$$(GO='$(GO)' tools/portable.sh))
 
 .DEFAULT_GOAL := build
 
@@ -87,14 +88,9 @@ demo: check-go
 .PHONY: test
 test: check-go
 	@[ -z "$$DOMINION_ONLY" ] || echo "test: ONLY chooses system tests; for one unit test, use go test -run" >&2
+	@[ "$$(uname)" = Linux ] || echo "test: the tests of daemons, modules and stores need Linux, and are left out"
 	@echo "test: building and running; an empty build cache adds several minutes"
-ifeq ($(shell uname),Linux)
-	@$(RUN) $(UNIT_FLAGS) $(SLOWEST) ./...
-else
-	@echo "test: the tests of daemons, modules and stores need Linux, and are left out"
-	@$(RUN) $(UNIT_FLAGS) $$(GO='$(GO)' tools/portable.sh)
-endif
-	@echo "make test-system (as root) adds PostgreSQL, a browser, systemd, packages, a boot, the race detector and releases."
+	@$(RUN) $(UNIT_FLAGS) $(UNIT_PACKAGES)
 
 ## test-system: the tests that need root or other programs, which it installs (ONLY=REGEXP chooses by file or name)
 .PHONY: test-system
@@ -120,12 +116,10 @@ summarised = mkdir -p .test; : >.test/summary; status=0; \
     $(MAKE) --no-print-directory $$target || { status=1; echo "make $$target FAILED" >>.test/summary; }; \
   done; echo; cat .test/summary; exit $$status
 
-## quick: the import rule, and the unit tests that your change can break, up to the first failure
+## quick: the tests of make test whose code or files have changed since they passed here, up to the first failure
 .PHONY: quick
 quick:
-	@runs=$$(GO='$(GO)' tools/changed.sh) && echo "./internal/testing/repotest $$runs" | while read -r packages; do \
-	  $(RUN) -failfast $(UNIT_FLAGS) $$packages </dev/null || exit; \
-	done
+	@$(RUN) $(UNIT_FLAGS) ./internal/testing/repotest $(UNIT_PACKAGES)
 
 ## setup: what the tests need beyond Go (Debian packages, when root)
 .PHONY: setup

@@ -13,7 +13,7 @@ check() {
 	if command -v "$1" >/dev/null; then "$@"; else echo "lint: SKIPPED: $1 is not installed"; fi
 }
 check shellcheck packaging/*.sh internal/deploy/install/install.sh tools/progress.sh tools/fresh-root.sh \
-	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/testrun.sh tools/changed.sh \
+	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/testrun.sh \
 	tools/setup-web.sh tools/small-host.sh contrib/container/stage.sh contrib/uninstall/uninstall.sh \
 	contrib/checks/check_certificate "$0"
 web=$(tools/setup-web.sh)

@@ -2,16 +2,30 @@
 # testrun.sh NAME [ARGUMENT...]: prepares a temporary folder and starts internal/testing/repotest/runner, which explains the
 # arguments.
 set -eu
-# A run has a temporary folder of its own. Where root can mount, and 8 GB are free, the folder is
-# in memory, so that no test waits for a busy disk. make night uses the disk.
-if [ -z "${DOMINION_TEST_SHARED:-}" ]; then
-	TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/XXX") # short: paths of sockets have 107 bytes at most
+
+# Where root can mount, and 8 GB are free, the temporary folder is in memory, so that no test waits for a busy disk.
+# make night uses the disk.
+can_use_memory() {
+	free=$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo 2>/dev/null || echo 0) # Only Linux has it.
+	[ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ] && unshare -m mount -t tmpfs tmpfs "${TMPDIR:-/tmp}" 2>/dev/null
+}
+
+# The folder's name is short, because paths of sockets have 107 bytes at most.
+if [ -n "${DOMINION_TEST_SHARED:-}" ]; then
+	: # The folder is ready.
+elif [ "$1" = quick ]; then
+	# Go's test cache needs the same TMPDIR each time. Each run has its own mount there.
+	folder=${TMPDIR:-/tmp}/qck
+	if can_use_memory && mkdir -p "$folder" && [ "$(stat -c %u "$folder")" = "$(id -u)" ]; then
+		TMPDIR=$folder DOMINION_TEST_SHARED=$folder exec tools/small-host.sh "$0" "$@"
+	fi
+else
+	TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/XXX")
 	trap 'if [ "$(uname)" = Linux ]; then rm -rf --one-file-system "$TMPDIR"; else rm -rfx "$TMPDIR"; fi' EXIT
 	trap 'exit 130' HUP INT TERM
 	chmod 1777 "$TMPDIR"
 	export TMPDIR DOMINION_TEST_SHARED="$TMPDIR"
-	free=$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo 2>/dev/null || echo 0) # Only Linux has it.
-	if [ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ] && unshare -m mount -t tmpfs tmpfs "$TMPDIR" 2>/dev/null; then
+	if can_use_memory; then
 		tools/small-host.sh "$0" "$@"
 		exit
 	fi

@@ -18,7 +18,7 @@ type checkout struct {
 func newCheckout(t *testing.T) checkout {
 	t.Helper()
 	c := checkout{t, t.TempDir()}
-	for _, name := range []string{"Makefile", "tools/changed.sh", "tools/fuzz.sh", "tools/version.sh"} {
+	for _, name := range []string{"Makefile", "tools/fuzz.sh", "tools/version.sh"} {
 		text, err := os.ReadFile(filepath.Join(top, name))
 		if err != nil {
 			t.Fatal(err)
@@ -75,43 +75,4 @@ func (c checkout) mustRun(script string) string {
 		c.t.Fatalf("%s: %v", script, err)
 	}
 	return out
-}
-
-func TestChangedNamesWhatCanBreakNearestFirst(t *testing.T) {
-	t.Parallel()
-	const importers = "./x/sibling ./x/cousin ./direct ./inner ./above ./outer\n./top ./topmost\n"
-	for _, tt := range []struct{ name, change, want string }{
-		{"code", "echo >>x/base/a.go", "./x/base\n" + importers},
-		{"the last commit", "echo >>x/base/a.go && " + gitCommit, "./x/base\n" + importers},
-		{"a file to embed", "mkdir x/base/sql && echo >x/base/sql/1.sql", "./x/base\n" + importers},
-		{"a removed package", "rm -r x/base", "\n" + importers},
-		{"a test", "echo package base >x/base/a_test.go", "./x/base\n"},
-		{"test data", "mkdir x/base/testdata && echo >x/base/testdata/a.go", "./x/base\n"},
-		{"a page that a test reads", "echo >>docs/page.md", "./unrelated\n"},
-		{"a page that no test reads", "echo >README.md", "\n"},
-		{
-			"the dependencies", "echo >>go.mod",
-			"\n./above ./direct ./inner ./outer ./top ./topmost\n./unrelated ./x/base ./x/cousin ./x/sibling\n",
-		},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			if got := newCheckout(t).mustRun(tt.change + " && tools/changed.sh"); got != tt.want {
-				t.Errorf("after %s:\n%swant\n%s", tt.change, got, tt.want)
-			}
-		})
-	}
-}
-
-func TestQuickStopsAtTheFirstFailure(t *testing.T) {
-	t.Parallel()
-	c := newCheckout(t)
-	c.write("tools/testrun.sh", "#!/bin/sh\necho \"$*\"\ncase \"$* \" in *\"$BROKEN \"*) exit 1 ;; esac\n")
-	c.mustRun("echo >>x/base/a.go")
-	for broken, want := range map[string]int{"./internal/testing/repotest": 1, "./x/base": 1, "./direct": 2, "./none": 3} {
-		out, err := c.run("BROKEN=" + broken + " make -s quick")
-		if runs := strings.Count(out, "-failfast"); runs != want || (err == nil) != (broken == "./none") {
-			t.Errorf("with %s broken: %d runs, %v; want %d\n%s", broken, runs, err, want, out)
-		}
-	}
 }

@@ -64,12 +64,12 @@ func buildTests(ctx context.Context, r *report, jobs []job, folder string) (map[
 func buildGroup(ctx context.Context, r *report, group []binary, out string) error {
 	title := fmt.Sprintf("build test binaries: %d", len(group))
 	tags := "system,night"
-	cmd := newGoCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", out+"/")
+	cmd := newGoCommand(ctx, "test", "-c", "-vet=off", rareCollections, "-ldflags=-s -w", "-o", out+"/")
 	if group[0].race {
 		title += " (race)"
 		tags += ",faults" // The detector compiles everything anew, so the tag costs nothing here.
 		cmd.Args = append(cmd.Args, raceFlags...)
-		cmd.Env = append(cmd.Env, "CGO_ENABLED=1")
+		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=1")
 	}
 	cmd.Args = append(cmd.Args, "-tags="+tags)
 	for _, b := range group {

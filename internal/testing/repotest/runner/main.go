@@ -1,6 +1,7 @@
 // Runner runs tests for the Makefile, from the top of the repository. tools/testrun.sh starts it.
 //
 //	runner NAME ARGUMENT...   one go test with these arguments
+//	runner quick ARGUMENT...  the same with Go's test cache, up to the first failure
 //	runner test-system        the system tests, each in a process of its own
 //	runner night-PART         a part of make night, likewise
 //	runner list               every test with its tier and its part of the night
@@ -42,12 +43,13 @@ func dispatch(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		return errors.New("usage: runner test-system | night-PART | list | NAME ARGUMENT")
 	}
+	if err := forgetDevelopersFleet(); err != nil {
+		return err
+	}
+
 	name := args[0]
 	if len(args) > 1 {
-		return writeReport(ctx, name, func(r *report) error {
-			runGoTest(ctx, r, args[1:])
-			return nil
-		})
+		return writeReport(ctx, name, func(r *report) error { return runGoTest(ctx, r, args[1:]) })
 	}
 
 	only, err := regexp.Compile(os.Getenv("DOMINION_ONLY"))
@@ -77,22 +79,22 @@ func dispatch(ctx context.Context, args []string) error {
 	return writeReport(ctx, name, func(r *report) error { return runJobs(ctx, r, jobs) })
 }
 
-// runGoTest leaves building and scheduling to go test. It repeats nothing.
-func runGoTest(ctx context.Context, r *report, args []string) {
-	flags := []string{"test", "-json", "-count=1", "-vet=off", "-timeout=40m", "-exec=env -u GOGC"}
-	cmd := newGoCommand(ctx, append(flags, args...)...)
-	r.addOutcome(collectOutcome("go test", cmd, func(e event) {
-		r.recordEvent(e)
-		if e.Test == "" && (e.Action == pass || e.Action == fail) {
-			r.showProgress(e.Action, e.Package, e.Elapsed)
+// forgetDevelopersFleet unsets the variables that would lead a test's commands and daemons to the developer's fleet.
+func forgetDevelopersFleet() error {
+	for _, variable := range []string{"DOMINION_STATE", "DOMINION_CONTEXT"} {
+		if err := os.Unsetenv(variable); err != nil {
+			return err
 		}
-	}))
+	}
+	return nil
 }
 
-// newGoCommand lets compiler and linker collect garbage less often. The tests must not inherit that setting.
+// rareCollections lets compiler and linker collect garbage less often. As a variable of go test, GOGC would reach the
+// tests too.
+const rareCollections = "-toolexec=env GOGC=400"
+
 func newGoCommand(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "go", args...) //nolint:gosec // The arguments come from the Makefile.
-	cmd.Env = append(os.Environ(), "GOGC=400")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	return cmd
 }

@@ -33,8 +33,8 @@ func begin(t *testing.T) (first bool) {
 }
 `
 
-// runSample runs a module with one file of tests, and returns the summary.
-func runSample(t *testing.T, source string, args ...string) (string, error) {
+// enterSample makes a module with one file of tests the working directory.
+func enterSample(t *testing.T, source string) {
 	t.Chdir(t.TempDir())
 	t.Setenv("DOMINION_ONLY", "")
 	screen, err := os.Create("screen") // The sample's failures must not look like this test's.
@@ -43,13 +43,21 @@ func runSample(t *testing.T, source string, args ...string) (string, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer screen.Close()
-	defer func(stdout *os.File) { os.Stdout = stdout }(os.Stdout)
-	os.Stdout = screen
 
+	stdout := os.Stdout
+	os.Stdout = screen
+	t.Cleanup(func() {
+		os.Stdout = stdout
+		screen.Close()
+	})
+}
+
+// runSample runs a module with one file of tests, and returns the summary.
+func runSample(t *testing.T, source string, args ...string) (string, error) {
+	enterSample(t, source)
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt) // As in main; children then do not ignore it.
 	defer stop()
-	err = dispatch(ctx, args)
+	err := dispatch(ctx, args)
 	summary, _ := os.ReadFile(".test/summary")
 	return string(summary), err
 }
@@ -128,6 +136,52 @@ func TestUnitRunFailsUnlessTestsPass(t *testing.T) {
 				t.Errorf("%v; want %s\n%s", err, tt.want, summary)
 			}
 		})
+	}
+}
+
+func TestUnitSummaryHasNoFigures(t *testing.T) {
+	summary, err := runSample(t, sampleHead+`func TestX(t *testing.T) { t.Log("figure: 7 bytes") }`, "test", "./...")
+	if err != nil || strings.Contains(summary, "7 bytes") {
+		t.Errorf("%v; want only counts\n%s", err, summary)
+	}
+}
+
+func TestNoTestInheritsTheDevelopersFleet(t *testing.T) {
+	t.Setenv("DOMINION_STATE", t.TempDir())
+	t.Setenv("DOMINION_CONTEXT", "production")
+	source := sampleHead + `func TestX(t *testing.T) {
+		if got := os.ExpandEnv("$DOMINION_STATE$DOMINION_CONTEXT"); got != "" { t.Error(got) }
+	}`
+	if summary, err := runSample(t, source, "test", "./..."); err != nil {
+		t.Errorf("%v\n%s", err, summary)
+	}
+}
+
+func TestOnlyQuickTakesResultsFromTheCache(t *testing.T) {
+	outside := t.TempDir() // The cache ignores files outside the module.
+	source := sampleHead + fmt.Sprintf(`func TestX(t *testing.T) { os.MkdirTemp(%q, "") }`, outside)
+	enterSample(t, source)
+	for _, step := range []struct {
+		name string
+		runs int
+	}{{"quick", 1}, {"quick", 1}, {"test", 2}, {"test", 3}} {
+		err := dispatch(t.Context(), []string{step.name, "./..."})
+		if runs, _ := os.ReadDir(outside); err != nil || len(runs) != step.runs {
+			t.Fatalf("after %s the test has run %d times (%v); want %d", step.name, len(runs), err, step.runs)
+		}
+	}
+}
+
+func TestQuickStopsAtTheFirstFailure(t *testing.T) {
+	enterSample(t, sampleHead+"func TestX(t *testing.T) { t.Fail() }\nfunc TestY(t *testing.T) { begin(t) }")
+	if err := os.CopyFS("q", os.DirFS("p")); err != nil {
+		t.Fatal(err)
+	}
+
+	err := dispatch(t.Context(), []string{"quick", "-p=1", "./..."})
+	summary, _ := os.ReadFile(".test/summary")
+	if !errors.Is(err, errFailed) || !matchAny(`(?s)FAILED p TestX.* 0 passed, 1 failed`)(string(summary)) {
+		t.Errorf("%v; want the first test's failure, and no other result\n%s", err, summary)
 	}
 }
 

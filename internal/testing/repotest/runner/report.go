@@ -73,11 +73,7 @@ func (r *report) recordEvent(e event) {
 func (r *report) showProgress(action, title string, seconds float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	mark := "✓"
-	if action == fail {
-		mark = "✖"
-	}
-	fmt.Printf("%s  %s (%.1fs)\n", mark, strings.TrimPrefix(title, "dominion/"), seconds)
+	fmt.Println(formatVerdict(action, title, seconds))
 }
 
 func (r *report) addCost(c cost) {
@@ -140,8 +136,12 @@ func (r *report) addFailure(text string) {
 	r.problems = append(r.problems, "FAILED "+text)
 }
 
+// addPass keeps a test's figures for the summary, except in the runs of the first tier.
 func (r *report) addPass(res *result) {
 	r.passed++
+	if r.name == string(unitTier) || r.name == quickRun {
+		return
+	}
 	for _, message := range res.messages() {
 		if figure, ok := strings.CutPrefix(message, "figure: "); ok {
 			r.notes = append(r.notes, figure)
