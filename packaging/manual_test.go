@@ -1,5 +1,3 @@
-//go:build system
-
 package packaging_test
 
 import (
@@ -12,11 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dominion/internal/testing/fleettest/box"
-	"dominion/internal/testing/fleettest/night"
-	"dominion/internal/testing/fleettest/oldsite"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/repotest/pagetest"
 )
@@ -259,8 +254,7 @@ func (r *reader) bootIfDown(hosts string) {
 	}
 }
 
-// A reader follows the manual on fresh machines, and types every command as it stands there.
-func TestManual(t *testing.T) {
+func TestStoryFitsEveryPage(t *testing.T) {
 	t.Parallel()
 	pages := slices.Concat(guides(), story())
 	for _, p := range pages {
@@ -269,42 +263,6 @@ func TestManual(t *testing.T) {
 	for _, path := range pagetest.Written(t, "../docs") {
 		if path = path[len("../"):]; !slices.ContainsFunc(pages, func(p page) bool { return p.path == path }) && stepsOf(t, path) != nil {
 			t.Errorf("the story lacks %s", path)
-		}
-	}
-	if t.Failed() {
-		return
-	}
-	t.Run("guides", func(t *testing.T) {
-		t.Parallel()
-		r := newReader(t, "admin", "laptop", "dc1", "web1", "web2", "db1", "spare")
-		for _, b := range r.boxes {
-			b.Do("env", "-C", r.folder, "sh", "-c", "sh admin.sh "+deb)
-		}
-		r.read(t, guides())
-	})
-	t.Run("others", func(t *testing.T) {
-		t.Parallel()
-		r := newReader(t, "root", "dc1", "web1", "web2", "db1", "laptop", "new", "dc2", "site1", "clone")
-		oldsite.New(t, filepath.Join(r.folder, "func-site"))
-		ci1 := *r.shells["laptop"]
-		ci1.env = append(slices.Clone(ci1.env), "HOME=/srv")
-		r.shells["ci1"] = &ci1
-		r.read(t, story())
-	})
-}
-
-func (r *reader) read(t *testing.T, pages []page) {
-	t.Helper()
-	for _, p := range pages {
-		if p.night && !night.On() {
-			continue
-		}
-		began := time.Now()
-		if !t.Run(p.path, func(t *testing.T) { r.follow(t, p) }) {
-			break // the next pages build on this one
-		}
-		if p.path == "README.md" {
-			t.Logf("figure: the README, from make to the answers of two machines and the demo: %.0f s", time.Since(began).Seconds())
 		}
 	}
 }

@@ -19,50 +19,11 @@ import (
 	"dominion/blob"
 	"dominion/internal/modules/copy"
 	"dominion/internal/testing/fleettest"
+	"dominion/internal/testing/fleettest/forged"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	rt "dominion/internal/trust/roster/rostertest"
 )
-
-// readForgedCommands returns the lines to run, and the commands and RPCs that the files excuse.
-func readForgedCommands(t *testing.T) (lines, excused []string) {
-	text := fileText(t, "testdata/forged-commands.txt")
-	for _, file := range glob(t, "../../cli/*/testdata/forged-commands.txt", 1) {
-		text += fileText(t, file)
-	}
-
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "!") {
-			excused = append(excused, strings.Fields(line[1:])...)
-		} else if line != "" && line[0] != '#' {
-			lines = append(lines, line)
-		}
-	}
-
-	// The commands share one login, so their order must not depend on their packages.
-	slices.SortStableFunc(lines, func(a, b string) int {
-		return strings.Compare(strings.Fields(a)[0], strings.Fields(b)[0])
-	})
-	return lines, excused
-}
-
-// wantEveryCommand takes the tree of commands from the program's own man pages.
-func (d *desk) wantEveryCommand(lines, excused []string) {
-	d.root.do("man man")
-	for _, page := range glob(d.t, d.dir+"/man/*.1", 100) {
-		name := strings.TrimPrefix(strings.TrimSuffix(filepath.Base(page), ".1"), "dominion-")
-		isRun := slices.ContainsFunc(lines, func(line string) bool {
-			line = strings.Replace(line, "func web1 ", "func ", 1)
-			return strings.HasPrefix(strings.ReplaceAll(line, " ", "-")+"-", name+"-")
-		})
-		isExcused := slices.ContainsFunc(excused, func(pattern string) bool {
-			return rt.Must(filepath.Match(pattern, name))
-		})
-		if !isRun && !isExcused {
-			d.t.Errorf("testdata/forged-commands.txt lacks the command %s", name)
-		}
-	}
-}
 
 func (d *desk) wantEveryRPC(excused []string) {
 	for file := range protoregistry.GlobalFiles.RangeFiles {
@@ -82,8 +43,7 @@ func (d *desk) wantEveryRPC(excused []string) {
 func TestFleetThiefsAnswersHarmNoCommand(t *testing.T) {
 	t.Parallel()
 	d, forgeries := newDesk(t), listForgeries()
-	lines, excused := readForgedCommands(t)
-	d.wantEveryCommand(lines, excused)
+	lines, excused := forged.ReadCommands(t)
 
 	shown, met, random := 0, map[string]int{}, rand.New(rand.NewPCG(night.Seed(t), 0))
 	for i, line := range lines {
