@@ -110,6 +110,9 @@ func (t Runner) Run(ctx context.Context, c Command) (*Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, NotStarted(err)
 	}
+	if s, ok := ctx.Value(simulatorKey{}).(Simulator); ok && s.Plays(c) {
+		return s.Run(ctx, c)
+	}
 	p, err := t.spawn(&c)
 	if err != nil {
 		return nil, err
