@@ -24,6 +24,7 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/sshagent"
 	"dominion/internal/wire/answer"
@@ -136,7 +137,7 @@ type Conn struct {
 // once two thirds of its life are over, now and until Close. Unless a renewal is due, Dial sends nothing,
 // so only the first request shows whether the overlord answers.
 func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
-	c, err := open(e)
+	c, err := open(e, sockets.From(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -151,12 +152,12 @@ func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 }
 
 // open chooses between the socket and a context.
-func open(e Endpoint) (*Conn, error) {
+func open(e Endpoint, network sockets.Network) (*Conn, error) {
 	if e.State != "" && (e.Overlord != "" || e.Context != "") {
 		return nil, call.Errorf(call.Invalid, "a state directory and an overlord's address were both given; the socket in the state directory needs no address")
 	}
 	if e.State != "" {
-		return openSocket(e.State), nil
+		return openSocket(e.State, network), nil
 	}
 	dir, err := e.contexts()
 	if err != nil {
@@ -164,13 +165,13 @@ func open(e Endpoint) (*Conn, error) {
 	}
 	if e.Overlord == "" && e.Context == "" {
 		if _, err := os.Stat(filepath.Join(DefaultState, Socket)); err == nil {
-			return openSocket(DefaultState), nil
+			return openSocket(DefaultState, network), nil
 		}
 	}
 	oc, err := FindContext(dir, e.Context, e.Overlord)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && e.Overlord == "" && e.Context == "":
-		return openSocket(DefaultState), nil // its error names the missing socket
+		return openSocket(DefaultState, network), nil // its error names the missing socket
 	case err != nil:
 		return nil, err
 	}
@@ -186,14 +187,13 @@ func (e Endpoint) contexts() (string, error) {
 
 // openSocket uses HTTP/1.1 over the overlord's socket. That is enough, because only responses stream, and
 // each stream gets its own connection.
-func openSocket(state string) *Conn {
+func openSocket(state string, network sockets.Network) *Conn {
 	path := filepath.Join(state, Socket)
-	var d net.Dialer
 	tr := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, dialWait)
 			defer cancel()
-			conn, err := d.DialContext(ctx, "unix", path)
+			conn, err := network.Dial(ctx, new(net.Dialer), "unix", path)
 			if err != nil {
 				return nil, socketError(path, err)
 			}

@@ -27,6 +27,7 @@ import (
 	"dominion/internal/modules/track"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/process"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -213,7 +214,7 @@ func (d *daemon) close() error {
 
 // run starts all parts of the daemon, waits for ctx, and stops them in reverse order. Running calls get grace.
 func (d *daemon) run(ctx context.Context, grace time.Duration) error {
-	ln, err := d.listen()
+	ln, err := d.listen(sockets.From(ctx))
 	if err != nil {
 		return err
 	}
@@ -262,11 +263,11 @@ func ended(ctx context.Context, err error) error {
 	return err
 }
 
-func (d *daemon) listen() (net.Listener, error) {
+func (d *daemon) listen(network sockets.Network) (net.Listener, error) {
 	if d.cfg.listen == "" {
 		return nil, nil
 	}
-	ln, err := net.Listen("tcp", d.cfg.listen)
+	ln, err := network.Listen("tcp", d.cfg.listen)
 	if err != nil {
 		return nil, fmt.Errorf("listen for overlords: %w", err)
 	}

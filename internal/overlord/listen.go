@@ -15,10 +15,10 @@ import (
 const portWait = time.Second
 
 func listen(cfg settings.Config) (net.Listener, error) {
-	ln, err := net.Listen("tcp", cfg.Listen)
+	ln, err := cfg.Network.Listen("tcp", cfg.Listen)
 	for began := time.Now(); errors.Is(err, syscall.EADDRINUSE) && time.Since(began) < portWait; {
 		time.Sleep(portWait / 50)
-		ln, err = net.Listen("tcp", cfg.Listen)
+		ln, err = cfg.Network.Listen("tcp", cfg.Listen)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listen for sessions and API: %w", err)

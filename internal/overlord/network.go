@@ -24,6 +24,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/provision/wire"
 	"dominion/internal/sys/limit"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/session"
@@ -159,7 +160,11 @@ func (o *Overlord) newServer() *http.Server {
 	o.nodes.SetConnLimit(d)
 	handler := serving.WithArrivals(serving.WithStallLimit(o.routeByCaller(mux), serving.StallTimeout))
 	return &http.Server{
-		Handler: handler, ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
+		Handler: handler, Protocols: p,
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return serving.ConnContext(sockets.WithNetwork(ctx, o.Config.Network), c) // Some requests dial.
+		},
+		ConnState:         func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) },
 		HTTP2:             serving.HTTP2(),
 		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: serving.MaxHeaderBytes, ErrorLog: serving.QuietLog(o.Log),
 	}

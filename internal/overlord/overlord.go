@@ -41,6 +41,7 @@ import (
 	"dominion/internal/overlord/tree"
 	"dominion/internal/store"
 	"dominion/internal/sys/process"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/trust/pki"
 )
 
@@ -85,6 +86,7 @@ func Run(ctx context.Context, cfg settings.Config, log *slog.Logger) (err error)
 	if err != nil {
 		return err
 	}
+	cfg.Network = sockets.From(ctx)
 	process.HideDescriptors()
 	rl := &reloads{started: cfg}
 	for {

@@ -18,6 +18,7 @@ import (
 	"github.com/wneessen/go-mail"
 	"github.com/wneessen/go-mail/smtp"
 
+	"dominion/internal/sys/sockets"
 	"dominion/internal/text/lazyregexp"
 )
 
@@ -64,7 +65,7 @@ func (h Hook) deliverMail(ctx context.Context, site Site, recipient string, aler
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
 	msg.SetBodyString(mail.TypeTextPlain, mailText(alerts))
 
-	conn, err := site.dialer().DialContext(ctx, "tcp", h.SMTP)
+	conn, err := sockets.From(ctx).Dial(ctx, site.dialer(), "tcp", h.SMTP)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"dominion/internal/sys/sockets"
 )
 
 const (
@@ -89,10 +91,13 @@ func (h Hook) exchange(req *http.Request, site Site, dialer *net.Dialer, proxy *
 			return err
 		}
 	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		return sockets.From(ctx).Dial(ctx, dialer, network, address)
+	}
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			Proxy: http.ProxyURL(proxy), DialContext: dialer.DialContext, TLSClientConfig: h.tlsConfig(""),
+			Proxy: http.ProxyURL(proxy), DialContext: dial, TLSClientConfig: h.tlsConfig(""),
 			ForceAttemptHTTP2: true, DisableKeepAlives: true, MaxResponseHeaderBytes: 4 * maxAnswer,
 			OnProxyConnectResponse: func(_ context.Context, _ *url.URL, _ *http.Request, resp *http.Response) error {
 				if resp.StatusCode == http.StatusOK {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/sockets"
 )
 
 // inMask selects the relevant events. A write counts when the file is closed.
@@ -22,6 +23,10 @@ const inMask = unix.IN_CREATE | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_D
 // listen watches the directory or, if that is missing, its nearest existing ancestor (inotify(7)). It
 // returns nil when the watch must move to another directory.
 func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
+	if sockets.From(ctx).IsSimulated() {
+		return errors.ErrUnsupported // A wait in the kernel would stop the simulated clock.
+	}
+
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return fmt.Errorf("watch: %w", err)

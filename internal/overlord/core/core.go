@@ -75,7 +75,7 @@ func (co *Core) ListenSocket() (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove the old socket: %w", err)
 	}
-	ln, err := net.Listen("unix", path)
+	ln, err := co.Config.Network.Listen("unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the socket: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"dominion/api/apierr"
 	"dominion/internal/sys/linux"
+	"dominion/internal/sys/sockets"
 )
 
 // ConnKey is the context key of a socket request's LocalConn.
@@ -29,6 +30,9 @@ type LocalConn struct{ UID uint32 }
 
 // ConnContext is the http.Server.ConnContext hook. It stores the connection, or the socket peer's UID.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
+	if simulated, ok := c.(*sockets.SimulatedUnixConn); ok {
+		return context.WithValue(ctx, ConnKey{}, LocalConn{UID: simulated.UID})
+	}
 	u, ok := c.(*net.UnixConn)
 	if !ok {
 		return context.WithValue(ctx, NetConnKey{}, c)

@@ -18,6 +18,7 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/store/pgurl"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/text/config"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
@@ -184,6 +185,8 @@ type Config struct {
 	Level *slog.LevelVar `yaml:"-"`
 	// Ready, when not nil, is called once the API answers, with its address.
 	Ready func(address string) `yaml:"-"`
+	// Network has the port and the socket. Run takes it from its context.
+	Network sockets.Network `yaml:"-"`
 
 	hostNamed bool // Name was left out and defaults to the host's name
 }

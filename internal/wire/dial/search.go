@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"dominion/internal/sys/sockets"
 )
 
 // Error says why each route to an address has failed.
@@ -72,7 +74,7 @@ func (n network) connect(ctx context.Context, addr string) (net.Conn, error) {
 		return n.dial(ctx, "tcp", addr)
 	}
 	probes := net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}
-	return (&net.Dialer{KeepAliveConfig: probes}).DialContext(ctx, "tcp", addr)
+	return sockets.From(ctx).Dial(ctx, &net.Dialer{KeepAliveConfig: probes}, "tcp", addr)
 }
 
 // proxyFor returns the environment's proxy for an address. There is none for localhost.
