@@ -11,9 +11,9 @@ RELEASES = ae6d57e 428b84a 77fadbc
 export CGO_ENABLED = 0
 export GOFLAGS := $(sort $(shell GOTOOLCHAIN=local $(GO) env GOFLAGS 2>/dev/null || true) -trimpath -gcflags=all=-dwarf=false)
 
-BUILD_FLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
-# Compiler and linker need less time if they collect garbage less often.
-BUILD = env GOGC=400 $(GO) build $(BUILD_FLAGS)
+# Compiler and linker save time if they collect garbage only at 1 GiB, which few packages reach.
+BUILD_FLAGS = -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' -ldflags '-s -w -X main.version=$(VERSION)'
+BUILD = $(GO) build $(BUILD_FLAGS)
 CORES := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
 
@@ -50,7 +50,7 @@ bin/dominion bin/provisiond: check-go
 bin/dominion-clock:
 	GOROOT=$$(tools/overlay-goroot.sh $(GO)) && export GOROOT && \
 	  overlay=$$("$$GOROOT/bin/go" run ./internal/testing/fleettest/clock/overlay .test/clock) && \
-	  GOGC=400 "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags faults -overlay "$$overlay" -o $@ ./cmd/dominion
+	  "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags faults -overlay "$$overlay" -o $@ ./cmd/dominion
 $(RELEASED): bin/dominion-%:
 	tools/build-released.sh $* $(abspath $@)
 
@@ -81,7 +81,7 @@ install uninstall:
 ## demo: a small fleet on this machine and its console, until Ctrl-C
 .PHONY: demo
 demo: check-go
-	@GO='$(GO)' tools/progress.sh $(BUILD) -v -o bin/dominion ./cmd/dominion
+	@tools/progress.sh $(BUILD) -v -o bin/dominion ./cmd/dominion
 	@exec bin/dominion demo --console
 
 ## test: unit tests, command scripts and small fleets; needs only Go, git and make

@@ -2,7 +2,7 @@
 # progress.sh COMMAND...: runs a go build -v, and shows how far it is and how long it took.
 set -euo pipefail
 echo "Building. The first time takes about two minutes on two cores, later ones take seconds."
-all=$("${GO:-go}" list -deps ./cmd/dominion | wc -l)
+all=$("$1" list -deps ./cmd/dominion | wc -l)
 "$@" 2>&1 | {
 	n=0 told=0
 	while IFS= read -r line; do

@@ -89,9 +89,9 @@ func forgetDevelopersFleet() error {
 	return nil
 }
 
-// rareCollections lets compiler and linker collect garbage less often. As a variable of go test, GOGC would reach the
-// tests too.
-const rareCollections = "-toolexec=env GOGC=400"
+// rareCollections lets compiler and linker collect garbage only at 1 GiB. As variables of go test, these settings
+// would reach the tests too.
+const rareCollections = "-toolexec=env GOGC=off GOMEMLIMIT=1GiB"
 
 func newGoCommand(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "go", args...) //nolint:gosec // The arguments come from the Makefile.
