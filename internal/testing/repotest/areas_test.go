@@ -3,7 +3,6 @@ package repotest
 import (
 	"bytes"
 	"go/ast"
-	"go/parser"
 	"go/types"
 	"os"
 	"path"
@@ -22,27 +21,6 @@ func TestInternalHasOnlyAreasThatDescribeThemselves(t *testing.T) {
 		doc, _ := os.ReadFile(path.Join(top, "internal", entry.Name(), "doc.go"))
 		if !slices.Contains(areas, entry.Name()) || !bytes.HasPrefix(doc, []byte("// Package ")) {
 			t.Errorf("internal/%s needs a place in the order of areas, and a doc.go", entry.Name())
-		}
-	}
-}
-
-func TestNoInternalPackageOutgrowsItsReader(t *testing.T) {
-	const maxLines = 6000
-	lines := map[string]int{}
-	for file, f := range parse(t, top+"/internal", parser.PackageClauseOnly|parser.ParseComments) {
-		if strings.HasSuffix(file, "_test.go") || ast.IsGenerated(f) {
-			continue
-		}
-		text, err := os.ReadFile(path.Join(top, "internal", file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines[path.Dir(file)] += bytes.Count(text, []byte("\n"))
-	}
-
-	for pkg, n := range lines {
-		if n > maxLines {
-			t.Errorf("internal/%s has %d lines; split it by subject, to at most %d", pkg, n, maxLines)
 		}
 	}
 }

@@ -57,18 +57,22 @@ func TestClientLinksNoCodeOfDaemons(t *testing.T) {
 	}
 }
 
+// wiringCode matches the parts that join logic to the command line, the API or a session. Scripts and fleets test them,
+// and a test program for each would cost seconds in every run.
+var wiringCode = regexp.MustCompile(`^internal/(cli|overlord|minion)/`)
+
 // Tests elsewhere do not tell a reader what a package promises, and go test of that package does not run them.
-func TestEveryPackageWithFunctionsHasTests(t *testing.T) {
+func TestEveryLibraryHasTests(t *testing.T) {
 	hasFunctions, hasTests := make(map[string]bool), make(map[string]bool)
 	for name, file := range parse(t, top, parser.ParseComments) {
-		isProduct := !testOnly.MatchString(name) && !ast.IsGenerated(file)
+		isLibrary := !testOnly.MatchString(name) && !wiringCode.MatchString(name) && !ast.IsGenerated(file)
 		for _, declaration := range file.Decls {
 			function, ok := declaration.(*ast.FuncDecl)
 			switch {
 			case !ok:
 			case strings.HasSuffix(name, "_test.go") && isTest(function.Name.Name):
 				hasTests[path.Dir(name)] = true
-			case isProduct && function.Name.Name != "main": // No test can call main.
+			case isLibrary && function.Name.Name != "main": // No test can call main.
 				hasFunctions[path.Dir(name)] = true
 			}
 		}
