@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"dominion/call"
@@ -82,6 +83,10 @@ type Method struct {
 	raw       RawFunc   // likewise
 	compiled  *compiled // nil until the method is in a table
 	missing   func() string
+
+	// latest is the last result of compile. The copies of a method from Func share it, because a daemon makes
+	// several tables of the same methods.
+	latest *atomic.Pointer[compiled]
 }
 
 // A runFunc calls a method's function. in points to an In; empty reports that out is the zero value.
@@ -97,7 +102,7 @@ type runFunc func(ctx context.Context, env *Env, in any) (out any, empty bool, e
 func Func[In, Out any](name, doc string, effect Effect, fn func(ctx context.Context, env *Env, in In) (Out, error), opt MethodOptions) Method {
 	return Method{
 		name: name, doc: doc, effect: effect, options: opt,
-		in: reflect.TypeFor[In](), out: reflect.TypeFor[Out](),
+		in: reflect.TypeFor[In](), out: reflect.TypeFor[Out](), latest: new(atomic.Pointer[compiled]),
 		run: func(ctx context.Context, env *Env, in any) (any, bool, error) {
 			out, err := fn(ctx, env, *in.(*In))
 			return out, reflect.ValueOf(&out).Elem().IsZero(), err
@@ -162,6 +167,9 @@ func (m Method) compile(moduleDoc string) (*compiled, error) {
 	if m.run == nil {
 		return nil, fmt.Errorf("method %q was not made by module.Func", m.name)
 	}
+	if c := m.latest.Load(); c != nil && c.schema.Name == m.name && c.schema.ModuleDoc == moduleDoc {
+		return c, nil
+	}
 	if m.doc == "" {
 		return nil, fmt.Errorf("method %s has no documentation", m.name)
 	}
@@ -186,5 +194,6 @@ func (m Method) compile(moduleDoc string) (*compiled, error) {
 	if c.spec, err = newSpec(&c.schema); err != nil {
 		return nil, fmt.Errorf("method %w", err)
 	}
+	m.latest.Store(c)
 	return c, nil
 }
