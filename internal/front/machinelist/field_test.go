@@ -1,9 +1,14 @@
 package machinelist
 
 import (
+	"fmt"
+	"reflect"
 	"testing"
 
 	"dominion/api/apipb"
+	"dominion/internal/front/document"
+	"dominion/internal/front/ui"
+	"dominion/internal/machine/label"
 )
 
 func TestSortComparesNumbersAndPutsMissingValuesLast(t *testing.T) {
@@ -41,6 +46,15 @@ func TestCellSummarisesNestedValues(t *testing.T) {
 	} {
 		if got := Cell(value); got != want {
 			t.Errorf("Cell(%v) = %q; want %q", value, got, want)
+		}
+	}
+}
+
+func TestNoFieldOfAMachineBecomesALabel(t *testing.T) {
+	for _, field := range append(ui.ColumnsOf(reflect.TypeFor[document.Minion]()), FieldNames()...) {
+		table, err := label.ReadTable([]byte("name,labels.a,"+field+"\nw1,1,a=1"), label.TableOptions{})
+		if got := fmt.Sprint(table.Labels); got != "map[w1:a=1]" {
+			t.Errorf("with the field %s: %s, %v", field, got, err)
 		}
 	}
 }

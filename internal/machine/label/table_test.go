@@ -2,14 +2,10 @@ package label_test
 
 import (
 	"fmt"
-	"reflect"
 	"runtime"
 	"strings"
 	"testing"
 
-	"dominion/internal/front/document"
-	"dominion/internal/front/machinelist"
-	"dominion/internal/front/ui"
 	"dominion/internal/machine/label"
 )
 
@@ -88,15 +84,6 @@ func TestOptionsChooseColumnsAndRemoveLabels(t *testing.T) {
 	} {
 		if got := describeTable(tt.text, tt.options); !strings.Contains(got, tt.want) {
 			t.Errorf("ReadTable(%q, %+v) = %s; want %s", tt.text, tt.options, got, tt.want)
-		}
-	}
-}
-
-func TestNoFieldOfAMachineBecomesALabel(t *testing.T) {
-	for _, field := range append(ui.ColumnsOf(reflect.TypeFor[document.Minion]()), machinelist.FieldNames()...) {
-		got := describeTable("name,labels.a,"+field+"\nw1,1,a=1", label.TableOptions{})
-		if !strings.HasPrefix(got, "map[w1:a=1]") {
-			t.Errorf("with the field %s: %s", field, got)
 		}
 	}
 }
