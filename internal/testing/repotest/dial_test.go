@@ -11,7 +11,7 @@ var (
 	opensConnection = regexp.MustCompile(`^(net\.Dial(er|Timeout|TCP)?|tls\.(Dial\w*|Client)|` +
 		`http\.(Transport|Default(Client|Transport)|Get|Head|Post|PostForm))$`)
 	// mayOpenConnections matches package dial, and the code that connects to something else than an overlord's port.
-	mayOpenConnections = regexp.MustCompile(`^internal/(wire/dial|modules|sys/bus|machine/notify)/` +
+	mayOpenConnections = regexp.MustCompile(`^internal/(wire/dial|modules|sys/(bus|sockets)|machine/notify)/` +
 		`|^internal/(trust/(openid|sshagent)|store|provision/bmc)/` +
 		`|^(client/conn|internal/(sys/reload/reload|cli/host/reload))\.go$` + // They use sockets on this host.
 		`|^internal/overlord/health/` + // So does this.
