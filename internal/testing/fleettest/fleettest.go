@@ -1,5 +1,6 @@
 // Package fleettest starts a real overlord and real minions on loopback, in
 // this process or in others, for tests and for measuring the budgets.
+// [Simulate] puts them on a simulated clock and a network in memory.
 package fleettest
 
 import (
@@ -14,6 +15,7 @@ import (
 	"runtime/pprof"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -25,6 +27,7 @@ import (
 	"dominion/internal/overlord/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/wait"
 )
@@ -36,6 +39,7 @@ type Fleet struct {
 	Address string // of the overlord, host:port
 	Pin     string
 	Conn    *client.Conn // over the socket, as root
+	Host    *Host        // Host is nil outside a [Bubble].
 
 	Faults faulttest.Faults // These make the overlord's store fail.
 
@@ -43,6 +47,7 @@ type Fleet struct {
 	log     *slog.Logger
 	stop    context.CancelFunc
 	stopped chan error
+	hosted  *hostedDaemon
 	mu      sync.Mutex
 	minions []*Minion // several may have one name
 }
@@ -51,8 +56,11 @@ type Fleet struct {
 type Minion struct {
 	Name  string
 	State string
-	stop  context.CancelFunc
-	done  chan error
+	Host  *Host // Host is nil outside a [Bubble].
+
+	hosted *hostedDaemon
+	stop   context.CancelFunc
+	done   chan error
 }
 
 // New starts an overlord and n minions, m01 and on, enrolled by autosign. It
@@ -71,6 +79,11 @@ func New(t testing.TB, n int) *Fleet {
 // here unless cfg has them.
 func Start(t testing.TB, cfg settings.Config) *Fleet {
 	t.Helper()
+	return startOn(t, nil, cfg)
+}
+
+func startOn(t testing.TB, host *Host, cfg settings.Config) *Fleet {
+	t.Helper()
 	if cfg.State == "" {
 		cfg.State = filepath.Join(t.TempDir(), "overlord")
 	}
@@ -79,7 +92,7 @@ func Start(t testing.TB, cfg settings.Config) *Fleet {
 	if cfg.Listen == "" {
 		cfg.Listen = freeport.Address(t, "tcp")
 	}
-	f := &Fleet{T: t, State: cfg.State, cfg: cfg, log: logger(t)}
+	f := &Fleet{T: t, State: cfg.State, Host: host, cfg: cfg, log: logger(t)}
 	f.Up()
 	t.Cleanup(f.end)
 	return f
@@ -88,11 +101,16 @@ func Start(t testing.TB, cfg settings.Config) *Fleet {
 // logger writes warnings to the test's output, or everything if DOMINION_TEST_LOG is set.
 func logger(t testing.TB) *slog.Logger {
 	level := slog.LevelWarn
-	if os.Getenv("DOMINION_TEST_LOG") != "" {
+	if wantsDebugLog() {
 		level = slog.LevelDebug
 	}
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level}))
 }
+
+func wantsDebugLog() bool { return os.Getenv("DOMINION_TEST_LOG") != "" }
+
+// Settings returns the overlord's configuration. A change takes effect with the next Up.
+func (f *Fleet) Settings() *settings.Config { return &f.cfg }
 
 // SetStore selects the overlord's store for the next Up: a database URL, or "" for the state directory.
 func (f *Fleet) SetStore(url string) { f.cfg.Store = url }
@@ -102,10 +120,25 @@ func (f *Fleet) Up() {
 	f.T.Helper()
 	ready := make(chan string, 1)
 	cfg := f.cfg
-	cfg.Ready = func(address string) { ready <- address }
+	cfg.Ready = func(address string) {
+		select {
+		case ready <- address:
+		default: // An overlord that finds a restore starts again by itself.
+		}
+	}
 	ctx, stop := context.WithCancel(store.WithInjector(context.WithoutCancel(f.T.Context()), &f.Faults))
-	f.stop, f.stopped = stop, make(chan error, 1)
-	go func(done chan error) { done <- overlord.Run(ctx, cfg, f.log) }(f.stopped)
+	stopped := make(chan error, 1)
+	f.stop, f.stopped = stop, stopped
+
+	run := func(ctx context.Context, log *slog.Logger) { stopped <- overlord.Run(ctx, cfg, log) }
+	var network sockets.Network
+	if f.Host == nil {
+		go run(ctx, f.log)
+	} else {
+		f.hosted = f.Host.startDaemon(ctx, run)
+		network = sockets.Simulate(f.Host.NewProcess())
+	}
+
 	select {
 	case f.Address = <-ready:
 	case err := <-f.stopped:
@@ -115,11 +148,14 @@ func (f *Fleet) Up() {
 		f.T.Fatal("the overlord is not ready")
 	}
 	f.cfg.Listen = f.Address
-	conn, err := client.Dial(f.T.Context(), client.Endpoint{State: f.State})
+	conn, err := client.Dial(sockets.WithNetwork(f.T.Context(), network), client.Endpoint{State: f.State})
 	if err != nil {
 		f.T.Fatal(err)
 	}
 	f.Conn = conn
+	if f.Host != nil {
+		synctest.Wait() // A peer that waited may show a restore at once, and the overlord then starts again.
+	}
 	st, err := conn.Fleet.Status(f.T.Context(), connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		f.T.Fatal(err)
@@ -172,7 +208,15 @@ func (f *Fleet) Enrol(name string, cfg minion.Config) *Minion {
 	}
 	ctx, stop := context.WithCancel(context.WithoutCancel(f.T.Context()))
 	m := &Minion{Name: name, State: cfg.State, stop: stop, done: make(chan error, 1)}
-	go func() { m.done <- minion.Run(ctx, cfg, f.log.With("minion", name)) }()
+
+	run := func(ctx context.Context, log *slog.Logger) { m.done <- minion.Run(ctx, cfg, log) }
+	if f.Host == nil {
+		go run(ctx, f.log.With("minion", name))
+	} else {
+		m.Host = f.Host.bubble.Host(cfg.State)
+		m.hosted = m.Host.startDaemon(ctx, run)
+	}
+
 	f.mu.Lock()
 	f.minions = append(f.minions, m)
 	f.mu.Unlock()
@@ -186,6 +230,9 @@ func (m *Minion) Stop() error {
 	m.done <- err
 	return err
 }
+
+// HasEnded reports whether the minion's Run has returned.
+func (m *Minion) HasEnded() bool { return len(m.done) > 0 }
 
 // Connected is how many minions have a session.
 func (f *Fleet) Connected() int {
@@ -206,6 +253,10 @@ func (f *Fleet) Await(n int) {
 // Until waits for a condition, and fails the test on timeout.
 func (f *Fleet) Until(what string, ok func() bool) {
 	f.T.Helper()
+	if f.Host != nil {
+		f.Host.bubble.Until(what, ok)
+		return
+	}
 	wait.Until(f.T, what, ok)
 }
 

@@ -46,10 +46,20 @@ type Message struct {
 // Start serves until the test ends.
 func (m *Mail) Start(t testing.TB) *Mail {
 	t.Helper()
+	return m.StartOn(t, listenOnLoopback(t))
+}
+
+func listenOnLoopback(t testing.TB) net.Listener {
+	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return ln
+}
+
+// StartOn is Start with a given listener.
+func (m *Mail) StartOn(t testing.TB, ln net.Listener) *Mail {
 	t.Cleanup(func() { ln.Close() })
 	m.Address = ln.Addr().String()
 	go func() {

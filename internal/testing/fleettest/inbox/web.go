@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -26,8 +27,13 @@ type Post struct {
 
 // NewWeb serves until the test ends. refuse may be nil. It reports whether it has answered the request itself.
 func NewWeb(t testing.TB, refuse func(w http.ResponseWriter, r *http.Request, body string) bool) *Web {
+	return NewWebOn(t, listenOnLoopback(t), refuse)
+}
+
+// NewWebOn is NewWeb with a given listener.
+func NewWebOn(t testing.TB, ln net.Listener, refuse func(http.ResponseWriter, *http.Request, string) bool) *Web {
 	web := new(Web)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil || refuse != nil && refuse(w, r, string(body)) {
 			return
@@ -35,7 +41,9 @@ func NewWeb(t testing.TB, refuse func(w http.ResponseWriter, r *http.Request, bo
 		web.mu.Lock()
 		defer web.mu.Unlock()
 		web.posts = append(web.posts, Post{r.URL.String(), string(body), r.Header})
-	}))
+	})
+	server := &httptest.Server{Listener: ln, Config: &http.Server{Handler: handler}}
+	server.Start()
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
 	web.URL = server.URL
 	return web

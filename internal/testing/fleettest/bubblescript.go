@@ -1,0 +1,102 @@
+package fleettest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"dominion/internal/sys/await"
+	"dominion/internal/sys/process"
+)
+
+// Script is a shell command that the agents of a [Bubble] play without a process, so that time can pass while it runs.
+// It records where it ran, and prints "done" at its end.
+type Script struct {
+	Line string // Line is the shell code for an order or a step. A real shell would fail with it.
+
+	released chan struct{}
+
+	mu          sync.Mutex
+	runs, stops []string
+}
+
+// NewScript returns a script that ends at once.
+func (b *Bubble) NewScript(name string) *Script {
+	s := b.NewHeldScript(name)
+	s.Release()
+	return s
+}
+
+// NewHeldScript returns a script that runs until it is released or stopped.
+func (b *Bubble) NewHeldScript(name string) *Script {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := &Script{Line: fmt.Sprintf("echo %s %d; exit 97", name, len(b.scripts)), released: make(chan struct{})}
+	b.scripts[s.Line] = s
+	return s
+}
+
+// Release lets all present and future runs of a held script finish. Call it once.
+func (s *Script) Release() { close(s.released) }
+
+// Runs has an entry for each run that has begun: the last part of the agent's state directory. It is sorted.
+func (s *Script) Runs() []string { return s.sortEntries(&s.runs) }
+
+// Stops is Runs for the runs that their agent has stopped.
+func (s *Script) Stops() []string { return s.sortEntries(&s.stops) }
+
+func (s *Script) sortEntries(list *[]string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(slices.Values(*list))
+}
+
+func (s *Script) addEntry(list *[]string, h *Host) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	*list = append(*list, filepath.Base(h.dir))
+}
+
+func (b *Bubble) findScript(c process.Command) *Script {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.scripts[c.Args[len(c.Args)-1]]
+}
+
+var errKilled = errors.New("the test has killed this daemon")
+
+// Plays implements process.Simulator. A daemon that was killed starts no real program either.
+func (d *hostedDaemon) Plays(c process.Command) bool {
+	return await.Closed(d.killed) || d.host.bubble.findScript(c) != nil
+}
+
+// Run implements process.Simulator.
+func (d *hostedDaemon) Run(ctx context.Context, c process.Command) (*process.Result, error) {
+	if await.Closed(d.killed) {
+		return nil, errKilled
+	}
+
+	s := d.host.bubble.findScript(c)
+	s.addEntry(&s.runs, d.host)
+	select {
+	case <-s.released:
+	case <-d.killed:
+		return nil, errKilled
+	case <-ctx.Done():
+		s.addEntry(&s.stops, d.host)
+		stopped := &process.Result{Exit: 143, Signal: "SIGTERM"}
+		return stopped, fmt.Errorf("stopped, killed by SIGTERM: %w", context.Cause(ctx))
+	}
+
+	r := new(process.Result)
+	r.Stdout.Max = c.KeepStdout
+	io.WriteString(&r.Stdout, "done\n")
+	if c.Stdout != nil {
+		io.WriteString(c.Stdout, "done\n")
+	}
+	return r, nil
+}
