@@ -98,7 +98,7 @@ func (c *conn) Close() error {
 }
 
 func (c *conn) closeLocked() {
-	c.isClosed = true
+	c.isClosed, c.unread = true, bytes.Buffer{}
 	delete(c.owner.network.conns, c)
 	c.changed.Broadcast()
 }
