@@ -69,7 +69,7 @@ func checkImport(file, importPath string) string {
 	to = strings.TrimPrefix(to, "internal/")
 
 	if testOnly.MatchString(file) { // A test may start a whole fleet around its package.
-		if isWithin(to, "cli") && !isWithin(from, "cli cmd") {
+		if isWithin(to, "cli") && !isWithin(from, "cli cmd testing/simtest") {
 			return "other tests run the built program"
 		}
 		if slices.Contains(testedAlone, from) && isWithin(to, "minion overlord client") {
