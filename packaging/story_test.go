@@ -131,7 +131,7 @@ func dailyWork() []page {
 		notes: map[string]note{
 			"--ephemeral 15m":    {varies: `reach .* by TCP`},
 			"group set frontend": {after: "dominion group delete frontend"},
-			"--succeeds":         {by: "TestFleetPoolIsWarnedOfItsToken"},
+			"--succeeds":         {by: "TestPoolIsWarnedOfItsToken"},
 		},
 	}, {
 		path:  "docs/operate/rename.md",

@@ -5,144 +5,19 @@ package systemtest_test
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"dominion/internal/overlord/settings"
 	"dominion/internal/testing/fleettest/inbox"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/target"
 )
-
-// newChat returns a receiver that takes one post a second, and a function that returns their texts.
-func newChat(t *testing.T) (url string, texts func() []string) {
-	var mu sync.Mutex
-	var last time.Time
-	web := inbox.NewWeb(t, func(w http.ResponseWriter, _ *http.Request, _ string) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		if time.Since(last) < time.Second {
-			w.Header().Set("Retry-After", "1")
-			w.WriteHeader(http.StatusTooManyRequests)
-			return true
-		}
-		last = time.Now()
-		return false
-	})
-	return web.URL, func() (out []string) {
-		for _, p := range web.Posts() {
-			var body struct{ Text string }
-			json.Unmarshal([]byte(p.Body), &body)
-			out = append(out, body.Text)
-		}
-		return out
-	}
-}
-
-var alertLine = regexp.MustCompile(`(?m)^(ok|warning|critical): (m\S+): (away|broken)`)
-
-// levelsIn returns, for each machine and rule, the levels that some messages report. Repetitions count once.
-func levelsIn(messages []string) map[string]string {
-	levels := make(map[string]string)
-	for _, m := range alertLine.FindAllStringSubmatch(strings.Join(messages, "\n"), -1) {
-		names, _ := target.Unfold(m[2])
-		for _, name := range names {
-			if key := name + " " + m[3]; !strings.HasSuffix(levels[key], m[1]) {
-				levels[key] = strings.TrimSpace(levels[key] + " " + m[1])
-			}
-		}
-	}
-	return levels
-}
-
-// A rule fails on all machines and they die, while the chat takes one post a second and the mail server says "later".
-// The overlord is killed, and every second machine comes back.
-func TestFleetAlertsArriveInAStorm(t *testing.T) {
-	t.Parallel()
-	n, s := night.Or(6, 200), newSite(t, program.Today(t))
-	var later atomic.Bool
-	var deferred atomic.Int64
-	later.Store(true)
-	mail := (&inbox.Mail{Refuse: func(command string) string {
-		if strings.HasPrefix(command, "RCPT") && later.Load() {
-			deferred.Add(1)
-			return "451 4.3.0 try again later"
-		}
-		return ""
-	}}).Start(t)
-	mails := func(to string) func() []string {
-		return func() (bodies []string) {
-			for _, m := range mail.For(to) {
-				bodies = append(bodies, m.Body)
-			}
-			return bodies
-		}
-	}
-	slackURL, slack := newChat(t)
-	plainURL, plain := newChat(t)
-	destinations := map[string]func() []string{
-		"slack": slack, "webhook": plain, "ann": mails("ann@example.org"), "bob": mails("bob@example.org"),
-	}
-	config := s.write("overlord.yaml", "presence: {after: "+night.Or("2s", "10s")+"}\nhooks: {dir: "+t.TempDir()+"}\n")
-	s.up("--autosign", "m*", "--config", config)
-	s.root.do("hook add slack --stored " + slackURL)
-	s.root.do("hook add webhook " + plainURL)
-	s.root.do("hook add mail ann@example.org bob@example.org --smtp " + mail.Address)
-	var agents []*daemon
-	want := make(map[string]string)
-	for i := range n {
-		name := fmt.Sprintf("m%03d", i+1)
-		agents = append(agents, s.minion(name))
-		want[name+" broken"], want[name+" away"] = "warning", []string{"critical", "critical ok"}[i%2]
-	}
-	wait.Within(t, 5*wait.Patience, "all are connected", func() bool {
-		return s.status().Connected == uint64(n)
-	})
-
-	began := time.Now()
-	s.root.do("rule set * broken --when true --every 1s")
-	isOpen := func(name string) bool { return len(s.openMachines(name)) == n }
-	s.until("the rule has failed everywhere", func() bool { return isOpen("broken") })
-	for _, agent := range agents {
-		agent.kill()
-	}
-	s.until("all are away, and mail waits", func() bool { return isOpen("away") && deferred.Load() > 0 })
-	s.root.sees("status", "451 4.3.0 try again later")
-	s.overlord.kill()
-	s.up()
-	for i := 1; i < n; i += 2 {
-		s.minion(agents[i].name)
-	}
-	s.until("half are back", func() bool { return len(s.openMachines("away")) == n/2 })
-	time.Sleep(time.Until(began.Add(night.Or(0, time.Minute))))
-	later.Store(false)
-	accepting := time.Now()
-
-	for name, messages := range destinations {
-		wait.Within(t, 3*wait.Patience, name+" knows how things stand", func() bool {
-			return maps.EqualFunc(levelsIn(messages()), want, strings.HasSuffix)
-		})
-	}
-	s.until("nothing waits", func() bool { return !strings.Contains(s.root.do("hook list -o json").word(), "waiting") })
-	for name, messages := range destinations {
-		if got := levelsIn(messages()); !maps.EqualFunc(got, want, strings.HasSuffix) {
-			t.Errorf("%s was told %v", name, got)
-		}
-		t.Logf("%s: %d messages about %d machines", name, len(messages()), n)
-	}
-	t.Logf("mail was deferred %d times in %s; all was told %s later", deferred.Load(),
-		accepting.Sub(began).Round(time.Second), time.Since(accepting).Round(time.Second))
-}
 
 // openMachines returns the machines that have an open event of a name.
 func (s *site) openMachines(name string) (machines []string) {
@@ -275,51 +150,6 @@ func TestFleetAlertsOutlastATakeover(t *testing.T) {
 	p.hosts[0].overlord.kill()
 	down.Store(false)
 	wait.Until(t, "the other host delivers", func() bool { return web.Has("warning: m01: broken") })
-}
-
-// The store closes a shared event by its first machine. That one stays away at first, and then returns.
-func TestFleetOkNamesOnlyWhoIsBack(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	agents := []*daemon{s.minion("m1"), s.minion("m2"), s.minion("m3")}
-	s.until("the store knows all", func() bool {
-		c := s.root.run("minions", "--where", "facts.cpu.count > 0", "-o", "jsonl")
-		return strings.Count(c.out.String(), "\n") == 3
-	})
-	s.overlord.stop() // So all are away for the same time, and share one event.
-	for _, agent := range agents {
-		agent.kill()
-	}
-	s.up("--config", s.write("overlord.yaml", "presence: {after: 1s}\n"))
-	s.root.sees("events --open", "3 machines are away")
-	for _, step := range []struct{ back, away string }{{"m2", "[m1 m3]"}, {"m1", "[m3]"}} {
-		s.minion(step.back)
-		s.root.sees("events", "back: "+step.back)
-		s.until(step.away+" are away", func() bool { return fmt.Sprint(s.openMachines("away")) == step.away })
-	}
-	for line := range strings.Lines(s.root.do("events m3 -o jsonl").word()) {
-		if strings.Contains(line, `"ok"`) {
-			t.Errorf("m3 is dead, and has the event %s", line)
-		}
-	}
-}
-
-// A node without a disk loses its events at each boot.
-func TestFleetLostEventsDoNotStayOpen(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	agent := s.minion("m1")
-	s.root.do("rule set * full --every 1s --when", "uptime > 0.0")
-	s.root.sees("events --open", "m1")
-	agent.stop()
-	for _, file := range []string{"events", "rules"} {
-		if err := os.Remove(filepath.Join(s.dir, "m1", file)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	s.root.do("rule remove * full")
-	s.minion("m1")
-	s.until("the event is closed", func() bool { return len(s.openMachines("full")) == 0 })
 }
 
 func TestFleetHookAddWithoutANewOverlord(t *testing.T) {

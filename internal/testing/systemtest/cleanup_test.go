@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -58,60 +57,6 @@ func (s *site) awaitMissingCleanup(machines string) {
 		text := s.noticesOf("cleanup")
 		return text == machines || strings.Contains(text, " on "+machines+";")
 	})
-}
-
-func TestFleetFreezeUndrainsAndRevocationAlerts(t *testing.T) {
-	t.Parallel()
-	const allowed = "- {operators: bob, methods: 'command.*', targets: '*'"
-	s := newSite(t, program.Today(t))
-	config := s.write("overlord.yaml", "policy: "+s.write("policy.yaml", allowed+"}")+"\nhooks: {dir: "+t.TempDir()+"}")
-	s.up("--autosign", "*", "--config", config)
-	var agents []*daemon
-	for i := range 6 {
-		agents = append(agents, s.minion(fmt.Sprint("web", i+1)))
-	}
-	s.await(6)
-	bob, awaitAlert := s.login("bob"), s.addWebhook(config)
-
-	frozen := s.writePatchFile("frozen")
-	bob.do("schedule set frozen web* --every 10s --steps " + frozen.path).neverTells("too old")
-	frozen.awaitPatching(6)
-	begins := time.Now().Add(6 * time.Second).Format(time.RFC3339)
-	s.setPolicy(allowed + `, when: 'now < timestamp("` + begins + `")'}`)
-	s.awaitStepsStopped(false, agents...)
-	frozen.patch.release()
-	s.until("all are undrained", func() bool { return len(frozen.undrain.lines()) == 6 })
-	frozen.undrain.once(6)
-	frozen.check.once(0)
-	bob.do("schedule stop frozen")
-
-	s.setPolicy(allowed + "}")
-	revoked := s.writePatchFile("revoked")
-	awaitShortSlot()
-	bob.do("schedule set revoked web* --every 10s --steps " + revoked.path)
-	revoked.awaitPatching(6)
-	s.root.do("events").lacks("cleanup")
-	s.root.do("maintenance web1 --for 1h").prints("the run of schedule revoked on web1", "only those with always follow")
-	s.root.do("cert revoke operator/bob").prints("NO CLEANUP", "the run of schedule revoked on web[1-6]")
-	s.awaitStepsStopped(true, agents...)
-	revoked.patch.release()
-	for i := range 6 {
-		awaitAlert(fmt.Sprint("dominion events close web", i+1))
-	}
-	awaitAlert("cleanup is missing: step 4 (undrain) of job")
-	awaitAlert("steps with always are missing on web[1-6]")
-	revoked.undrain.once(0)
-
-	s.overlord.kill()
-	s.up("--config", config)
-	s.await(6)
-	s.root.ends(3, "status --strict").prints("steps with always are missing on web[1-6]")
-	s.root.do("steps " + revoked.path + " web[2-6]")
-	s.awaitMissingCleanup("web1")
-	advice := regexp.MustCompile(`events close web1 \S+`).FindString(s.root.do("events --open").out.String())
-	s.root.do(advice).prints("dominion.cleanup-")
-	s.awaitMissingCleanup("")
-	s.root.do("audit list --machine web1").prints("events.close")
 }
 
 func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
@@ -243,22 +188,4 @@ func TestFleetRejectNamesTheStepsOfTheRight(t *testing.T) {
 	p.patch.release()
 	s.awaitMissingCleanup("db1")
 	p.undrain.once(0)
-}
-
-func TestFleetMissingCleanupOutlastsASnapshotOfTheOverlord(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 1)
-	revert := s.snapshotOverlord()
-	h := s.beginHeldSteps("m01")
-	s.root.do("maintenance --here --for 1h --state " + filepath.Join(s.dir, "m01"))
-	h.first.release()
-	s.root.ends(3, "job watch "+h.job).prints("NO CLEANUP")
-	s.root.sees("audit list", "cleanup.missing")
-	s.root.do("group set some m01") // This returns when the machine has all notes.
-
-	revert()
-	s.root.do("recover --confirm")
-	s.awaitMissingCleanup("m01")
-	s.root.do("events close m01")
-	s.awaitMissingCleanup("")
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -94,7 +95,7 @@ func TestFleetOnlyChangedFilesOfATreeTravel(t *testing.T) {
 	sub.minion("dc1-1")
 	sub.await(1)
 	top.root.do("map build")
-	_, line := top.behindProxy()
+	line := fleettest.NewProxy(t, top.address, 1)
 	alice := top.loginAt(line.Address(), "alice")
 	const files, size = 400, 13_000
 	from, to := filepath.Join(top.dir, "src"), filepath.Join(top.dir, "dst")

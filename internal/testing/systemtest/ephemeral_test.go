@@ -4,7 +4,6 @@ package systemtest_test
 
 import (
 	"encoding/json"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -105,72 +104,6 @@ func startEphemeralTree(t *testing.T, c *clock.Clock) (top, low *site) {
 	return top, low
 }
 
-func TestFleetEphemeralMachineComesAndGoes(t *testing.T) {
-	t.Parallel()
-	for _, level := range []string{"at the top", "below a sub-overlord"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
-			c := clock.New(t, 1)
-			top, at := startEphemeralTree(t, c)
-			if level == "at the top" {
-				at = top
-			}
-			p, root := at.createPool(c, at.root, "--name e* --ephemeral 10s --label role=web"), top.root
-
-			p.start("e1")
-			leaving := p.start("e2")
-			root.sees("map show", "e[1,2]")
-			root.sees("call e* test.ping", "e[1,2]") // A sub-overlord may report the enrolment before the session.
-			root.do("call * test.ping -o json").account("e1", "e2", "low", "m01")
-			root.do("machines --delegate e1").prints("ephemeral")
-			root.do("map build --append")
-			root.do("label set e2 rack=7")
-			root.do("group set db e1,e2")
-			root.do("schedule set listed e1,e2 --every 300d -- true")
-			root.do("schedule set matched e* --every 300d -- true")
-			at.until("e2 has the schedules", func() bool { return at.keepsSchedule("e2") })
-
-			leaving.stop()
-			top.until("an order leaves e2 out", func() bool {
-				return strings.Contains(root.run("call", "e*", "test.ping").err.String(), "ephemeral and offline: e2")
-			})
-			root.do("call @db test.ping -o json").prints(`"offline"`).account("e1")
-			root.ends(3, "call e1,e2 test.ping")
-			root.ends(4, "call e* -x e1 test.ping").tells("are offline: e2")
-			root.do("status --delegate").lacks("AWAY", "OFFLINE")
-			at.root.ends(4, "machines remove e* --offline --dry-run").prints("retired by itself")
-			ran := top.ledger("ran")
-			waiting := root.do("run e2 --async --wait-for 1d --shell --", ran.command(0)).word()
-
-			p.awaitRetired("e2")
-			if r := top.resultsOf(waiting)["e2"]; !strings.Contains(r.Reason, "the machine was retired") {
-				t.Errorf("the waiting call is %s: %s; want it stopped by the retirement", r.Status, r.Reason)
-			}
-			top.until("e2 has left the map", func() bool { return !strings.Contains(root.do("map show").out.String(), "e[1,2]") })
-			root.do("group list").prints("e1").lacks("e2", "e[1,2]")
-			if n, list := at.countRecords("minion.retire", "e2"), at.status().RevocationNumber; n != 1 || list != 0 {
-				t.Errorf("%d records of the retirement, and the revocation list %d; want one record and no list", n, list)
-			}
-			top.wantNoAlarm()
-
-			p.startAs("e2", "successor")
-			root.sees("schedule show listed", "older than the ephemeral machine")
-			root.do("schedule show matched").lacks("older than")
-			root.do("schedule set listed e1,e2 --every 300d --diff -- true").prints("ephemeral machine that has enrolled")
-			root.do("machines --delegate e2 -o json").prints(`"role"`).lacks(`"rack"`)
-			root.sees("call e2 test.ping -o json", "answered")
-			ran.once(0)
-
-			predecessor := p.launchAs("e2", "e2")
-			at.until("the predecessor is refused", func() bool { return strings.Contains(predecessor.said(), "replaced") })
-			root.do("run e2 --shell --", ran.command(0))
-			if got := ran.lines(); len(got) != 1 || got[0] == strconv.Itoa(predecessor.pid()) {
-				t.Errorf("the order ran in the agents %q; want only the successor", got)
-			}
-		})
-	}
-}
-
 func TestFleetRetiredMachineReturnsAndStaysRevocable(t *testing.T) {
 	t.Parallel()
 	c := clock.New(t, 1)
@@ -246,27 +179,6 @@ func TestFleetOverlordThatWasDownRetiresNoLivingMachine(t *testing.T) {
 	}
 }
 
-func TestFleetSuccessorWaitsAMinuteForItsName(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, 1)
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up()
-	first := s.createPool(c, s.root, "--name e* --ephemeral 1h")
-	next := s.createPool(c, s.root, "--succeeds "+first.id)
-	predecessor := first.start("e1")
-	key := s.machine("e1").Fingerprint
-
-	next.launchAs("e1", "successor").awaitSaid("offline for a minute")
-	predecessor.kill()
-	s.passUntil(c, "the successor has the name", func() bool {
-		m := s.machine("e1")
-		return m.GetConnected() && m.Fingerprint != key
-	})
-	s.root.do("audit list --limit 100").prints("a successor takes its name")
-	s.root.do("cert pending -o json").lacks(`"e1"`, `/e1"`)
-	s.wantNoAlarm()
-}
-
 func TestFleetRestoreLeavesEphemeralMachinesEphemeral(t *testing.T) {
 	t.Parallel()
 	c := clock.New(t, 1)
@@ -302,69 +214,6 @@ func TestFleetRestoreLeavesEphemeralMachinesEphemeral(t *testing.T) {
 	c.Pass(42 * time.Hour)
 	newcomer.stop()
 	p.awaitRetired("e2")
-}
-
-func TestFleetPoolThatVanishesRaisesOneEvent(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, 1)
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up()
-	p := s.createPool(c, s.root, "--name e* --ephemeral 10s")
-	for _, d := range []*daemon{p.start("e1"), p.start("e2"), p.start("e3")} {
-		d.kill()
-	}
-
-	p.awaitRetired("e3")
-	s.root.sees("events --open", "overlord-outage")
-	if got := s.listAlarms(); len(got) != 1 || !strings.Contains(got[0], "critical overlord-outage") {
-		t.Errorf("the events are %q; want one about the outage", got)
-	}
-
-	s.overlord.kill()
-	s.up()
-	s.root.ends(3, "status --strict").prints("3 of the 3 ephemeral machines")
-	p.start("e1")
-	p.start("e4")
-	s.passUntil(c, "the outage is over", func() bool { return s.noticesOf("outage") == "" })
-}
-
-func TestFleetRestartHidesNoMachineOfAPool(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, 1)
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up()
-	p := s.createPool(c, s.root, "--name e* --ephemeral 1m")
-	lost, scaledIn := []*daemon{p.start("e1"), p.start("e2"), p.start("e3")}, p.start("e4")
-	p.start("e5")
-	scaledIn.stop()
-	s.until("e4 is offline", func() bool { return !s.machine("e4").GetConnected() })
-
-	s.overlord.stop()
-	for _, d := range lost {
-		d.kill()
-	}
-	s.up()
-	s.root.do("run e* --dry-run -- true").tells("ephemeral and offline: e4\n")
-
-	p.awaitRetired("e3")
-	s.root.sees("status", "3 of the 4 ephemeral machines of pool "+p.id+" have not returned")
-}
-
-func TestFleetPoolIsWarnedOfItsToken(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, 1)
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up()
-	p := s.createPool(c, s.login("alice"), "--name e* --ephemeral 15m --label role=web --network 127.0.0.0/8")
-	p.start("e1")
-
-	const hint = "dominion token create --cloud-init --succeeds "
-	s.root.do("operator remove alice").prints(hint + p.id)
-	s.root.sees("status", hint+p.id+" --to user-data")
-	s.root.do("token create --cloud-init --succeeds " + p.id + " --to user-data")
-	s.until("the warning is gone", func() bool { return s.noticesOf("tokens") == "" })
-	s.root.do("token list").prints("e*", "ephemeral 15m, pool "+p.id, "from 127.0.0.0/8")
-	s.root.do("token list -o json").prints(`"role": "web"`)
 }
 
 func TestFleetConnectedLeavesOutEveryOfflineMachine(t *testing.T) {

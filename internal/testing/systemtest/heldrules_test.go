@@ -11,7 +11,6 @@ import (
 	"slices"
 	"testing"
 
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 import "dominion/internal/minion/rules"
@@ -78,22 +77,4 @@ func TestFleetRulesStopDuringAHold(t *testing.T) {
 	s.root.do("rule remove * gone")
 	s.root.do("recover --confirm")
 	s.awaitRules("m02", "good")
-}
-
-func TestFleetRulesStopBelowASubOverlordOnHold(t *testing.T) {
-	t.Parallel()
-	night.Only(t)
-	top := startSite(t, program.Today(t), 0)
-	low := top.sub(top, "low")
-	low.minion("low-1")
-	top.root.do("rule set * one --when true")
-	top.root.do("rule set * two --when true")
-	low.awaitRules("low-1", "one", "two")
-	low.root.do("backup backup.tar.gz")
-	low.restoreInPlace()
-
-	top.root.do("rule remove * one")
-	low.awaitRules("low-1", "two")
-	top.root.do("rule remove * two")
-	low.awaitRules("low-1")
 }

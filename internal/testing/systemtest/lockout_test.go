@@ -18,38 +18,6 @@ func (s *site) pasteMoveFix() {
 	s.until("the warning is gone", func() bool { return !strings.Contains(s.noticesOf("move"), "run: ") })
 }
 
-func TestFleetRestoreFinishesAnInterruptedRename(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	agent := s.minion("m01")
-	s.minion("m05")
-	s.await(2)
-	s.root.do("group set db m01")
-	s.write("m01/new-root", "{") // So the agent ends before it connects under its new name.
-	s.root.do("minions rename m01 m02 --async")
-	s.until("the agent has ended", agent.hasEnded)
-	s.root.do("backup backup.tar.gz")
-
-	s.removeFile("m01/new-root")
-	s.minion("m01")
-	s.root.do("minions rename m05 m06") // The backup knows nothing of this one.
-	s.until("both old names are revoked", func() bool {
-		_, serials := s.revocations("m01")
-		return serials == 2
-	})
-
-	s.restoreInPlace()
-	s.await(2)
-	s.root.sees("recover", "minion/m01").prints("rename", "m02")
-	s.root.do("recover --confirm")
-	s.until("the old name has left its group", func() bool {
-		groups := s.root.do("group list").word() // In between, the group has both names, which are folded.
-		return strings.Contains(groups, "m02") && !strings.Contains(groups, "m01")
-	})
-	s.root.do("call @db test.ping").prints("m02")
-	s.root.do("call * test.ping").prints("m[02,06] (2)")
-}
-
 func TestFleetStatusNamesAMachineThatMissedAMove(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)

@@ -9,31 +9,6 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-func TestFleetDeadMachineInMaintenanceAlertsAtItsEnd(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, program.Today(t))
-	config := s.write("overlord.yaml", "presence: {after: 1s}\nhooks: {dir: "+t.TempDir()+"}")
-	s.up("--autosign", "*", "--config", config)
-	s.minion("web1")
-	dead, witness := s.minion("web2"), s.minion("witness")
-	s.await(3)
-	awaitAlert := s.addWebhook(config)
-	s.root.do("group set web web*")
-	s.root.do("maintenance web2 --for 2h --reason disk")
-	dead.kill()
-	s.await(2)
-	s.root.do("status --strict").prints("web2").lacks("AWAY")
-	witness.kill() // An alert about web2 would come before this one, or with it.
-	awaitAlert("witness")
-	s.root.do("events").lacks("web2")
-	s.root.do("run @web -- true").tells("left out web2: in maintenance until", "by root (disk)")
-
-	s.root.do("maintenance web2 --for 1s")
-	awaitAlert("web2")
-	s.root.ends(3, "run @web -- true")
-	s.root.sees("audit list --machine web2", "its time is over")
-}
-
 func TestFleetMachineRefusesChangesInItsOwnMaintenance(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)

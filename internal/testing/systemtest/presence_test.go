@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -18,8 +17,6 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/testing/fleettest"
-	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/smalldisk"
@@ -74,40 +71,6 @@ func (s *site) seenBetween(name string, from, to time.Time) int64 {
 		s.t.Errorf("%v; want it last seen between %d and %d", m, from.UnixMilli(), to.UnixMilli())
 	}
 	return m.LastSeenMs
-}
-
-// The network of 50 machines is cut for 10 minutes. In make night only their missing heartbeats tell.
-func TestFleetNetworkCut(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, 1)
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up("--autosign", "m*")
-	proxy := fleettest.NewProxy(t, s.address, 1)
-	line := newCable(t, proxy.Address())
-	for i := range 50 {
-		s.agent(fmt.Sprintf("m%02d", i+1), "--overlord", line.Addr().String())
-	}
-	s.await(50)
-	c.Pass(time.Second * 10)
-	cut := c.Now()
-	if line.pulled.Store(true); !night.On() {
-		proxy.CutAll()
-	}
-	wait.Within(t, 2*wait.Patience, "all are away", func() bool { return s.status().Connected == 0 })
-	noticed := c.Now()
-	s.root.do("events").lacks("away")
-	s.root.do("status").prints("m[01-10] and 40 more")
-	c.Pass(10 * time.Minute)
-	s.root.sees("events m37 --open", "50 machines are away since")
-	for i := range 50 {
-		s.seenBetween(fmt.Sprintf("m%02d", i+1), cut, noticed)
-	}
-	line.pulled.Store(false)
-	s.await(50)
-	if all := s.root.sees("events -o jsonl", "back: m[01-50]").out.String(); strings.Count(all, "\n") != 2 {
-		t.Errorf("want two events:\n%s", all)
-	}
-	s.root.do("events --open").lacks("away")
 }
 
 func TestFleetLastSeen(t *testing.T) {

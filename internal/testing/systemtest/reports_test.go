@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -106,27 +105,6 @@ func TestFleetStatusShowsTheHoldOfASubOverlord(t *testing.T) {
 			top.root.ends(3, "status --strict --delegate").prints("SUB-OVERLORD", "next there: dominion recover")
 		})
 	}
-}
-
-func TestFleetRestartSendsNoFalseAllClear(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, 1)
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up("--config", s.write("overlord.yaml", "delegate: true"))
-	s.root.do("status") // It finds that there is no map.
-	s.root.sees("events --open", "overlord-map")
-
-	s.overlord.kill()
-	s.up()
-	s.until("the events were reviewed", func() bool { return s.noticesOf("events")+s.noticesOf("map") != "" })
-	s.root.do("events").lacks("in order again")
-
-	s.root.do("map build")
-	s.until("the event is closed", func() bool {
-		c.Pass(20 * time.Second)
-		return s.noticesOf("events") == ""
-	})
-	s.root.sees("events", "map is in order again")
 }
 
 func TestFleetChangeDuringADowngradeHasNoCause(t *testing.T) {

@@ -4,7 +4,6 @@ package systemtest_test
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -54,14 +53,6 @@ func (f *hourlyFleet) killAgents() {
 	f.low.await(0)
 }
 
-// setHourly returns when both machines have a schedule that writes to a ledger.
-func (f *hourlyFleet) setHourly(name, ledgerName string) *ledger {
-	l, before := f.ledger(ledgerName), strings.Count(f.agents[0].said(), "schedule taken")
-	f.root.do("schedule set "+name+" * --every 1h --shell --", l.command(0))
-	f.awaitLogged("schedule taken", before+1)
-	return l
-}
-
 func (f *hourlyFleet) awaitLogged(text string, times int) {
 	f.t.Helper()
 	for _, agent := range f.agents {
@@ -105,144 +96,6 @@ func (s *site) prepareHold(peers int) (revert func()) {
 		s.awaitHold()
 		s.await(peers)
 	}
-}
-
-func TestFleetRevertedMachineRepeatsNoKnownRun(t *testing.T) {
-	f := startHourlyFleet(t)
-	ran := f.setHourly("patch", "ran")
-	f.snapshotMachines()
-	f.passToSlot()
-	f.root.sees("schedule show patch", "2 ok; job")
-	f.root.do("schedule sign patch")
-
-	f.killAgents()
-	f.copyMachines(".copy", "")
-	f.startAgents()
-	f.wantScheduledRuns(ran, 2)
-
-	f.killAgents()
-	f.copyMachines(".copy", "")
-	f.overlord.stop()
-	f.low.overlord.stop()
-	f.minion("m01")
-	f.low.minion("low-1")
-	f.until("both repeat the run without an overlord", func() bool {
-		f.clock.Pass(time.Second / 4)
-		return len(ran.lines()) == 4
-	})
-
-	f.up()
-	f.low.up()
-	for _, machine := range []string{"m01", "low-1"} {
-		advice := "events close " + machine + " repeated-patch"
-		f.root.sees("events --open -o json", "dominion "+advice)
-		f.root.do(advice)
-	}
-	f.root.do("events --open").lacks("repeated-patch")
-	f.root.do("audit list").prints("schedule.repeated")
-}
-
-func TestFleetSchedulePausesOnBothClones(t *testing.T) {
-	f := startHourlyFleet(t)
-	ran := f.setHourly("tick", "ran")
-	f.snapshotMachines()
-	clones := []*daemon{
-		f.minion("m01.copy", "--name", "m01"),
-		f.low.minion("low-1.copy", "--name", "low-1"),
-	}
-	f.awaitLogged("schedule dropped", 1)
-	for _, clone := range clones {
-		clone.awaitSaid("schedule dropped")
-	}
-	f.root.sees("schedule show tick", "low-1,m01: paused while two machines")
-	f.passToSlot()
-	f.wantScheduledRuns(ran, 0)
-
-	for _, clone := range clones {
-		clone.kill()
-	}
-	for range 3 { // The wait for a clone's return begins only when its session has ended.
-		time.Sleep(time.Second)
-		f.root.do("minions")
-		f.low.root.do("minions")
-		f.clock.Pass(15 * time.Minute)
-	}
-	f.awaitLogged("schedule taken", 2)
-	f.wantScheduledRuns(ran, 0)
-	f.passToSlot()
-	f.wantScheduledRuns(ran, 2)
-}
-
-func TestFleetOfflineMachineSkipsSlotOfItsMaintenance(t *testing.T) {
-	f := startHourlyFleet(t)
-	ran := f.setHourly("patch", "ran")
-	f.root.do("map build")
-	f.killAgents()
-	f.low.overlord.stop()
-	f.root.do("maintenance m01,low-1 --delegate --for 70m")
-	f.overlord.stop()
-	f.clock.Pass(80 * time.Minute)
-
-	f.up()
-	f.low.up()
-	f.startAgents()
-	f.awaitLogged("the machine was in maintenance", 1)
-	f.passToSlot()
-	f.wantScheduledRuns(ran, 2)
-}
-
-func TestFleetRestoreStopsAndReturnsLaterSchedules(t *testing.T) {
-	f := startHourlyFleet(t)
-	wrong := f.setHourly("old", "wrong")
-	revert := f.prepareHold(2)
-	corrected, bad := f.setHourly("old", "corrected"), f.setHourly("bad", "bad")
-	f.setHourly("newer", "newer")
-	revert()
-
-	f.root.sees("recover", "newer to be stopped").prints("old to be stopped", "bad to be stopped")
-	f.root.do("schedule stop bad")
-	f.awaitLogged("the overlord has withdrawn it", 1)
-	f.overlord.kill()
-	f.up()
-	f.await(2)
-	f.passToSlot()
-	f.wantScheduledRuns(corrected, 2)
-
-	f.root.do("recover --confirm --force").lacks("bad stopped")
-	f.root.sees("status", "newer has ended with a restore").lacks("bad has ended")
-	f.root.sees("schedule show newer", "2 ok")
-	f.root.do("audit list --limit 1000").prints("schedule.returned")
-	f.root.do("schedule sign old")
-	f.awaitLogged("schedule taken", 5)
-	f.passToSlot()
-	f.wantScheduledRuns(corrected, 4)
-	wrong.once(0)
-	bad.once(0)
-}
-
-func TestFleetHeldSubPassesOnlyTheBrakes(t *testing.T) {
-	f := startHourlyFleet(t)
-	f.root.do("map build")
-	revert := f.low.prepareHold(1)
-	kept, bad, fresh := f.setHourly("kept", "kept"), f.setHourly("bad", "bad"), f.ledger("fresh")
-	revert()
-	f.await(2)
-
-	f.root.do("schedule stop bad")
-	f.root.do("schedule set fresh low-* --every 1h --shell --", fresh.command(0))
-	f.root.sees("schedule show fresh", "overlord/low is on hold")
-	f.passToSlot()
-	f.wantScheduledRuns(kept, 2)
-
-	f.root.do("maintenance low-1 --delegate --for 2h")
-	f.until("low-1 knows of its maintenance", func() bool {
-		state, _ := os.ReadFile(f.low.dir + "/low-1/schedules/state")
-		return strings.Contains(string(state), "rest_until")
-	})
-	f.passToSlot()
-	f.wantScheduledRuns(kept, 3)
-	bad.once(0)
-	fresh.once(0)
 }
 
 // startWithReleasedAgent returns a site whose m01 has version 0.3.0, and a function that starts that agent.

@@ -12,7 +12,6 @@ import (
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/smalldisk"
-	"dominion/internal/work/schedules"
 )
 
 // nightly is a fleet of three machines with a schedule for 2:30 in Berlin. m02 has a clock of its own.
@@ -192,33 +191,6 @@ func TestFleetSchedulesAfterAnUpgrade(t *testing.T) {
 	s.up()
 	s.sub(s, "low").minion("low-1")
 	s.root.sees("schedule show ping", "1 ok; job").prints("low-1")
-}
-
-func TestFleetSigningDuringTheSpreadLosesNoRun(t *testing.T) {
-	t.Parallel()
-	c := clock.New(t, waitsDivided)
-	c.Pass(time.Until(time.Now().Truncate(24 * time.Hour).Add(47 * time.Hour)))
-	s := newSite(t, program.Clock(t), c.Env())
-	s.up("--autosign", "m*")
-	s.minion("m01")
-	s.minion("m02")
-	s.await(2)
-	ran := s.ledger("ran")
-	s.root.do("schedule set x m* --every 1d --spread 20h --shell --", ran.command(0))
-	doc := schedules.Opened{Document: schedules.Document{Name: "x", Times: schedules.Times{Spread: 20 * time.Hour}}}
-	one, other := doc.DelayOf("m01"), doc.DelayOf("m02")
-	c.Pass(time.Hour + min(one, other))
-	s.root.sees("schedule show x", "1 ok")
-	s.root.do("schedule sign x --until 2y")
-	c.Pass((one - other).Abs())
-	s.root.sees("schedule show x", "1 ok; job")
-	ran.once(2)
-
-	c.Pass(23*time.Hour - max(one, other))
-	s.until("the runs of both versions are jobs", func() bool {
-		return strings.Count(s.root.do("schedule show x").out.String(), "; job") == 2
-	})
-	s.root.do("schedule show x").lacks("skipped", "awaited")
 }
 
 func TestFleetRemovalEndsAScheduledCommand(t *testing.T) {

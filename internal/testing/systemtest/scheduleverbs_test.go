@@ -8,53 +8,6 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-func TestFleetRenameNamesItsSchedules(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 2)
-	s.root.do("group set g m01")
-	for _, nameAndTarget := range []string{"listed web*,m02", "pattern m*", "gained shop*", "grouped @g"} {
-		s.root.do("schedule set " + nameAndTarget + " --every 300d test.ping")
-	}
-
-	s.root.try("minions rename m02 pg2").exits(3).tells("the schedule listed names m02")
-	s.root.do("minions rename m01 shop1").tells("gains the schedule gained", "loses the schedule pattern",
-		"dominion schedule sign grouped")
-	s.root.sees("status", "grouped lacks shop1")
-	s.root.sees("status", "pattern has lost shop1").prints("schedule sign pattern")
-	s.root.sees("events --open", "overlord-schedules")
-
-	s.root.do("schedule sign grouped").tells("grouped gains shop1")
-	s.root.do("schedule sign pattern").tells("without the renamed shop1")
-	s.root.do("status").lacks("schedule sign")
-}
-
-func TestFleetSchedulesFollowChangesAtASubOverlord(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 1)
-	low := s.sub(s, "low")
-	low.minion("low-1")
-	low.await(1)
-	s.root.do("schedule set all m01,low-* --every 300d test.ping --where", `name.contains("1")`)
-	s.root.do("schedule set listed low-1 --every 300d test.ping")
-	s.root.do("schedule set pattern *-1 --every 300d test.ping")
-	s.root.sees("schedule show pattern", "low-1")
-	s.root.do("map build")
-	s.root.do("schedule run all -o json").prints("low-1", "m01")
-
-	// The sub-overlord has no paused schedule, so it must ask.
-	alice, rename := s.login("alice"), "minions rename low-1 low-11 --context alice --overlord "+low.address
-	s.root.do("schedule pause listed")
-	alice.try(rename).exits(3).tells("the schedule listed names low-1")
-	s.root.do("schedule stop listed")
-	alice.do(rename).tells("loses the schedule pattern")
-	s.root.sees("status", "pattern has lost low-11")
-	s.root.sees("status", "all lacks low-11")
-	s.root.do("schedule sign all").tells("all gains low-11")
-
-	low.overlord.stop()
-	s.root.do("schedule sign all").tells("nothing changes for").neverTells("loses").prints("low-11")
-}
-
 func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Release(t, "77fadbc"), 1)
@@ -112,29 +65,6 @@ func TestFleetOverlordCannotWidenOrChooseASchedule(t *testing.T) {
 	s.alice.try("schedule run thief --yes").exits(1)
 }
 
-func TestFleetPauseArrivesDuringAHold(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 1)
-	s.root.do("schedule set older m01 --every 300d test.ping")
-	s.root.do("backup backup.tar.gz")
-	s.root.do("schedule set newer m01 --every 300d test.ping")
-	s.lose()
-	s.restore().exits(0)
-	s.up()
-	s.await(1)
-
-	s.root.do("schedule pause older")
-	s.root.do("schedule pause newer")
-	s.until("the machine has dropped both", func() bool { return !s.keepsSchedule("m01") })
-	s.root.try("schedule resume older").exits(1).tells("dominion recover")
-
-	s.root.do("recover --confirm")
-	s.root.try("schedule resume newer").exits(1).tells("has the state restored")
-	s.root.do("schedule sign newer").tells("stays paused")
-	s.root.do("schedule resume newer")
-	s.until("the machine has it again", func() bool { return s.keepsSchedule("m01") })
-}
-
 func TestFleetRightToPauseStartsNoSteps(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, program.Today(t))
@@ -163,17 +93,4 @@ func TestFleetRunByHandIsNotOverlooked(t *testing.T) {
 	job := s.root.do("schedule run x --async").tells("lacks m02", "schedule sign x").word()
 	s.root.ends(1, "schedule run x").tells("has not ended on m01", "--overlap")
 	s.root.do("schedule stop x").tells("dominion job cancel " + job)
-}
-
-func TestFleetRestoredScheduleNamesOfflineMachines(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	s.away("m01")
-	s.root.do("schedule set x m01 --every 300d -- true")
-	s.root.do("backup backup.tar.gz")
-	s.overlord.kill()
-	s.restore("--replace").exits(0)
-	s.up()
-	s.root.do("recover --confirm --force")
-	s.root.sees("schedule show x", "restored").prints("m01: offline or too old")
 }

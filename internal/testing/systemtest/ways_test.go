@@ -7,57 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/program"
 )
-
-// A machine that listens is dialled by the overlord; when both dial, there is
-// one session and it stays: the later one, where both began at the same time.
-func TestFleetOverlordDials(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	port := freeport.Address(t, "tcp")
-	m := s.minion("m01", "--listen", port)
-	s.await(1)
-	m.stop()
-	s.await(0)
-	s.root.run("minions", "set", "m01", "address="+port).exits(0)
-	s.root.run("minions", "set", "m01", "addr="+port).exits(2)
-	s.root.run("minions", "set", "nobody", "address="+port).exits(1).tells("nobody")
-
-	m = s.agent("m01", "--listen", port)
-	s.await(1)
-	if got := s.machine("m01"); got.Address != port || got.DialAddress != port {
-		t.Errorf("m01 is at %s, to be dialled at %s; want a session that the overlord dialled to %s", got.Address, got.DialAddress, port)
-	}
-	s.root.run("call", "m01", "test.ping").exits(0).prints("m01: ok: true")
-	s.root.run("minions").exits(0).prints("dialled at " + port)
-	m.stop()
-	s.await(0)
-
-	s.minion("m01", "--listen", port)
-	s.await(1)
-	since := s.machine("m01").SinceMs
-	const atOnce = 2000                      // ms in which both sides may have begun to dial
-	steady := time.NewTimer(5 * time.Second) // both sides would have dialled again by then
-	defer steady.Stop()
-	s.until("five seconds are over", func() bool {
-		if got := s.machine("m01"); !got.Connected || got.SinceMs < since {
-			t.Fatalf("the session is gone: %+v", got)
-		} else if got.SinceMs > since+atOnce {
-			t.Fatalf("the session that began at %d was replaced by one of %d", since, got.SinceMs)
-		}
-		select {
-		case <-steady.C:
-			return true
-		default:
-			return false
-		}
-	})
-	s.root.run("call", "m01", "test.ping").exits(0)
-}
 
 // A machine refuses a revoked operator by itself: an overlord that does not
 // know of the revocation, another one of the same root here, passes the order on.
