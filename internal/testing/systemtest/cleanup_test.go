@@ -63,7 +63,7 @@ func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	older := *s
-	older.binary = program.Release(t, "77fadbc")
+	older.binary = program.Release(t, program.Release030)
 	low, oldLow := s.sub(s, "low"), older.sub(s, "oldlow")
 	oldLow.install(s.binary)
 	direct := s.minion("m01")

@@ -51,7 +51,7 @@ func TestFleetMistakesInConditionsComeFromEveryLevel(t *testing.T) {
 
 func TestFleetAgentsWithoutStringFunctionsAreNamedFirst(t *testing.T) {
 	t.Parallel()
-	released := program.Release(t, "77fadbc")
+	released := program.Release(t, program.Release030)
 	top, mid := startStrictTree(t, released)
 	mid.minion("mid-old")
 	top.install(released)

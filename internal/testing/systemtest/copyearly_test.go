@@ -50,7 +50,7 @@ func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string
 func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.install(program.Release(t, "428b84a"))
+	s.install(program.Release(t, program.Release020))
 	low := s.sub(s, "low")
 	low.minion("low-1")
 	low.await(1)

@@ -48,7 +48,7 @@ func dialAndRead(t *testing.T, address string) *net.TCPConn {
 // releasedMinion starts an agent of the first release that has terminals and tunnels.
 func (s *site) releasedMinion(name string) {
 	defer s.install(s.binary)
-	s.install(program.Release(s.t, "428b84a"))
+	s.install(program.Release(s.t, program.Release020))
 	s.minion(name)
 }
 

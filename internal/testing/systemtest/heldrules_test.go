@@ -49,7 +49,7 @@ func TestFleetRulesStopDuringAHold(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	low := s.sub(s, "low")
 	low.minion("low-1")
-	s.install(program.Release(t, "77fadbc"))
+	s.install(program.Release(t, program.Release030))
 	s.minion("m02")
 	s.install(program.Today(t))
 	s.await(3)

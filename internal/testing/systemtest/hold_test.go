@@ -81,7 +81,7 @@ func TestFleetBrakesWorkDuringTheHold(t *testing.T) {
 	s := startSite(t, program.Today(t), 3)
 	low := s.sub(s, "low")
 	low.minion("low-1")
-	s.binary = program.Release(t, "77fadbc")
+	s.binary = program.Release(t, program.Release030)
 	s.minion("m04")
 	s.binary = program.Today(t)
 	low.await(1)

@@ -129,7 +129,7 @@ func TestFleetAlertmanagerGetsOneAlertWithItsStartForAnOutage(t *testing.T) {
 func TestFleetIncidentsOfAReleaseResolveUnderTheirKeys(t *testing.T) {
 	t.Parallel()
 	night.Only(t)
-	s, am := startPagingSite(t, program.Release(t, "77fadbc"))
+	s, am := startPagingSite(t, program.Release(t, program.Release030))
 	s.root.do("hook add alertmanager --stored " + am.url)
 	s.loseMachines("m1", "m2", "m3")
 	am.awaitFiring(wait.Patience, "m1", "m2", "m3")

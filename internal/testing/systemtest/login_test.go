@@ -84,7 +84,7 @@ func TestFleetLoginHasLimitsAndEnvironment(t *testing.T) {
 	s.await(2)
 	s.root.run("run", "m02", "--login", "--", "true").exits(3).tells("too old for --login")
 	s.root.onTerminal("run", "-t", "m02", "--login", "--", "seq", "30000").shows("\n30000").exits(0)
-	s.install(program.Release(t, "428b84a"))
+	s.install(program.Release(t, program.Release020))
 	s.root.onTerminal("run", "-t", "m01", "--shell", "--", "seq 30000; ulimit -Hn").shows("\n30000\r\n1999").exits(0)
 }
 

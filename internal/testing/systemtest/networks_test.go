@@ -302,7 +302,7 @@ func TestFleetNameWithDeadAddress(t *testing.T) {
 // Heartbeats do not keep a stream from being idle, and a released peer gets none.
 func TestFleetStreamHeartbeats(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.Release(t, "428b84a")
+	today, released := program.Today(t), program.Release(t, program.Release020)
 	for name, programs := range map[string][2]string{
 		"Today": {today, today}, "OldOverlord": {released, today}, "OldOperator": {today, released},
 	} {
@@ -324,7 +324,7 @@ func TestFleetStreamHeartbeats(t *testing.T) {
 func TestFleetReleasedThroughBalancer(t *testing.T) {
 	t.Parallel()
 	needPrograms(t, "/usr/sbin/haproxy", "unshare")
-	s, released := newSite(t, program.Today(t)), program.Release(t, "428b84a")
+	s, released := newSite(t, program.Today(t)), program.Release(t, program.Release020)
 	s.up("--autosign", "m*")
 	config := "defaults\n mode tcp\n timeout connect 60s\n timeout client 60s\n timeout server 60s\n" +
 		"backend dominion\n server top " + s.address + "\n"

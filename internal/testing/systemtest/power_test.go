@@ -108,7 +108,7 @@ func TestFleetPowerEndsWithItsRight(t *testing.T) {
 func TestFleetPowerOutwaitsBMCs(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	today, released := program.Today(t), program.Release(t, "428b84a")
+	today, released := program.Today(t), program.Release(t, program.Release020)
 	for name, x := range map[string]struct{ overlord, command, prints string }{
 		"Today":       {today, today, "n[001-008,010-300]: on\n"},
 		"OldOverlord": {released, today, "n[001-008,010-300]: on\n"},
@@ -130,7 +130,7 @@ func TestFleetPowerOutwaitsBMCs(t *testing.T) {
 // A password that the release has stored outlasts a new path, and today's command works with that release.
 func TestFleetPowerAcrossAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s, k := startRack(t, program.Release(t, "428b84a"), 2, "")
+	s, k := startRack(t, program.Release(t, program.Release020), 2, "")
 	s.root.binary = program.Today(t)
 	s.root.do("node power on n001").prints("n001: on\n")
 	s.overlord.stop()

@@ -45,7 +45,7 @@ func (s *site) startMinionOf(binary string) *daemon {
 func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	startReleased := func() *daemon { return s.startMinionOf(program.Release(t, "77fadbc")) }
+	startReleased := func() *daemon { return s.startMinionOf(program.Release(t, program.Release030)) }
 	s.forgetOneJob(startReleased)
 	agent, alice := startReleased(), s.login("alice")
 	s.await(1)
@@ -73,7 +73,7 @@ func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 
 func TestFleetStatusShowsTheHoldOfASubOverlord(t *testing.T) {
 	t.Parallel()
-	for name, binary := range map[string]string{"Today": program.Today(t), "Released": program.Release(t, "77fadbc")} {
+	for name, binary := range map[string]string{"Today": program.Today(t), "Released": program.Release(t, program.Release030)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			top := newSite(t, program.Today(t))
@@ -116,7 +116,7 @@ func TestFleetChangeDuringADowngradeHasNoCause(t *testing.T) {
 	agent.stop()
 	s.await(0)
 
-	agent = s.startMinionOf(program.Release(t, "428b84a"))
+	agent = s.startMinionOf(program.Release(t, program.Release020))
 	s.await(1)
 	s.root.do("run m01 -- chmod 604", file)
 	agent.stop()

@@ -103,7 +103,7 @@ func startWithReleasedAgent(t *testing.T) (s *site, start func() *daemon) {
 	t.Parallel()
 	s = startSite(t, program.Today(t), 0)
 	released := *s
-	released.binary = program.Release(t, "77fadbc")
+	released.binary = program.Release(t, program.Release030)
 	return s, func() *daemon {
 		defer s.await(1)
 		return released.minion("m01")

@@ -10,7 +10,7 @@ import (
 
 func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Release(t, "77fadbc"), 1)
+	s := startSite(t, program.Release(t, program.Release030), 1)
 	ran := s.ledger("ran")
 	s.root.do("group set g m01")
 	awaitShortSlot()

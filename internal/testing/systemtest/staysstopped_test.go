@@ -92,7 +92,7 @@ func TestFleetHeldBackOrderRaisesNoAlarm(t *testing.T) {
 	t.Parallel()
 	top := startSite(t, program.Today(t), 0)
 	old := *top
-	old.binary = program.Release(t, "ae6d57e")
+	old.binary = program.Release(t, program.Release010)
 	low := old.sub(top, "low")
 	low.minion("low-1")
 	low.await(1)

@@ -66,7 +66,7 @@ func TestFleetForwardPassesOnAReset(t *testing.T) {
 func TestFleetForwardPassesOnAResetOfOldAgents(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	s.process("m01", program.Release(t, "428b84a"), "minion", "--state", filepath.Join(s.dir, "m01"), "--name", "m01",
+	s.process("m01", program.Release(t, program.Release020), "minion", "--state", filepath.Join(s.dir, "m01"), "--name", "m01",
 		"--config", s.config, "--pin", s.pin, "--overlord", s.address)
 	s.await(1)
 	_, local := s.root.forward("m01:" + resettingServer(t, 1000))

@@ -15,7 +15,7 @@ import (
 
 func TestFleetUpgradeEndsStreams(t *testing.T) {
 	t.Parallel()
-	for name, agent := range map[string]string{"Today": program.Today(t), "Released": program.Release(t, "428b84a")} {
+	for name, agent := range map[string]string{"Today": program.Today(t), "Released": program.Release(t, program.Release020)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newUpgradeSite(t, program.Today(t))

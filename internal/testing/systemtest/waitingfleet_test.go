@@ -23,7 +23,7 @@ import (
 )
 
 // timedRelease returns the program of the first release that keeps timed orders. It can only cancel them.
-func timedRelease(t *testing.T) string { return program.Release(t, "428b84a") }
+func timedRelease(t *testing.T) string { return program.Release(t, program.Release020) }
 
 // network leads to an overlord, and can be cut. The overlord notices a cut at once, and its peers only at the end.
 type network struct {
