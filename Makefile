@@ -3,7 +3,7 @@ GO ?= go
 VERSION ?= $(shell tools/version.sh --dirty 2>/dev/null || echo unknown)
 
 # The commits that count as released, the oldest first. The tests read this line too.
-RELEASES = ae6d57e 428b84a 77fadbc
+RELEASES = ae6d57e 428b84a 77fadbc 8543cf8
 
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
 # has compiled. Without cgo the program is static, and runs with any C library.
@@ -25,7 +25,9 @@ LIST_TESTS = $(GO) run ./internal/testing/repotest/runner list
 UNIT_FLAGS = -p $$((2 * $(CORES))) -parallel $$((2 * $(CORES)))
 
 RELEASED = $(RELEASES:%=bin/dominion-%)
-PROGRAMS = $(addprefix bin/,dominion provisiond dominion-clock) $(RELEASED)
+# Only the night and the benchmarks build the releases between the oldest and the newest; see program.Releases.
+PROGRAMS = $(addprefix bin/,dominion provisiond dominion-clock) \
+  $(if $(DOMINION_NIGHT),$(RELEASED),$(firstword $(RELEASED)) $(lastword $(RELEASED)))
 
 # $(call tagged,TAG) lists the packages that have tests with a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^//go:build (.* )?$(1)\b' .)))
@@ -44,7 +46,7 @@ bin/THIRD-PARTY-LICENCES: bin/dominion
 	@tools/licences.sh >$@.new && mv $@.new $@
 
 # Go knows when a program is out of date. Package internal/testing/fleettest/program describes the builds.
-.PHONY: $(PROGRAMS)
+.PHONY: $(PROGRAMS) $(RELEASED)
 bin/dominion bin/provisiond: check-go
 	$(BUILD) -o $@ ./cmd/$(@F)
 bin/dominion-clock:
@@ -164,7 +166,7 @@ night-parts:
 	@printf '%s\n' $(NIGHT)
 
 $(NIGHT_TESTS:%=night-%): export DOMINION_NIGHT = 1
-$(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS)
+$(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS) $(RELEASED)
 	@$(RUN)
 night-boot night-patching night-distributions night-manual: setup-boot
 night-distributions night-packages night-manual: test-packages
@@ -173,7 +175,7 @@ night-checks: vulncheck
 	@export GOOS=darwin && $(GO) vet $$(GO='$(GO)' tools/portable.sh)
 
 # The records of the first two tiers name the tests that promise a time.
-night-promises: check-root $(PROGRAMS)
+night-promises: check-root $(PROGRAMS) $(RELEASED)
 	@DOMINION_PROGRAMS='$(abspath bin)' tools/promises.sh .test/test.json .test/test-system.json
 
 night-benchmarks:

@@ -1,17 +1,31 @@
 #!/bin/sh
-# version.sh [--dirty] prints 1.2.3 at the tag v1.2.3, and 1.2.3+5.gCOMMIT at the fifth commit after it.
+# version.sh [--dirty] prints the version of this source. The file VERSION has 1.2.3 in the commit of a release, and
+# 1.2.3+ after it. Git supplies only the suffix:
+#
+#   1.2.3              the release
+#   1.2.3+0            a later source without git, such as an archive
+#   1.2.3+5.gCOMMIT    the fifth commit since VERSION got this number; a shallow clone counts those that it has
+#
+# Debian, rpm and Python sort these in this order. 1.2.3-rc1 is printed as 1.2.3~rc1, which sorts before them.
 # With --dirty it adds .dirty if files have changed.
 set -eu
-# A checkout without tags counts from the last release that it has.
-untagged() {
-	for release in 0.3.0:77fadbc 0.2.0:428b84a 0.1.0:ae6d57e 0.0.0:; do
-		commit=${release#*:}
-		[ -z "$commit" ] || git merge-base --is-ancestor "$commit" HEAD 2>/dev/null || continue
-		echo "v${release%:*}-$(git rev-list --count "${commit:+$commit..}HEAD")-g$(git rev-parse --short=7 HEAD)"
-		return
-	done
-}
-git rev-parse -q --verify HEAD >/dev/null
-version=$({ git describe --tags --match 'v[0-9]*' --abbrev=7 2>/dev/null || untagged; } | sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-/~/')
-[ "${1:-}" != --dirty ] || git diff --quiet HEAD || version=$version.dirty
-echo "$version"
+cd "$(dirname "$0")/.."
+named=$(cat VERSION)
+number=${named%+}
+
+count=0
+commit=
+dirty=
+# Without a .git here, git would answer for a repository in which the source was unpacked.
+if [ -e .git ] && git rev-parse -q --verify HEAD >/dev/null 2>&1; then
+	first=$(git log -1 --no-show-signature --format=%H --pickaxe-regex -S"^${number}[+]?\$" -- VERSION)
+	count=$(git rev-list --count "${first:+$first..}HEAD")
+	commit=.g$(git rev-parse --short=7 HEAD)
+	[ "${1:-}" != --dirty ] || git diff --quiet HEAD || dirty=.dirty
+fi
+
+version=$(echo "$number" | sed 's/-/~/')
+if [ "$named" != "$number" ] || [ "$count" != 0 ]; then
+	version=$version+$count$commit
+fi
+echo "$version$dirty"

@@ -4,33 +4,57 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"dominion/internal/testing/fleettest/program"
 )
 
-func TestVersionComesFromTheLastTag(t *testing.T) {
+// wantVersion checks the version of the source in a folder. COMMIT stands for the checkout's last commit.
+func (c checkout) wantVersion(dir, want string) {
+	c.t.Helper()
+	want = strings.ReplaceAll(want, "COMMIT", strings.TrimSpace(c.mustRun("git rev-parse --short=7 HEAD")))
+	if got := strings.TrimSpace(c.mustRun(dir + "/tools/version.sh --dirty")); got != want {
+		c.t.Errorf("the version in %s is %s; want %s", dir, got, want)
+	}
+}
+
+func TestVersionComesFromItsFileWithOrWithoutHistory(t *testing.T) {
 	t.Parallel()
 	c := newCheckout(t)
-	for _, step := range [][2]string{
-		{"true", `0\.0\.0\+1\.g[0-9a-f]{7}`},
-		{"git tag v1.2.0-rc1", `1\.2\.0~rc1`},
-		{"echo >>go.mod && " + gitCommit + " && git tag v1.2.0 && git tag other", `1\.2\.0`},
-		{"echo >>go.mod", `1\.2\.0\.dirty`},
-		{gitCommit, `1\.2\.0\+1\.g[0-9a-f]{7}`},
+	for _, step := range []struct{ change, whole, shallow, archive string }{
+		{"echo 1.2.0-rc1 >VERSION", "1.2.0~rc1", "1.2.0~rc1", "1.2.0~rc1"},
+		{"echo 1.2.0 >VERSION", "1.2.0", "1.2.0", "1.2.0"},
+		{"echo 1.2.0+ >VERSION", "1.2.0+1.gCOMMIT", "1.2.0+0.gCOMMIT", "1.2.0+0"},
+		{"git tag v9.0.0 && echo >>go.mod", "1.2.0+2.gCOMMIT", "1.2.0+0.gCOMMIT", "1.2.0+0"},
+		{"echo 1.3.0 >VERSION", "1.3.0", "1.3.0", "1.3.0"},
 	} {
-		got := strings.TrimSpace(c.mustRun(step[0] + " && tools/version.sh --dirty"))
-		if !regexp.MustCompile("^" + step[1] + "$").MatchString(got) {
-			t.Errorf("after %s the version is %s; want %s", step[0], got, step[1])
+		c.mustRun(step.change + " && " + gitCommit)
+		c.wantVersion(".", step.whole)
+
+		c.mustRun(`rm -rf shallow && git clone -q --depth 1 "file://$PWD" shallow`)
+		c.wantVersion("shallow", step.shallow)
+
+		for _, dir := range []string{"inside", t.TempDir()} {
+			c.mustRun("mkdir -p " + dir + " && git archive HEAD | tar -xf - -C " + dir)
+			c.wantVersion(dir, step.archive)
 		}
 	}
 }
 
+func TestChangedReleaseHasAnotherVersion(t *testing.T) {
+	t.Parallel()
+	c := newCheckout(t)
+	c.mustRun("echo 1.2.0 >VERSION && " + gitCommit + " && echo >>go.mod")
+	c.wantVersion(".", "1.2.0.dirty")
+
+	c.mustRun(gitCommit)
+	c.wantVersion(".", "1.2.0+1.gCOMMIT")
+}
+
 func TestEveryReleaseHasAVersionAndAChangelog(t *testing.T) {
 	t.Parallel()
-	script, err := os.ReadFile(filepath.Join(top, "tools/version.sh"))
+	version, err := os.ReadFile(filepath.Join(top, "VERSION"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,17 +63,20 @@ func TestEveryReleaseHasAVersionAndAChangelog(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var commits []string
-	for _, release := range regexp.MustCompile(`(\d+\.\d+\.\d+):(\w+)`).FindAllStringSubmatch(string(script), -1) {
-		version, commit := release[1], release[2]
-		commits = append(commits, commit)
-		if commit != program.Release010 && !strings.Contains(string(changelog), "\n## "+version+"\n") {
-			t.Errorf("CHANGELOG.md has no heading %s", version)
-		}
+	number, isLater := strings.CutSuffix(strings.TrimSpace(string(version)), "+")
+	headings := regexp.MustCompile(`(?m)^## (\d.*)`).FindAllStringSubmatch(string(changelog), -1)
+	if len(headings) == 0 || headings[0][1] != number {
+		t.Errorf("CHANGELOG.md has the releases %q; want %s first, as in VERSION", headings, number)
 	}
-	want := program.Releases(t)
-	slices.Reverse(want)
-	if !slices.Equal(commits, want) {
-		t.Errorf("tools/version.sh has the releases %q; want %q, the newest first", commits, want)
+	if !isLater && strings.Contains(string(changelog), "\n## Unreleased\n") {
+		t.Errorf("CHANGELOG.md has unreleased changes, so VERSION must be %s+", number)
+	}
+
+	want := len(headings) + 1 // The first release has no heading.
+	if !isLater {
+		want-- // A release cannot list its own commit.
+	}
+	if commits := program.AllReleases(t); len(commits) != want {
+		t.Errorf("the Makefile has the releases %q; want %d, as in CHANGELOG.md", commits, want)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -28,54 +27,6 @@ func Faults(t testing.TB) string { return Clock(t) }
 
 // Clock returns the path of a program whose clock a test can move: see package clock.
 func Clock(t testing.TB) string { return find(t, "dominion-clock") }
-
-// Releases returns the commits that count as released, the oldest first: RELEASES of the Makefile.
-func Releases(t testing.TB) []string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(Source(t), "Makefile"))
-	line := regexp.MustCompile(`(?m)^RELEASES = (\w.*)`).FindSubmatch(text)
-	if line == nil {
-		t.Fatalf("the Makefile has no line RELEASES (%v)", err)
-	}
-	return strings.Fields(string(line[1]))
-}
-
-// EachRelease runs a parallel subtest for each of the [Releases].
-func EachRelease(t *testing.T, test func(t *testing.T, commit string)) {
-	t.Helper()
-	for _, commit := range Releases(t) {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			test(t, commit)
-		})
-	}
-}
-
-// Release returns the path of a release's program. In a checkout without that commit it skips the test.
-func Release(t testing.TB, commit string) string {
-	t.Helper()
-	path := find(t, "dominion-"+commit)
-	if _, err := os.Stat(path); err != nil {
-		if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() == nil {
-			t.Fatalf("%v; make bin/dominion-%s builds it", err, commit)
-		}
-		t.Skipf("SKIPPED: this checkout lacks the released commit %s; git fetch --unshallow brings it", commit)
-	}
-	return path
-}
-
-// ReleaseSource returns the folder from which [Release] was built.
-func ReleaseSource(t testing.TB, commit string) string {
-	t.Helper()
-	Release(t, commit)
-	return filepath.Join(Source(t), ".test", "released-"+commit)
-}
-
-// Released returns the path of the first release's program, which lacks most of today's methods.
-func Released(t testing.TB) string {
-	t.Helper()
-	return Release(t, Releases(t)[0])
-}
 
 // Source returns the top folder of the repository.
 func Source(t testing.TB) string {

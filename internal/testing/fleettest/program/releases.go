@@ -1,8 +1,15 @@
 package program
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
+
+	"dominion/internal/testing/fleettest/night"
 )
 
 // These are the commits of the releases, for tests of what one of them has or lacks.
@@ -10,15 +17,120 @@ const (
 	Release010 = "ae6d57e"
 	Release020 = "428b84a"
 	Release030 = "77fadbc"
+	Release040 = "8543cf8"
 )
 
-// ReleasesSince returns a release and all later ones, the oldest first.
-func ReleasesSince(t testing.TB, commit string) []string {
+// AllReleases returns the commits that count as released, the oldest first: RELEASES of the Makefile.
+func AllReleases(t testing.TB) []string {
 	t.Helper()
-	all := Releases(t)
-	first := slices.Index(all, commit)
-	if first < 0 {
-		t.Fatalf("%s is not among the releases %q", commit, all)
+	text, err := os.ReadFile(filepath.Join(Source(t), "Makefile"))
+	line := regexp.MustCompile(`(?m)^RELEASES = (\w.*)`).FindSubmatch(text)
+	if line == nil {
+		t.Fatalf("the Makefile has no line RELEASES (%v)", err)
 	}
-	return all[first:]
+	return strings.Fields(string(line[1]))
+}
+
+// Releases returns the releases that a test may use, the oldest first. Each one takes minutes to build, so only the
+// night has them all. Other runs have the oldest and the newest.
+func Releases(t testing.TB) []string {
+	t.Helper()
+	all := AllReleases(t)
+	return night.Or([]string{all[0], all[len(all)-1]}, all)
+}
+
+// IsBefore reports whether a release is older than another one.
+func IsBefore(t testing.TB, commit, other string) bool {
+	t.Helper()
+	all := AllReleases(t)
+	if !slices.Contains(all, commit) || !slices.Contains(all, other) {
+		t.Fatalf("%s or %s is not among the releases %q", commit, other, all)
+	}
+	return slices.Index(all, commit) < slices.Index(all, other)
+}
+
+// ReleasesSince returns those of the [Releases] that are not older than first. The newest is always among them.
+func ReleasesSince(t testing.TB, first string) []string {
+	t.Helper()
+	return slices.DeleteFunc(Releases(t), func(commit string) bool { return IsBefore(t, commit, first) })
+}
+
+// EachRelease runs a parallel subtest for each of the [Releases].
+func EachRelease(t *testing.T, test func(t *testing.T, commit string)) {
+	t.Helper()
+	runSubtests(t, Releases(t), test)
+}
+
+// EachReleaseBefore runs a parallel subtest for each of the [Releases] that is older than limit.
+func EachReleaseBefore(t *testing.T, limit string, test func(t *testing.T, commit string)) {
+	t.Helper()
+	older := slices.DeleteFunc(Releases(t), func(commit string) bool { return !IsBefore(t, commit, limit) })
+	runSubtests(t, older, test)
+}
+
+func runSubtests(t *testing.T, commits []string, test func(t *testing.T, commit string)) {
+	t.Helper()
+	for _, commit := range commits {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, commit)
+		})
+	}
+}
+
+// Release returns the path of the program of one of the [Releases]. Any other commit fails the test, since a skip
+// would silently take the rest of that test out of CI. In a checkout without the commit it skips the test.
+func Release(t testing.TB, commit string) string {
+	t.Helper()
+	if usable := Releases(t); !slices.Contains(usable, commit) {
+		t.Fatalf("this run has the releases %q, not %s; begin the test with night.Only(t), "+
+			"or use program.OldestByDay or program.NewestByDay", usable, commit)
+	}
+	return findRelease(t, commit)
+}
+
+// Released returns the path of the first release's program, which lacks most of today's methods.
+func Released(t testing.TB) string {
+	t.Helper()
+	return Release(t, Releases(t)[0])
+}
+
+// OldestByDay returns the path of a release's program at night, and otherwise that of the oldest release.
+// It suits a test of a program that lacks a feature.
+func OldestByDay(t testing.TB, atNight string) string {
+	t.Helper()
+	return Release(t, night.Or(Releases(t)[0], atNight))
+}
+
+// NewestByDay returns the path of a release's program at night, and otherwise that of the newest release.
+// It suits a test of a program that has a feature.
+func NewestByDay(t testing.TB, atNight string) string {
+	t.Helper()
+	releases := Releases(t)
+	return Release(t, night.Or(releases[len(releases)-1], atNight))
+}
+
+// Baseline returns the path of any release's program. It is only for benchmarks, whose targets build all releases.
+func Baseline(t testing.TB, commit string) string {
+	t.Helper()
+	return findRelease(t, commit)
+}
+
+// ReleaseSource returns the folder from which [Release] was built.
+func ReleaseSource(t testing.TB, commit string) string {
+	t.Helper()
+	Release(t, commit)
+	return filepath.Join(Source(t), ".test", "released-"+commit)
+}
+
+func findRelease(t testing.TB, commit string) string {
+	t.Helper()
+	path := find(t, "dominion-"+commit)
+	if _, err := os.Stat(path); err != nil {
+		if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() == nil {
+			t.Fatalf("%v; make bin/dominion-%s builds it", err, commit)
+		}
+		t.Skipf("SKIPPED: this checkout lacks the released commit %s; git fetch --unshallow brings it", commit)
+	}
+	return path
 }

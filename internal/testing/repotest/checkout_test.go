@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -14,35 +13,18 @@ type checkout struct {
 	dir string
 }
 
-// newCheckout commits a module in which x/base is imported directly, indirectly, and by tests only.
+// newCheckout commits them with an empty module.
 func newCheckout(t *testing.T) checkout {
 	t.Helper()
 	c := checkout{t, t.TempDir()}
-	for _, name := range []string{"Makefile", "tools/fuzz.sh", "tools/version.sh"} {
+	for _, name := range []string{"Makefile", "VERSION", "tools/fuzz.sh", "tools/version.sh"} {
 		text, err := os.ReadFile(filepath.Join(top, name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.write(name, string(text))
 	}
-	for name, text := range map[string]string{
-		"go.mod":              "module m\n",
-		"docs/page.md":        "A page.\n",
-		"x/base/a.go":         "package base\n",
-		"x/sibling/a.go":      "package sibling\nimport _ `m/x/base`\n",
-		"x/cousin/a_test.go":  "package cousin\nimport _ `m/top`\n",
-		"direct/a.go":         "package direct\nimport _ `m/x/base`\n",
-		"above/a.go":          "package above\nimport _ `m/direct`\n",
-		"inner/a.go":          "package inner\n",
-		"inner/a_test.go":     "package inner\nimport _ `m/x/base`\n",
-		"outer/a_test.go":     "package outer_test\nimport _ `m/above`\n",
-		"top/a.go":            "package top\nimport _ `m/above`\n",
-		"topmost/a.go":        "package topmost\nimport _ `m/top`\n",
-		"unrelated/a.go":      "package unrelated\nimport _ `m/inner`\n",
-		"unrelated/a_test.go": "package unrelated\nconst page = `../docs/page.md`\n",
-	} {
-		c.write(name, strings.ReplaceAll(text, "`", `"`))
-	}
+	c.write("go.mod", "module m\n")
 	c.mustRun("git init -q && git add . && " + gitCommit)
 	return c
 }
