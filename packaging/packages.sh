@@ -10,7 +10,12 @@ python=${PYTHON:-/usr/bin/python3}
 "$python" -I -c 'import build, setuptools, wheel' ||
 	{ echo "packages: the wheel needs python3-build, python3-setuptools and python3-wheel" >&2; exit 1; }
 
-: "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct)}" "${PACKAGE_VERSION:=$(tools/version.sh)}"
+if [ -e .git ]; then
+	: "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct)}"
+else
+	: "${SOURCE_DATE_EPOCH:=$(date -r VERSION +%s)}" # git archive gives each file the time of the commit.
+fi
+: "${PACKAGE_VERSION:=$(tools/version.sh)}"
 : "${MAINTAINER:=The Dominion maintainers <maintainers@dominion.invalid>}" # Debian demands an address
 export SOURCE_DATE_EPOCH PACKAGE_VERSION MAINTAINER ARCH TZ=UTC LC_ALL=C
 
