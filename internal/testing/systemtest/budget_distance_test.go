@@ -48,7 +48,7 @@ func startRoutes(t *testing.T) *routes {
 	t.Helper()
 	needPrograms(t, "rsync", "scp")
 	r := &routes{t: t, today: startRoutesOf(t, program.Today(t))}
-	r.past = startRoutesOf(t, program.Release(t, program.Release030))
+	r.past = startRoutesOf(t, program.Baseline(t, program.Release030))
 
 	r.ssh = r.today[0]
 	r.ssh.link, r.ssh.isSSH = delay.New(t), true

@@ -18,7 +18,7 @@ func TestDistantLists(t *testing.T) {
 	machines := budget.Size(8000, 20)
 	lines := []string{"status --delegate", "minions --delegate a0007"}
 	var bytes [2][]int64
-	for i, binary := range []string{program.Today(t), program.Release(t, program.Release030)} {
+	for i, binary := range []string{program.Today(t), program.Baseline(t, program.Release030)} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) { // The crowd of one version ends before that of the other begins.
 			top, link := startSite(t, binary, 0), delay.New(t)
 			top.startCrowdBelow(link, machines)
@@ -51,7 +51,7 @@ func TestDistantDatabase(t *testing.T) {
 		groups          int
 		goal            float64
 	}{
-		{program.Release(t, program.Release030), ", version 0.3.0", few, budget.NoGoal},
+		{program.Baseline(t, program.Release030), ", version 0.3.0", few, budget.NoGoal},
 		{program.Today(t), "", few, budget.NoGoal},
 		{program.Today(t), "", many, 200},
 	} {

@@ -16,7 +16,7 @@ import (
 // startBesideRelease starts two sites of one machine each: today's, and that of a release.
 func startBesideRelease(t *testing.T, commit string) (sites [2]*site, agents [2]*daemon) {
 	t.Helper()
-	for i, binary := range []string{program.Today(t), program.Release(t, commit)} {
+	for i, binary := range []string{program.Today(t), program.Baseline(t, commit)} {
 		sites[i] = startSite(t, installed(t, binary), 0)
 		agents[i] = sites[i].minion("m01")
 		sites[i].await(1)

@@ -104,12 +104,8 @@ func TestFleetUploadOfALogIsCompressed(t *testing.T) {
 // Batches, compressed uploads, hints and lists of files each need both sides.
 func TestFleetCopyFallsBackForEachReleasedProgram(t *testing.T) {
 	t.Parallel()
-	releases, roles := []string{program.Release030, program.Release020, program.Release010}, []string{"client", "top", "sub", "agent"}
-	for r, release := range releases {
-		for o, old := range roles {
-			if r > 0 && !night.Samples(r-1, len(releases)-1, o, len(roles)) {
-				continue
-			}
+	for _, release := range program.Releases(t) {
+		for _, old := range []string{"client", "top", "sub", "agent"} {
 			t.Run(release+" "+old, func(t *testing.T) {
 				t.Parallel()
 				copyThroughVersions(t, func(role string) string {

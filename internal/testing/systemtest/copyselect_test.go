@@ -16,7 +16,7 @@ import (
 
 func TestFleetReleasedProgramsNeitherDeleteNorSendExcludedFiles(t *testing.T) {
 	t.Parallel()
-	program.EachRelease(t, func(t *testing.T, commit string) {
+	program.EachReleaseBefore(t, program.Release040, func(t *testing.T, commit string) {
 		released, today := program.Release(t, commit), program.Today(t)
 		top := startSite(t, today, 0, "--name", "top")
 		top.startMinionOf(released)

@@ -144,9 +144,6 @@ func TestFleetSiteSendsCountsInPlaceOfRows(t *testing.T) {
 func TestFleetListsWorkWithEachRelease(t *testing.T) {
 	t.Parallel()
 	program.EachRelease(t, func(t *testing.T, commit string) {
-		if commit != program.Release030 && !night.On() {
-			return
-		}
 		released, today := program.Release(t, commit), program.Today(t)
 		top := startSite(t, today, 0)
 		top.binary = released
@@ -161,7 +158,7 @@ func TestFleetListsWorkWithEachRelease(t *testing.T) {
 		mid.root.binary = today
 		mid.root.do("status").prints("1 connected of 1", " on 1: low")
 		mid.importNumberedGroups(3)
-		if commit == program.Release030 {
+		if !program.IsBefore(t, commit, program.Release030) {
 			mid.root.do("status --delegate").prints("2 connected of 2")
 			top.root.binary = released
 			top.root.do("status --delegate").prints("3 connected of 3")

@@ -75,7 +75,7 @@ func TestFleetLongLinksGetLargeWindowsAndCompression(t *testing.T) {
 	}
 }
 
-// A released program takes large credit or a compressed frame for a breach, and reports no arrivals.
+// A program before 0.4.0 takes large credit or a compressed frame for a breach, and reports no arrivals.
 func TestFleetReleasedPeersWorkOverLongLinks(t *testing.T) {
 	t.Parallel()
 	content := makeNoiseText(1<<20) + makeAccessLog(1<<20)

@@ -16,7 +16,6 @@ import (
 	"testing"
 
 	"dominion/internal/store/pgtest"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -42,16 +41,12 @@ func TestFleetUpgradeKeepsFleet(t *testing.T) {
 	eachReleaseAndStore(t, program.Releases(t), testUpgrade)
 }
 
-// eachReleaseAndStore runs a parallel subtest for each sampled pair of a release and a store. The test gets the
+// eachReleaseAndStore runs a parallel subtest for each pair of a release and a store. The test gets the
 // release's program, and the overlord's flags for the store.
 func eachReleaseAndStore(t *testing.T, commits []string, test func(t *testing.T, released string, flags ...string)) {
 	t.Helper()
-	stores := []string{"SQLite", "Postgres"}
-	for row, commit := range commits {
-		for column, store := range stores {
-			if !night.Samples(row, len(commits), column, len(stores)) {
-				continue
-			}
+	for _, commit := range commits {
+		for _, store := range []string{"SQLite", "Postgres"} {
 			t.Run(commit+"/"+store, func(t *testing.T) {
 				t.Parallel()
 				var flags []string
@@ -321,6 +316,11 @@ func sameWords(old *user, now *helpCache, parent helps, words ...string) (flags 
 				if !listed && strings.Contains(now.runLike(old, append(help, fields[0])...).err.String(), "unknown") {
 					old.t.Errorf("the flag %s of %s %s is gone", fields[0], name, words)
 				}
+			}
+		case strings.HasPrefix(heading, "More commands"): // Since 0.4.0, a line has a title and several commands.
+			_, commands, _ := strings.Cut(strings.TrimSpace(line), "  ")
+			for word := range strings.FieldsSeq(commands) {
+				flags += sameWords(old, now, helps{was, is}, word)
 			}
 		case strings.HasSuffix(heading, "Commands:") || isGroupOfCommands(old, words, heading):
 			flags += sameWords(old, now, helps{was, is}, append(slices.Clone(words), fields[0])...)

@@ -222,8 +222,7 @@ func TestFleetDeadSpareCostsNoConnection(t *testing.T) {
 // Each program on the way of a tunnel is today's or a release.
 func TestFleetTunnelsAmongReleases(t *testing.T) {
 	t.Parallel()
-	releases := program.ReleasesSince(t, program.Release020)
-	for _, commit := range night.Or(releases[len(releases)-1:], releases) {
+	for _, commit := range program.ReleasesSince(t, program.Release020) {
 		programs := map[string]string{"new": program.Today(t), "old": program.Release(t, commit)}
 		for top, other := range map[string]string{"new": "old", "old": "new"} {
 			t.Run(commit+"/"+top, func(t *testing.T) {
