@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -50,6 +51,7 @@ func TestFleetMistakesInConditionsComeFromEveryLevel(t *testing.T) {
 }
 
 func TestFleetAgentsWithoutStringFunctionsAreNamedFirst(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	released := program.Release(t, program.Release030)
 	top, mid := startStrictTree(t, released)

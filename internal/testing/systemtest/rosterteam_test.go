@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
@@ -288,6 +289,7 @@ func TestFleetMachineOfAnEarlierRosterHoldsUpNoEdit(t *testing.T) {
 }
 
 func TestFleetEditSaysThatAReleasedOverlordCannotListTheWork(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	s := startWithRoster(newSite(t, program.Release(t, program.Release030)), openLine)
 	s.alice.binary = program.Today(t)

@@ -111,6 +111,7 @@ func startWithReleasedAgent(t *testing.T) (s *site, start func() *daemon) {
 }
 
 func TestFleetSchedulesNameWhatAReleasedAgentLacks(t *testing.T) {
+	night.Only(t)
 	s, start := startWithReleasedAgent(t)
 	agent := start()
 	slow, undrained := s.ledger("slow"), s.ledger("undrained")

@@ -5,10 +5,12 @@ package systemtest_test
 import (
 	"testing"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
 func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	s := startSite(t, program.Release(t, program.Release030), 1)
 	ran := s.ledger("ran")

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest/clock"
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -189,10 +190,11 @@ func TestFleetUnreachedMachineIsToldLater(t *testing.T) {
 
 // An older sub-overlord cannot stop one machine, so its part of the job is cancelled, and the results say why.
 func TestFleetReleasedSubOverlordGivesWay(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	top, change := withPolicy(t, bobMay("*"))
 	old := *top
-	old.binary = timedRelease(t)
+	old.binary = program.Release(t, program.Release020)
 	low := old.sub(top, "low")
 	low.minion("low-1")
 	low.minion("low-2")
