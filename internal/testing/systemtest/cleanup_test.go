@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -60,6 +61,7 @@ func (s *site) awaitMissingCleanup(machines string) {
 }
 
 func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	older := *s
@@ -100,6 +102,38 @@ func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
 	s.root.ends(3, "status --strict")
 	s.root.do("job rerun " + job + " --steps " + p.path)
 	s.awaitMissingCleanup("")
+	s.root.do("status --strict")
+}
+
+func TestFleetMaintenanceUndrainsDespiteRestarts(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	direct, low := s.minion("m01"), s.sub(s, "low")
+	low.minion("low-1")
+	s.await(2)
+	low.await(1)
+	s.root.do("map build")
+
+	const all = " m01,low-1 --delegate"
+	p := s.writePatchFile("patch")
+	job := s.root.do("steps --async " + p.path + all).word()
+	p.awaitPatching(2)
+	s.root.do("maintenance --for 1h" + all).prints("on low-1,m01: a running step").lacks("NO CLEANUP")
+
+	// Neither the restarts nor the repeated stop make it final.
+	s.overlord.kill()
+	s.up()
+	s.await(2)
+	s.root.do("maintenance --for 2h" + all)
+	direct.kill()
+	s.minion("m01")
+	p.patch.release()
+	s.root.ends(3, "job watch "+job).lacks("NO CLEANUP").tells("denied")
+	p.undrain.once(2)
+	p.check.once(0)
+
+	s.root.do("maintenance --end" + all)
+	s.root.do("job rerun " + job + " --steps " + p.path)
 	s.root.do("status --strict")
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dominion/client"
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -45,10 +46,10 @@ func dialAndRead(t *testing.T, address string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// releasedMinion starts an agent of the first release that has terminals and tunnels.
-func (s *site) releasedMinion(name string) {
+// releasedMinion starts an agent with a release's program.
+func (s *site) releasedMinion(name, binary string) {
 	defer s.install(s.binary)
-	s.install(program.Release(s.t, program.Release020))
+	s.install(binary)
 	s.minion(name)
 }
 
@@ -63,7 +64,7 @@ func (s *site) awaitNoOpenJob() {
 func TestFleetHalfClosedTunnelLosesNoByte(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.releasedMinion("m02")
+	s.releasedMinion("m02", program.NewestByDay(t, program.Release020))
 	s.await(2)
 	port, got := halfClosedServer(t)
 	for _, machine := range []string{"m01", "m02"} {
@@ -153,8 +154,6 @@ func TestFleetTunnelsLeavePlacesToTerminals(t *testing.T) {
 func TestFleetTunnelReachesOwnAddresses(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.releasedMinion("m02")
-	s.await(2)
 	listen := func(address string) (port string) {
 		ln, err := net.Listen("tcp", address)
 		noError(t, err)
@@ -183,5 +182,13 @@ func TestFleetTunnelReachesOwnAddresses(t *testing.T) {
 	s.root.run("connect", "m01:"+port, "--address", "127.0.1.2").exits(0).prints("127.0.1.2:")
 	s.root.run("connect", "m01:"+port, "--address", "127.0.1.3").exits(1).tells("nothing listens")
 	s.root.run("connect", "m01:"+port, "--address", "db1").exits(2)
-	s.root.run("connect", "m02:"+port, "--address", "127.0.1.2").exits(1).tells("too old for --address")
+}
+
+func TestFleetOldAgentRefusesTheAddressOfATunnel(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	s.releasedMinion("m01", program.Release(t, program.Release020))
+	s.await(1)
+	s.root.run("connect", "m01:"+echoServer(t), "--address", "127.0.0.1").exits(1).tells("too old for --address")
 }

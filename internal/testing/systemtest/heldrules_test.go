@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 import "dominion/internal/minion/rules"
@@ -49,10 +50,7 @@ func TestFleetRulesStopDuringAHold(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	low := s.sub(s, "low")
 	low.minion("low-1")
-	s.install(program.Release(t, program.Release030))
-	s.minion("m02")
-	s.install(program.Today(t))
-	s.await(3)
+	s.await(2)
 	for _, name := range []string{"bad", "gone", "good"} {
 		s.root.do("rule set * " + name + " --when true --every 1s")
 	}
@@ -61,16 +59,39 @@ func TestFleetRulesStopDuringAHold(t *testing.T) {
 	s.root.do("rule remove * gone")
 	s.login("eve").do("rule set web eves --when true")
 	s.awaitRules("m01", "bad", "eves", "good")
-	s.awaitRules("m02", "bad", "good")
 	low.awaitRules("low-1", "bad", "good")
 
 	s.restoreInPlace()
-	s.await(3)
-	s.root.do("rule remove * bad").tells("m02 are too old to stop a rule")
+	s.await(2)
+	s.root.do("rule remove * bad")
 	s.awaitRules("m01", "eves", "good")
 	low.awaitRules("low-1", "good")
 	low.until("the rule's event is closed", func() bool { return low.openMachines("bad") == nil })
 	s.root.do("cert revoke operator/eve")
+	s.awaitRules("m01", "good")
+
+	s.root.do("rule remove * gone")
+	s.root.do("recover --confirm")
+	s.awaitRules("m01", "good")
+}
+
+func TestFleetOldAgentKeepsItsRulesDuringAHold(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	s.releasedMinion("m02", program.Release(t, program.Release030))
+	s.await(2)
+	for _, name := range []string{"bad", "gone", "good"} {
+		s.root.do("rule set * " + name + " --when true --every 1s")
+	}
+	s.root.do("backup backup.tar.gz")
+	s.root.do("rule remove * gone")
+	s.awaitRules("m01", "bad", "good")
+	s.awaitRules("m02", "bad", "good")
+
+	s.restoreInPlace()
+	s.await(2)
+	s.root.do("rule remove * bad").tells("m02 are too old to stop a rule")
 	s.awaitRules("m01", "good")
 	s.awaitRules("m02", "bad", "good")
 

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -81,25 +82,19 @@ func TestFleetBrakesWorkDuringTheHold(t *testing.T) {
 	s := startSite(t, program.Today(t), 3)
 	low := s.sub(s, "low")
 	low.minion("low-1")
-	s.binary = program.Release(t, program.Release030)
-	s.minion("m04")
-	s.binary = program.Today(t)
 	low.await(1)
-	s.await(5)
+	s.await(4)
 	s.root.do("map build")
 
 	maintained, confirmed := s.beginHeldSteps("m01"), s.beginHeldSteps("m02")
 	revert := s.snapshotOverlord()
-	lost, lostOld, lostBelow := s.beginHeldSteps("m03"), s.beginHeldSteps("m04"), s.beginHeldSteps("low-1", "--delegate")
+	lost, lostBelow := s.beginHeldSteps("m03"), s.beginHeldSteps("low-1", "--delegate")
 	s.root.do("group set some m01")
 	revert()
 
-	s.root.sees("recover", lost.job).prints("m04 cannot report")
+	s.root.sees("recover", lost.job)
 	s.root.sees("recover", lostBelow.job)
-	s.root.do("job cancel " + lostOld.job).prints("told to end on 1 machine: m04")
-	lostOld.awaitCleanup(s)
 	s.root.do("maintenance m01 --for 1h --reason disk").prints(maintained.job).lacks("MAY RUN")
-	s.root.do("maintenance m04 --for 1h --reason disk").prints("MAY RUN", "any schedule on m04")
 	maintained.wantOnlyCleanup(s)
 	lost.wantOnlyCleanup(s)
 	lostBelow.wantOnlyCleanup(s)
@@ -107,4 +102,24 @@ func TestFleetBrakesWorkDuringTheHold(t *testing.T) {
 	confirmed.last.once(0)
 	s.root.do("recover --confirm")
 	confirmed.awaitCleanup(s)
+}
+
+func TestFleetBrakesReachAnOldAgentDuringTheHold(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	s.releasedMinion("m02", program.Release(t, program.Release030))
+	s.await(2)
+
+	revert := s.snapshotOverlord()
+	lost, lostOld := s.beginHeldSteps("m01"), s.beginHeldSteps("m02")
+	s.root.do("group set some m01")
+	revert()
+
+	s.await(2)
+	s.root.sees("recover", lost.job).prints("m02 cannot report")
+	s.root.do("job cancel " + lostOld.job).prints("told to end on 1 machine: m02")
+	lostOld.awaitCleanup(s)
+	s.root.do("maintenance m02 --for 1h --reason disk").prints("MAY RUN", "any schedule on m02")
+	lost.wantOnlyCleanup(s)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/store/pgtest"
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -30,10 +31,9 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			}
 			s.up("--autosign", "m*", "--config", s.write("overlord.yaml", config))
 			agent, file := s.observedMinion("m01"), s.write("watched", "one")
-			s.releasedMinion("m02")
+			s.releasedMinion("m02", program.OldestByDay(t, program.Release020))
 			s.await(2)
-			s.root.do("rule set * by-hand --outside files --every 1s").tells("m02 cannot notice")
-			s.root.do("rule set * always --when true --every 1s")
+			s.root.do("rule set * by-hand --outside files --every 1s")
 			s.root.do("call m01 track.add", file)
 			s.login("alice").do("run m01 -- chmod 604", file)
 			s.root.do("call m01 agent.inventory")
@@ -47,7 +47,6 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			agent = s.observedMinion("m01")
 			s.root.do("changes m01 files --outside").prints("7692c3ad3540 ->", "outside Dominion").lacks("alice")
 			s.root.sees("events --open", "changed outside Dominion: files")
-			s.root.sees("events m02 --open", "always")
 			agent.kill()
 			s.await(1)
 			s.root.do("inventory m01 files --as-of", before).prints("7692c3ad3540")
@@ -64,6 +63,17 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			s.root.ends(3, "changes m01 files").lacks("alice").tells("no machine of that name")
 		})
 	}
+}
+
+func TestFleetAgentWithoutInventoryKeepsItsOtherRules(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	s.releasedMinion("m02", program.Release(t, program.Release020))
+	s.await(2)
+	s.root.do("rule set * by-hand --outside files --every 1s").tells("m02 cannot notice")
+	s.root.do("rule set * always --when true --every 1s")
+	s.root.sees("events m02 --open", "always")
 }
 
 func TestFleetInventoryReachesEveryLevel(t *testing.T) {

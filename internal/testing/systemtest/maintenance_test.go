@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -29,7 +30,7 @@ func TestFleetMachineRefusesChangesInItsOwnMaintenance(t *testing.T) {
 func TestFleetMaintenanceTellsTheTruthAboutOlderAgents(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	s.releasedMinion("m01")
+	s.releasedMinion("m01", program.OldestByDay(t, program.Release020))
 	s.await(1)
 	running := s.ledger("running")
 	job := s.root.do("run m01 --async --timeout 1h --shell --", running.held()).word()
@@ -41,6 +42,7 @@ func TestFleetMaintenanceTellsTheTruthAboutOlderAgents(t *testing.T) {
 }
 
 func TestFleetOlderOverlordKeepsLongerMaintenanceAndPlansNone(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	s := startSite(t, program.Release(t, program.Release030), 2)
 	s.install(program.Today(t))

@@ -50,7 +50,7 @@ func TestFleetRenameHarmsNoOtherMachine(t *testing.T) {
 	policy := s.write("policy.yaml", "- {operators: bob, methods: 'agent.*', targets: 'm*'}")
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "policy: "+policy))
 	s.minion("m01")
-	s.releasedMinion("m02")
+	s.releasedMinion("m02", program.OldestByDay(t, program.Release020))
 	s.await(2)
 	bob := s.login("bob")
 	bob.ends(3, "minions rename m01 db1").tells("the right on both names")

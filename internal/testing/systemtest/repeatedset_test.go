@@ -97,6 +97,7 @@ func TestFleetRestoredSettingsAreSetAgain(t *testing.T) {
 }
 
 func TestFleetPreviewChangesNothingAtAReleasedOverlord(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	s, set := startSite(t, program.Release(t, program.Release030), 1), setTrimLine()
 	s.root.do("group set web m01")
@@ -119,6 +120,17 @@ func TestFleetPreviewChangesNothingAtAReleasedOverlord(t *testing.T) {
 
 	ann.do(set + " -- true")
 	ann.do(set + " -- true").tells("replaced the schedule")
+}
+
+func TestFleetPreviewChangesNoGroupAtTheFirstRelease(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Released(t), 1)
+	s.root.do("group set web m01")
+	s.install(program.Today(t))
+
+	s.root.ends(1, "group set web m02 --diff").tells("too old")
+	s.root.ends(1, "group delete web --diff").tells("too old")
+	s.root.do("group show web").prints("m01").lacks("m02")
 }
 
 func TestFleetEachJobOfACIRunnerFindsItsScheduleSet(t *testing.T) {

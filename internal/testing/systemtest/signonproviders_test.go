@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest/freeport"
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -67,24 +68,36 @@ func TestFleetSignOnWithClaimsOnlyAtUserInfo(t *testing.T) {
 	c.submitForms(c.signOn(ann), "eve+canteen").exits(1).tells("of UserInfo has: canteen")
 	c.submitForms(c.signOn(ann), "ann+web").exits(0).tells("operator sso.ann (teams: web)")
 	ann.do("whoami").prints("sso.ann")
+	c.wantNoAccessTokenKept(ann, 4)
+}
 
+func TestFleetOldCommandCannotSignOnByUserInfo(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	c := newOffice(t, program.Today(t), "client_id: dominion, userinfo: true, userinfo_any_client: true")
+	c.startProvider("thin")
 	released := c.user("bob")
 	released.binary = program.Release(t, program.Release030)
 	c.submitForms(c.signOn(released), "bob+web").exits(1).tells("newer than 0.3.0")
+	c.wantNoAccessTokenKept(released, 1)
+}
 
+// wantNoAccessTokenKept wants a number of issued tokens, and none of them in the files of the overlord or the user.
+func (c *company) wantNoAccessTokenKept(u *user, count int) {
+	c.t.Helper()
 	issued := regexp.MustCompile(`access token (\S+)`).FindAllStringSubmatch(c.provider.said(), -1)
-	if len(issued) != 5 {
-		t.Fatalf("the provider has issued %d access tokens; want 5", len(issued))
+	if len(issued) != count {
+		c.t.Fatalf("the provider has issued %d access tokens; want %d", len(issued), count)
 	}
 	for _, token := range issued {
-		c.shell("status=0; grep -rlF -D skip -e " + token[1] + " " + c.state + " " + c.overlord.log + " " + ann.home +
+		c.shell("status=0; grep -rlF -D skip -e " + token[1] + " " + c.state + " " + c.overlord.log + " " + u.home +
 			" || status=$?; test $status = 1")
 	}
 }
 
 func TestFleetSignOnWorksWithTheReleaseOnEitherSide(t *testing.T) {
 	t.Parallel()
-	today, release := program.Today(t), program.Release(t, program.Release030)
+	today, release := program.Today(t), program.NewestByDay(t, program.Release030)
 	c := newOffice(t, release, "client_id: dominion")
 	c.startProvider()
 	ann := c.user("ann")
@@ -99,7 +112,11 @@ func TestFleetSignOnWorksWithTheReleaseOnEitherSide(t *testing.T) {
 		t.Errorf("the nonce lacks the overlord's challenge: %s", link)
 	}
 
-	c.changeSignOn("client_id: dominion, userinfo: true")
 	ann.binary = release
 	c.submitForms(c.signOn(ann), "ann+web").exits(0)
+
+	c.changeSignOn("client_id: dominion, userinfo: true")
+	bob := c.user("bob") // Since 0.4.0, ann would have to accept the changed provider first.
+	bob.binary = release
+	c.submitForms(c.signOn(bob), "bob+web").exits(0)
 }

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"dominion/internal/sys/linux"
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
 )
@@ -64,10 +64,10 @@ func TestFleetForwardPassesOnAReset(t *testing.T) {
 }
 
 func TestFleetForwardPassesOnAResetOfOldAgents(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	s.process("m01", program.Release(t, program.Release020), "minion", "--state", filepath.Join(s.dir, "m01"), "--name", "m01",
-		"--config", s.config, "--pin", s.pin, "--overlord", s.address)
+	s.releasedMinion("m01", program.Release(t, program.Release020))
 	s.await(1)
 	_, local := s.root.forward("m01:" + resettingServer(t, 1000))
 	wait.Until(t, "a client gets the data and the reset", func() bool { // A slow agent's report may come too late.
