@@ -154,7 +154,7 @@ func TestFleetAlertsOutlastATakeover(t *testing.T) {
 
 func TestFleetHookAddWithoutANewOverlord(t *testing.T) {
 	t.Parallel()
-	web, s := inbox.NewWeb(t, nil), newSite(t, program.Release(t, program.Release020))
+	web, s := inbox.NewWeb(t, nil), newSite(t, program.OldestByDay(t, program.Release020))
 	config := s.write("overlord.yaml", "hooks: {dir: "+t.TempDir()+"}\n")
 	s.up("--config", config)
 	s.install(program.Today(t))

@@ -185,7 +185,7 @@ func TestFleetCheckOfAnAssistantNamesSubOverlordsAndTheOutdatedOnes(t *testing.T
 	s.bot.do("mcp check").prints("a sub-overlord (new)", "mcp check --context assistant --overlord").lacks("upgrade")
 
 	released := *sub
-	released.binary = program.Release(t, program.Release030)
+	released.binary = program.NewestByDay(t, program.Release030)
 	released.sub(s.site, "old")
 	s.bot.sees("mcp check", "upgrade the sub-overlord old first")
 

@@ -63,7 +63,7 @@ func TestFleetAuditAddressAndUntil(t *testing.T) {
 
 func TestFleetReleasedOverlordCannotIgnoreUntil(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Release(t, program.Release020), 0)
+	s := startSite(t, program.OldestByDay(t, program.Release020), 0)
 	s.root.binary = program.Today(t)
 	s.root.run("audit", "list", "--until", "1h").exits(1).tells("too old for --until")
 	s.root.run("job", "list", "--until", "1h").exits(1).tells("too old for --until")

@@ -23,7 +23,7 @@ type heldCopy struct {
 	release  func()
 }
 
-// startHeldCopy returns when the machine has written a part of the file.
+// startHeldCopy returns when a machine of the site has written a part of the file.
 func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string) heldCopy {
 	s.t.Helper()
 	c := heldCopy{from: s.write(name, ""), to: filepath.Join(s.t.TempDir(), name), release: line.HoldAfter(20e6)}
@@ -32,7 +32,7 @@ func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string
 	earlier, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
 	c.command = u.start("copy", "--delegate", c.from, machine+":"+c.to)
 	s.until("the machine has 10 MB", func() bool {
-		parts, _ := filepath.Glob(filepath.Join(filepath.Dir(c.to), ".dominion-copy-*")) // A released agent has it there.
+		parts, _ := filepath.Glob(filepath.Join(filepath.Dir(c.to), ".dominion-copy-*")) // Up to 0.3.0 it is there.
 		staged, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
 		for _, part := range append(parts, staged...) {
 			if slices.Contains(earlier, part) {
@@ -50,7 +50,7 @@ func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string
 func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.install(program.Release(t, program.Release020))
+	s.install(program.NewestByDay(t, program.Release020))
 	low := s.sub(s, "low")
 	low.minion("low-1")
 	low.await(1)
@@ -60,7 +60,7 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	alice, sh := s.loginAt(line.Address(), "alice"), s.root.shell()
 	arrived := func(c heldCopy) { sh.run("-c", fmt.Sprintf("cmp %s %s && rm %[2]s", c.from, c.to)).exits(0) }
 
-	c := startHeldCopy(s, alice, line, "through-released-programs", "low-1")
+	c := startHeldCopy(low, alice, line, "through-released-programs", "low-1")
 	c.release()
 	c.exits(0)
 	arrived(c)
@@ -72,7 +72,7 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	c.exits(0)
 	arrived(c)
 
-	c = startHeldCopy(s, alice, line, "changed-meanwhile", "low-1")
+	c = startHeldCopy(low, alice, line, "changed-meanwhile", "low-1")
 	sh.run("-c", "cp -p $0 $0.intact && echo x | dd conv=notrunc bs=1M seek=50 of=$0", c.from).exits(0)
 	c.release()
 	c.exits(1).tells("it changed while it was read")

@@ -21,7 +21,7 @@ func TestFleetSmallFilesPassEveryVersion(t *testing.T) {
 			t.Parallel()
 			binary := func(role string) string {
 				if role == old {
-					return program.Release(t, program.Release020)
+					return program.OldestByDay(t, program.Release020)
 				}
 				return program.Today(t)
 			}

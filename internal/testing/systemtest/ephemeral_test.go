@@ -243,7 +243,7 @@ func TestFleetConnectedLeavesOutEveryOfflineMachine(t *testing.T) {
 
 func TestFleetReleasedProgramsMeetEphemeralMachines(t *testing.T) {
 	t.Parallel()
-	released := program.Release(t, program.Release030)
+	released := program.OldestByDay(t, program.Release030)
 	top := startSite(t, released, 0)
 	today := top.user("today", "DOMINION_STATE="+top.state)
 	today.binary = program.Today(t)

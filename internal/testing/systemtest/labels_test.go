@@ -65,7 +65,7 @@ func TestFleetOnlyLabelsCarryRights(t *testing.T) {
 
 func TestFleetLabelsAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	released := program.Release(t, program.Release020)
+	released := program.OldestByDay(t, program.Release020)
 	s := startSite(t, released, 2)
 	s.token("token", "--name", "spare")
 	s.install(program.Today(t))

@@ -299,10 +299,10 @@ func TestFleetNameWithDeadAddress(t *testing.T) {
 	}
 }
 
-// Heartbeats do not keep a stream from being idle, and a released peer gets none.
+// Heartbeats do not keep a stream from being idle, and a peer of 0.2.0 gets none.
 func TestFleetStreamHeartbeats(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.Release(t, program.Release020)
+	today, released := program.Today(t), program.NewestByDay(t, program.Release020)
 	for name, programs := range map[string][2]string{
 		"Today": {today, today}, "OldOverlord": {released, today}, "OldOperator": {today, released},
 	} {
@@ -322,6 +322,7 @@ func TestFleetStreamHeartbeats(t *testing.T) {
 
 // A released program leaves the server's name out of sessions and terminals. The manual has two rules for that.
 func TestFleetReleasedThroughBalancer(t *testing.T) {
+	night.Only(t)
 	t.Parallel()
 	needPrograms(t, "/usr/sbin/haproxy", "unshare")
 	s, released := newSite(t, program.Today(t)), program.Release(t, program.Release020)

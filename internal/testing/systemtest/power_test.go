@@ -130,7 +130,7 @@ func TestFleetPowerOutwaitsBMCs(t *testing.T) {
 // A password that the release has stored outlasts a new path, and today's command works with that release.
 func TestFleetPowerAcrossAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s, k := startRack(t, program.Release(t, program.Release020), 2, "")
+	s, k := startRack(t, program.NewestByDay(t, program.Release020), 2, "")
 	s.root.binary = program.Today(t)
 	s.root.do("node power on n001").prints("n001: on\n")
 	s.overlord.stop()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -45,7 +46,7 @@ func (s *site) startMinionOf(binary string) *daemon {
 func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	startReleased := func() *daemon { return s.startMinionOf(program.Release(t, program.Release030)) }
+	startReleased := func() *daemon { return s.startMinionOf(program.OldestByDay(t, program.Release030)) }
 	s.forgetOneJob(startReleased)
 	agent, alice := startReleased(), s.login("alice")
 	s.await(1)
@@ -73,9 +74,15 @@ func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 
 func TestFleetStatusShowsTheHoldOfASubOverlord(t *testing.T) {
 	t.Parallel()
-	for name, binary := range map[string]string{"Today": program.Today(t), "Released": program.Release(t, program.Release030)} {
+	for _, name := range []string{"Today", "Released"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			binary := program.Today(t)
+			if name == "Released" {
+				night.Only(t)
+				binary = program.Release(t, program.Release030)
+			}
+
 			top := newSite(t, program.Today(t))
 			top.up("--name", "top")
 			mid := top.sub(top, "mid")
@@ -116,7 +123,7 @@ func TestFleetChangeDuringADowngradeHasNoCause(t *testing.T) {
 	agent.stop()
 	s.await(0)
 
-	agent = s.startMinionOf(program.Release(t, program.Release020))
+	agent = s.startMinionOf(program.OldestByDay(t, program.Release020))
 	s.await(1)
 	s.root.do("run m01 -- chmod 604", file)
 	agent.stop()

@@ -202,7 +202,7 @@ func TestFleetRosterNamesWhatOldProgramsLeaveOpen(t *testing.T) {
 	low, old := s.sub(s.site, "low"), *s.site
 	low.startConfigured("low-1")
 	for i, commit := range []string{program.Release010, program.Release020} { // Later releases know the roster.
-		old.binary = program.Release(t, commit)
+		old.binary = program.OldestByDay(t, commit)
 		old.minion(fmt.Sprint("old", i))
 	}
 	far := old.sub(s.site, "far")

@@ -178,7 +178,7 @@ func (y *nightly) checkRevocationLasts(day time.Time) {
 
 func TestFleetSchedulesAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Release(t, program.Release020), 1)
+	s := startSite(t, program.OldestByDay(t, program.Release020), 1)
 	s.install(program.Today(t))
 	file := s.write("steps.yaml", "- call: test.ping")
 	s.root.ends(1, "schedule list").tells("too old")

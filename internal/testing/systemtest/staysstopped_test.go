@@ -109,7 +109,7 @@ func TestFleetStatusSaysThatAgentIsTooOld(t *testing.T) {
 	t.Parallel()
 	s, change := withPolicy(t, bobMay("*"))
 	old := *s
-	old.binary, old.config = timedRelease(t), s.write("m01.yaml", "max_running: 1\n")
+	old.binary, old.config = program.OldestByDay(t, program.Release020), s.write("m01.yaml", "max_running: 1\n")
 	old.minion("m01")
 	s.await(1)
 	busy := s.ledger("busy")

@@ -108,7 +108,7 @@ func TestFleetMaintenanceStopsStepsBelowAnOlderOverlord(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	older := *s
-	older.binary = program.Release(t, program.Release020)
+	older.binary = program.OldestByDay(t, program.Release020)
 	low := older.sub(s, "low")
 	low.install(s.binary)
 	low.minion("low-1")

@@ -51,7 +51,7 @@ func TestFleetThiefWithTheOverlordsProgramRunsNothing(t *testing.T) {
 		echo "listen: '%s'\nfunc: {enabled: true, acl_dir: $PWD/acl}\nmodules_push: true" >>db1.yaml
 		echo "modules_dir: $PWD/modules" >>db1.yaml`, port))
 	older := *s.site
-	older.binary = timedRelease(t)
+	older.binary = program.OldestByDay(t, program.Release020)
 	if agent := older.startConfigured("db1"); agent.code() == 0 || !strings.Contains(agent.tail(), "roster") {
 		t.Errorf("a released agent starts: %s", agent.tail())
 	}

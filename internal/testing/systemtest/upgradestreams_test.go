@@ -15,7 +15,8 @@ import (
 
 func TestFleetUpgradeEndsStreams(t *testing.T) {
 	t.Parallel()
-	for name, agent := range map[string]string{"Today": program.Today(t), "Released": program.Release(t, program.Release020)} {
+	released := program.NewestByDay(t, program.Release020)
+	for name, agent := range map[string]string{"Today": program.Today(t), "Released": released} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newUpgradeSite(t, program.Today(t))

@@ -22,9 +22,6 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// timedRelease returns the program of the first release that keeps timed orders. It can only cancel them.
-func timedRelease(t *testing.T) string { return program.Release(t, program.Release020) }
-
 // network leads to an overlord, and can be cut. The overlord notices a cut at once, and its peers only at the end.
 type network struct {
 	proxy *fleettest.Proxy
@@ -143,7 +140,8 @@ func (f *waitingFleet) switchOn(m *member) {
 	}
 	config := cheapInventory()
 	if m.released {
-		s.binary, config = timedRelease(f.t), ""
+		// Version 0.2.0 is the first that keeps timed orders. It can only cancel them.
+		s.binary = program.NewestByDay(f.t, program.Release020)
 	}
 	if !m.streams {
 		config += "max_running: 1\n"

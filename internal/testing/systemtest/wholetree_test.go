@@ -183,7 +183,7 @@ func TestFleetTreeHasTwinsAndTwoWays(t *testing.T) {
 
 func TestFleetTreeWithReleasedOverlords(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.Release(t, program.Release020)
+	today, released := program.Today(t), program.OldestByDay(t, program.Release020)
 	top := newSite(t, today)
 	top.up("--name", "top")
 	top.binary = released
