@@ -1,4 +1,4 @@
-package faulttest_test
+package core_test
 
 import (
 	"fmt"
@@ -24,8 +24,8 @@ func TestSweepFindsAFaultThatIsSwallowed(t *testing.T) {
 		name, within, want string
 		swallow            bool
 	}{
-		{"passed on", "faulttest_test.", "", false},
-		{"swallowed", "faulttest_test.", "statement 2 of faulttest_test. failed, and the caller got: <nil>", true},
+		{"passed on", "core_test.", "", false},
+		{"swallowed", "core_test.", "statement 2 of core_test. failed, and the caller got: <nil>", true},
 		{"another function", "jobs.", "the store was not used within jobs.", false},
 	} {
 		seen := &complaints{TB: t}
