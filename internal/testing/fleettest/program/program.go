@@ -43,6 +43,11 @@ var builds sync.Map
 
 func find(t testing.TB, name string) string {
 	t.Helper()
+	// The program would inherit the developer's variable. The runner unsets it too, but go test alone does not.
+	if err := os.Unsetenv("DOMINION_STATE"); err != nil {
+		t.Fatal(err)
+	}
+
 	if dir := os.Getenv("DOMINION_PROGRAMS"); dir != "" {
 		return filepath.Join(dir, name)
 	}
