@@ -33,7 +33,7 @@ PROGRAMS = $(addprefix bin/,dominion provisiond dominion-clock) \
 tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^//go:build (.* )?$(1)\b' .)))
 
 # These begin first, so that no core waits for them at the end.
-SLOWEST = ./cmd/dominion ./internal/overlord/... ./internal/minion ./internal/minion/agent
+SLOWEST = ./cmd/dominion ./internal/testing/simtest ./internal/overlord/... ./internal/minion ./internal/minion/agent
 UNIT_PACKAGES = $(if $(filter Linux,$(shell uname)),$(SLOWEST) ./...,$$(GO='$(GO)' tools/portable.sh))
 
 .DEFAULT_GOAL := build

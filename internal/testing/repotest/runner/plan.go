@@ -48,7 +48,7 @@ var nightParts = []struct {
 	{"packages", matchAny(`^packaging/`)},
 	{"boot", matchAny(`^internal/provision/boot/`)},
 	{"ephemeral", matchAny(`/systemtest/ephemeral`)},
-	{"waiting", matchAny(`/systemtest/waiting`)},
+	{"waiting", matchAny(`/systemtest/waiting`, `/simtest/`)},
 	{"random", matchAny(`/systemtest/random`, `^internal/testing/fleettest/`)},
 	{"upgrades", matchAny(`/systemtest/(upgrade|released)`, `^internal/(deploy/upgrade|testing/repotest)/`)},
 	{"patching", matchAny(`/systemtest/(patch|reboot|ansible)`, `^internal/deploy/install/`)},
