@@ -21,7 +21,7 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/klauspost/compress v1.21.0
 	github.com/modelcontextprotocol/go-sdk v1.9.1
-	github.com/netresearch/go-cron v0.19.0
+	github.com/netresearch/go-cron v0.15.1 // v0.19.0 would move signed schedules to other days.
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/procfs v0.23.0
 	github.com/rogpeppe/go-internal v1.16.0

@@ -47,6 +47,22 @@ func TestHourlySlotsIgnoreDaylightSavingTime(t *testing.T) {
 	}
 }
 
+// Released agents run on these days. A version of the library that disagrees would split a mixed fleet.
+func TestSignedWeekdaysKeepTheirReleasedMeaning(t *testing.T) {
+	for weekdays, want := range map[string]string{
+		"5-1/2": "Sun Mon Fri", "5-1/3": "Sun Fri", "1/2": "Sun Mon Wed Fri",
+	} {
+		c := compile(t, "0 3 * * "+weekdays, "UTC")
+		var days []string
+		for at := c.Next(newYear); at.Before(newYear.AddDate(0, 0, 7)); at = c.Next(at) {
+			days = append(days, at.Format("Mon"))
+		}
+		if got := strings.Join(days, " "); got != want {
+			t.Errorf("the weekdays %s are %s; want %s", weekdays, got, want)
+		}
+	}
+}
+
 func TestNotationIsThatOfACrontab(t *testing.T) {
 	for cron, want := range map[string]string{
 		"0 3 * * 7": "2028-01-02", "0 3 13 * fri": "2028-01-07", "0 3 */2 * sun": "2028-01-09", "@monthly": "2028-02-01",
