@@ -116,6 +116,7 @@ func manOptions(b *strings.Builder, title string, flags *pflag.FlagSet) {
 		one := pflag.NewFlagSet("", pflag.ContinueOnError) // pflag knows how to show a value's name and default
 		one.AddFlag(f)
 		names, usage, _ := strings.Cut(strings.TrimSpace(one.FlagUsages()), "  ")
+		names = strings.TrimSuffix(names, "[=true|false]") // The help shows a switch without a value too.
 		fmt.Fprintf(b, ".TP\n\\fB%s\\fP\n%s\n", roff(names), roff(strings.TrimSpace(usage)))
 	})
 }
