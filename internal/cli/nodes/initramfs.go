@@ -85,7 +85,7 @@ func (a *app) buildForAll(ctx context.Context, f *initramfsFlags) error {
 	if err != nil {
 		return err
 	}
-	s, err := openCapsules(a.App, dir) // checks that the directory exists
+	s, err := openCapsules(dir) // checks that the directory exists
 	if err != nil {
 		return err
 	}

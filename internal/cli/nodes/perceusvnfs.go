@@ -52,7 +52,7 @@ func (p *perceus) capsules(ctx context.Context, words []string, run func(ctx con
 	if err != nil {
 		return err
 	}
-	s, err := openCapsules(p.a.App, dir)
+	s, err := openCapsules(dir)
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (a *app) vnfsDo(f *statedirFlag, do func(ctx context.Context, s *vnfs.Store
 		if err != nil {
 			return err
 		}
-		s, err := openCapsules(a.App, dir)
+		s, err := openCapsules(dir)
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (a *app) vnfsDo(f *statedirFlag, do func(ctx context.Context, s *vnfs.Store
 }
 
 // openCapsules opens STATEDIR. If that is missing, the error explains how to create it.
-func openCapsules(a *cli.App, dir string) (*vnfs.Store, error) {
+func openCapsules(dir string) (*vnfs.Store, error) {
 	s, err := vnfs.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w; an overlord with provision: {enabled: true} makes it when it starts, and dominion nodescript install does; --statedir names another", err)
