@@ -78,6 +78,10 @@ linters:
       # These hang on the daemon's life, or on the session, not on a request.
       - text: (showCheckpoint|sendOutput|announce->notify|find->find\$1->ask|raw->raw|do->do)
         linters: [contextcheck]
+      # Sites encrypt their backups to ssh and X25519 keys, which must keep working.
+      - path: ^internal/overlord/backup/
+        text: not post-quantum
+        linters: [staticcheck]
       # Man pages are for everybody.
       - path: ^internal/cli/man.go
         text: G301
