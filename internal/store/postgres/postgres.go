@@ -329,22 +329,17 @@ func Query(ctx context.Context, conn *sql.Conn, query string, args ...any) (scan
 	return postgresRows{out}, nil
 }
 
-// postgresRows unescapes strings, and returns empty bytes as nil, as SQLite does.
+// postgresRows unescapes strings.
 type postgresRows struct{ *sql.Rows }
 
 // Scan implements scan.Row.
 func (r postgresRows) Scan(dest ...any) error {
-	if err := r.Rows.Scan(dest...); err != nil {
+	if err := scan.ReadRow(r.Rows, dest...); err != nil {
 		return err
 	}
 	for _, d := range dest {
-		switch d := d.(type) {
-		case *string:
-			*d = Unescape(*d)
-		case *[]byte:
-			if len(*d) == 0 {
-				*d = nil
-			}
+		if text, ok := d.(*string); ok {
+			*text = Unescape(*text)
 		}
 	}
 	return nil

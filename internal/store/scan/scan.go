@@ -25,12 +25,28 @@ type Rows interface {
 	Close() error
 }
 
-// WrapRows keeps a nil *sql.Rows from becoming a non-nil interface.
+// WrapRows turns the result of a query into [Rows].
 func WrapRows(r *sql.Rows, err error) (Rows, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r, nil
+	return sqlRows{r}, nil
+}
+
+type sqlRows struct{ *sql.Rows }
+
+// Scan implements Row.
+func (r sqlRows) Scan(dest ...any) error { return ReadRow(r.Rows, dest...) }
+
+// ReadRow is [sql.Rows.Scan], but turns empty byte strings into nil.
+func ReadRow(r *sql.Rows, dest ...any) error {
+	err := r.Scan(dest...)
+	for _, d := range dest {
+		if b, ok := d.(*[]byte); ok && len(*b) == 0 {
+			*b = nil
+		}
+	}
+	return err
 }
 
 // Conn is a *sql.Conn or a *sql.Tx.
@@ -49,7 +65,7 @@ func (c connQuerier) QueryContext(ctx context.Context, query string, args ...any
 	return WrapRows(c.conn.QueryContext(ctx, query, args...))
 }
 
-// Row is the current row of a query.
+// Row is the current row of a query. On every engine, an empty byte string scans as nil.
 type Row interface{ Scan(dest ...any) error }
 
 // Each yields the rows of a query; it ends after the first error.
