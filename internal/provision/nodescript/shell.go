@@ -16,7 +16,7 @@ import (
 // errShell is wrapped by every error of readShell.
 var errShell = errors.New("not readable as a shell script")
 
-// Package syntax recurses without a limit, in its parser and in Walk, and Go cannot recover from a full stack.
+// Package syntax recurses in its parser and in Walk. These limits keep its stack small.
 const (
 	maxFrames    = 900    // The parser's stack has room for 64 substitutions within each other.
 	maxTreeDepth = 10_000 // The parser builds chains such as a && b && c in a loop, but each link is a level.
@@ -25,7 +25,10 @@ const (
 // maxMends limits how often a script is mended and parsed again.
 const maxMends = 8
 
-var errTooDeep = errors.New("more than 64 substitutions in each other, or other nesting as deep")
+var (
+	errTooDeep   = errors.New("more than 64 substitutions in each other, or other nesting as deep")
+	errLongChain = fmt.Errorf("a chain of commands or operators is more than %d levels deep", maxTreeDepth)
+)
 
 // shellScript is a script in as much detail as Lint needs.
 type shellScript struct {
@@ -60,6 +63,10 @@ func parseShell(src string) (*syntax.File, string, error) {
 		file, err := parse(syntax.LangBash)
 		if err == nil || errors.Is(err, errTooDeep) {
 			return file, src, err
+		}
+		// A mended text might hide the chain, and the parser has no sentinel for its own limit.
+		if e, ok := errors.AsType[syntax.ParseError](err); ok && strings.HasPrefix(e.Text, "nesting is deeper") {
+			return nil, "", errLongChain
 		}
 		first = cmp.Or(first, err)
 		mended := mendForParser(src, file, err)
@@ -140,7 +147,7 @@ func (s *shellScript) scanTree(file *syntax.File) (err error) {
 			note(n.Comments...) // Walk visits only the first of those that follow a statement.
 		}
 		if depth == maxTreeDepth {
-			err = fmt.Errorf("a chain of commands or operators is more than %d levels deep", maxTreeDepth)
+			err = errLongChain
 			return false
 		}
 		depth++
