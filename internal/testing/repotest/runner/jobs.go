@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -26,13 +27,14 @@ func runJobs(ctx context.Context, r *report, jobs []job) error {
 	if err != nil {
 		return err
 	}
-	test2json, err := newGoCommand(ctx, "tool", "-n", "test2json").Output()
-	if err != nil {
-		return fmt.Errorf("find test2json: %w", err)
+	// go tool would ignore our compiler flags, and so compile the standard library again.
+	test2json := filepath.Join(folder, "test2json")
+	if text, err := newGoCommand(ctx, "build", "-o", test2json, "cmd/test2json").CombinedOutput(); err != nil {
+		return fmt.Errorf("build test2json: %w\n%s", err, text)
 	}
 
 	run := func(j job, place string) *outcome {
-		o := runJob(ctx, j, paths[j.binary], strings.TrimSpace(string(test2json)), r.recordEvent)
+		o := runJob(ctx, j, paths[j.binary], test2json, r.recordEvent)
 		r.showProgress(o.verdict(), j.title()+" "+place, o.wall.Seconds())
 		return o
 	}
@@ -75,7 +77,7 @@ func runJob(ctx context.Context, j job, program, test2json string, observe func(
 		err = errors.New("it left a process that holds its output open")
 	}
 
-	//nolint:gosec // Go has named the program.
+	//nolint:gosec // Go has just built the program.
 	convert := exec.CommandContext(context.WithoutCancel(ctx), test2json, "-t", "-p", "dominion/"+j.dir)
 	convert.Stdin = bytes.NewReader(output)
 	o := collectOutcome(j.title(), convert, observe)
