@@ -19,7 +19,7 @@ dirty=
 # Without a .git here, git would answer for a repository in which the source was unpacked.
 if [ -e .git ] && git rev-parse -q --verify HEAD >/dev/null 2>&1; then
 	first=$(git log -1 --no-show-signature --format=%H --pickaxe-regex -S"^${number}[+]?\$" -- VERSION)
-	count=$(git rev-list --count "${first:+$first..}HEAD")
+	count=$(git rev-list --count "${first:-HEAD}..HEAD") # A number that is not committed yet has no commits.
 	commit=.g$(git rev-parse --short=7 HEAD)
 	[ "${1:-}" != --dirty ] || git diff --quiet HEAD || dirty=.dirty
 fi

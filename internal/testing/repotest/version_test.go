@@ -50,6 +50,9 @@ func TestChangedReleaseHasAnotherVersion(t *testing.T) {
 
 	c.mustRun(gitCommit)
 	c.wantVersion(".", "1.2.0+1.gCOMMIT")
+
+	c.mustRun("echo 1.3.0 >VERSION")
+	c.wantVersion(".", "1.3.0.dirty")
 }
 
 func TestEveryReleaseHasAVersionAndAChangelog(t *testing.T) {
