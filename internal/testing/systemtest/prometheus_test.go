@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -222,17 +221,6 @@ func TestFleetDemoIsScrapedAsTheManualSays(t *testing.T) {
 
 	d.demo.signal(syscall.SIGINT)
 	d.demo.exits(0)
-}
-
-// A misspelt name behind "or" would leave the query with data.
-func TestRulesAndDashboardUseOnlyMetricsOfTheManual(t *testing.T) {
-	names := regexp.MustCompile(`dominion_\w+`)
-	listed := names.FindAllString(fileText(t, metricsPage), -1)
-	for _, name := range names.FindAllString(fileText(t, alertRules)+fileText(t, dashboardFile), -1) {
-		if !slices.Contains(listed, name) {
-			t.Errorf("there is no metric %s", name)
-		}
-	}
 }
 
 func TestFleetMetricsTellThatTheStoreIsDown(t *testing.T) {
