@@ -16,7 +16,7 @@ func isShell(program string) bool {
 
 // walkShell visits the nodes of a script in the order of its text. A script that does not parse has none.
 func walkShell(script string, visit func(syntax.Node)) {
-	if len(script) > MaxInline { // The parser's recursion has no limit of its own.
+	if len(script) > MaxInline { // This keeps the parser's stack small.
 		return
 	}
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
