@@ -33,6 +33,7 @@ const (
 	Ack_STORED            Ack_State = 3
 	Ack_FINISHED          Ack_State = 4
 	Ack_ENDING            Ack_State = 5
+	Ack_BACKLOG           Ack_State = 6
 )
 
 // Enum value maps for Ack_State.
@@ -44,6 +45,7 @@ var (
 		3: "STORED",
 		4: "FINISHED",
 		5: "ENDING",
+		6: "BACKLOG",
 	}
 	Ack_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
@@ -52,6 +54,7 @@ var (
 		"STORED":            3,
 		"FINISHED":          4,
 		"ENDING":            5,
+		"BACKLOG":           6,
 	}
 )
 
@@ -406,6 +409,7 @@ type Call struct {
 	Stream        bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                               // send output as it is produced
 	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; only the evidence signs it
 	Evidence      []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                            // an encoded Evidence, for a machine with a roster
+	AcceptedUs    int64                  `protobuf:"varint,13,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`     // an unsigned hint: when the first overlord took an order that waits for machines
 	Files         []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                  // an unsigned hint with the manifest and the small files of copy.put
 	Credit        uint32                 `protobuf:"varint,40,opt,name=credit,proto3" json:"credit,omitempty"`                               // bytes that the callee's streams for this call may send before any CREDIT
 	unknownFields protoimpl.UnknownFields
@@ -524,6 +528,13 @@ func (x *Call) GetEvidence() []byte {
 		return x.Evidence
 	}
 	return nil
+}
+
+func (x *Call) GetAcceptedUs() int64 {
+	if x != nil {
+		return x.AcceptedUs
+	}
+	return 0
 }
 
 func (x *Call) GetFiles() []byte {
@@ -752,6 +763,7 @@ type Delegate struct {
 	DuringMaintenance bool                   `protobuf:"varint,19,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance at the receiver get the call too
 	Rights            []string               `protobuf:"bytes,20,rep,name=rights,proto3" json:"rights,omitempty"`                                                 // only in a store: the methods of steps, which outlast the arguments
 	Evidence          []byte                 `protobuf:"bytes,21,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // as in Call
+	AcceptedUs        int64                  `protobuf:"varint,22,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`                      // as in Call
 	Files             []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                                   // as in Call; never in a store
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -934,6 +946,13 @@ func (x *Delegate) GetEvidence() []byte {
 	return nil
 }
 
+func (x *Delegate) GetAcceptedUs() int64 {
+	if x != nil {
+		return x.AcceptedUs
+	}
+	return 0
+}
+
 func (x *Delegate) GetFiles() []byte {
 	if x != nil {
 		return x.Files
@@ -1076,10 +1095,12 @@ func (x *Branch) GetBelow() []*Branch {
 // that a call was received or started, or that results wait to be asked for
 // (from the minion).
 // ENDING says that the call's time is over, that it is being stopped, and that its result follows.
+// BACKLOG, from the overlord, names the orders that have waited for the peer. It replaces the last one.
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         Ack_State              `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.fleet.v1.Ack_State" json:"state,omitempty"`
-	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"` // with STORED and FINISHED: job ids
+	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`        // with STORED, FINISHED and BACKLOG: job ids
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"` // with BACKLOG: an overlord further up may have more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1126,6 +1147,13 @@ func (x *Ack) GetJobs() [][]byte {
 		return x.Jobs
 	}
 	return nil
+}
+
+func (x *Ack) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 // Open begins a stream that belongs to a call. The opener sends data.
@@ -2092,7 +2120,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xef\x02\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\x90\x03\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -2108,7 +2136,9 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06stream\x18\n" +
 	" \x01(\bR\x06stream\x12\x18\n" +
 	"\acomment\x18\v \x01(\fR\acomment\x12\x1a\n" +
-	"\bevidence\x18\f \x01(\fR\bevidence\x12\x14\n" +
+	"\bevidence\x18\f \x01(\fR\bevidence\x12\x1f\n" +
+	"\vaccepted_us\x18\r \x01(\x03R\n" +
+	"acceptedUs\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\x12\x16\n" +
 	"\x06credit\x18( \x01(\rR\x06credit\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
@@ -2128,7 +2158,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xf7\x04\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\x98\x05\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -2153,7 +2183,9 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\arefused\x18\x12 \x03(\v2\x1a.dominion.fleet.v1.RefusalR\arefused\x12-\n" +
 	"\x12during_maintenance\x18\x13 \x01(\bR\x11duringMaintenance\x12\x16\n" +
 	"\x06rights\x18\x14 \x03(\tR\x06rights\x12\x1a\n" +
-	"\bevidence\x18\x15 \x01(\fR\bevidence\x12\x14\n" +
+	"\bevidence\x18\x15 \x01(\fR\bevidence\x12\x1f\n" +
+	"\vaccepted_us\x18\x16 \x01(\x03R\n" +
+	"acceptedUs\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\"k\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +
@@ -2163,10 +2195,11 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06Branch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\tR\bmachines\x12/\n" +
-	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xae\x01\n" +
+	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xd5\x01\n" +
 	"\x03Ack\x122\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1c.dominion.fleet.v1.Ack.StateR\x05state\x12\x12\n" +
-	"\x04jobs\x18\x02 \x03(\fR\x04jobs\"_\n" +
+	"\x04jobs\x18\x02 \x03(\fR\x04jobs\x12\x18\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\"l\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bRECEIVED\x10\x01\x12\v\n" +
@@ -2175,7 +2208,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06STORED\x10\x03\x12\f\n" +
 	"\bFINISHED\x10\x04\x12\n" +
 	"\n" +
-	"\x06ENDING\x10\x05\"K\n" +
+	"\x06ENDING\x10\x05\x12\v\n" +
+	"\aBACKLOG\x10\x06\"K\n" +
 	"\x04Open\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\x04R\x06callId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
