@@ -19,6 +19,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/download"
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/turn"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/seal"
@@ -137,6 +138,7 @@ type Agent struct {
 	verifier verifier
 	states   jobStates
 	workers  workerPool
+	turns    turn.Table
 	streams  streams
 	own      recorder
 	heads    heads

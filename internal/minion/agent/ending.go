@@ -13,6 +13,10 @@ import (
 
 // work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
 func (a *Agent) work(ctx context.Context, w *Work) {
+	w.turn = a.newTurn(w)
+	ctx = a.turns.Enter(ctx, w.turn)
+	defer w.turn.Leave()
+
 	endChange := a.beginChange(ctx, w) // It can take seconds, so the last checks come after it.
 	err := a.begin(ctx, w)
 	if err != nil {
@@ -37,6 +41,7 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 	} else {
 		a.logOrder("order starts", w)
 		a.label(w)
+		w.turn.Begin()
 		if r = a.perform(ctx, w); r != nil {
 			endChange() // A script may ask the overlord as soon as it has the answer.
 		}

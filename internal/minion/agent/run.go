@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dominion/api/fleetpb"
@@ -15,6 +16,7 @@ import (
 	"dominion/internal/modules/logs"
 	"dominion/internal/modules/textdiff"
 	"dominion/internal/sys/tail"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/private"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -43,6 +45,9 @@ type Work struct {
 	timeout  time.Duration // zero: none
 	stream   bool
 	recent   [2]tail.Buffer // of a command's stdout and stderr
+
+	turn     *turn.Call             // turn is set when the call runs.
+	waitsFor atomic.Pointer[string] // See setWaitsFor.
 
 	cancel  context.CancelCauseFunc // set when it runs
 	started bool                    // its method has begun; guarded by workerPool.mu
@@ -326,6 +331,9 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	r := &fleetpb.Result{Output: output, TookUs: uint64(max(took.Microseconds(), 1))}
 	if err != nil {
 		f := Failure(reason(ctx, hideArguments(w.verdict.method, w.verdict.salt, w.args, err)))
+		if blocked, ok := errors.AsType[*turn.BlockedError](err); ok {
+			f = Failure(blocked)
+		}
 		r.Code, r.Detail = f.Code, f.Detail
 	}
 	return r
