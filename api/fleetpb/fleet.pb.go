@@ -1099,8 +1099,9 @@ func (x *Branch) GetBelow() []*Branch {
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         Ack_State              `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.fleet.v1.Ack_State" json:"state,omitempty"`
-	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`        // with STORED, FINISHED and BACKLOG: job ids
-	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"` // with BACKLOG: an overlord further up may have more
+	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`                            // with STORED, FINISHED and BACKLOG: job ids
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                     // with BACKLOG: an overlord further up may have more
+	JobsBelow     [][]byte               `protobuf:"bytes,4,rep,name=jobs_below,json=jobsBelow,proto3" json:"jobs_below,omitempty"` // with BACKLOG: the jobs that a sub-overlord is to pass on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1154,6 +1155,13 @@ func (x *Ack) GetPartial() bool {
 		return x.Partial
 	}
 	return false
+}
+
+func (x *Ack) GetJobsBelow() [][]byte {
+	if x != nil {
+		return x.JobsBelow
+	}
+	return nil
 }
 
 // Open begins a stream that belongs to a call. The opener sends data.
@@ -2195,11 +2203,13 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06Branch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\tR\bmachines\x12/\n" +
-	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xd5\x01\n" +
+	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xf4\x01\n" +
 	"\x03Ack\x122\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1c.dominion.fleet.v1.Ack.StateR\x05state\x12\x12\n" +
 	"\x04jobs\x18\x02 \x03(\fR\x04jobs\x12\x18\n" +
-	"\apartial\x18\x03 \x01(\bR\apartial\"l\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\x12\x1d\n" +
+	"\n" +
+	"jobs_below\x18\x04 \x03(\fR\tjobsBelow\"l\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bRECEIVED\x10\x01\x12\v\n" +

@@ -131,5 +131,7 @@ func callNumber(c *fleetpb.Call, num protowire.Number, v uint64) {
 		c.Stream = protowire.DecodeBool(v)
 	case creditField:
 		c.Credit = uint32(v)
+	case 13:
+		c.AcceptedUs = int64(v)
 	}
 }

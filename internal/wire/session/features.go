@@ -13,6 +13,7 @@ const (
 	FeatureStrings    = "strings"    // its conditions have the string functions and version()
 	FeatureSources    = "sources"    // its inventory has the sections sources, unfinished, security and lists
 	FeatureRuleStops  = "rule_stops" // MethodRules may carry a rules.Stops
+	FeatureBacklog    = "backlog"    // it runs late work in order, and reads an ACK with BACKLOG
 )
 
 // PeerHas reports whether the peer's HELLO named a feature.

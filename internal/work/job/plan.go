@@ -94,6 +94,12 @@ func NewPlan(r Request) (*Plan, error) {
 	if r.Created.IsZero() {
 		r.Created = time.Now()
 	}
+	if o.Timed() && r.Rollout == nil && !r.Part { // A parent has decided that already.
+		r.Wait = true
+	}
+	if r.Wait && r.AcceptedUs == 0 {
+		r.AcceptedUs = r.Created.UnixMicro()
+	}
 	if r.ID.IsZero() {
 		r.ID = o.Job
 	}

@@ -25,6 +25,19 @@ func (rt *Routes) HasHop(name string) bool {
 	return rt.ways != nil && slices.ContainsFunc(rt.ways.hops, func(h hop) bool { return h.name == name })
 }
 
+// AwaitsHop reports whether a machine without a result is reached through the named sub-overlord.
+func (rt *Routes) AwaitsHop(name string) bool {
+	if !rt.HasHop(name) {
+		return false
+	}
+	for i := range rt.via {
+		if rt.hopOf(i) == name && rt.run.callState(i) < call.Finished {
+			return true
+		}
+	}
+	return false
+}
+
 // NoteForeign records that a sub-overlord answered for a machine that was not delegated to it.
 func (rt *Routes) NoteForeign(hop, machine string) {
 	if name, err := call.ParseName(machine); err == nil {

@@ -33,6 +33,9 @@ type Spec struct {
 	Stream bool
 	// Wait gives disconnected machines the call when they return, until the order expires.
 	Wait bool
+	// AcceptedUs is when the first overlord took an order that waits for machines, in Unix microseconds, or zero. A
+	// machine sorts late work by it.
+	AcceptedUs int64
 	// DuringMaintenance gives machines in maintenance the call too.
 	DuringMaintenance bool
 	// Evidence has the personal signature and the approvals, for machines with a roster.
@@ -84,6 +87,7 @@ func (s *Spec) ToDelegate() *fleetpb.Delegate {
 
 		DuringMaintenance: s.DuringMaintenance,
 		Evidence:          s.Evidence,
+		AcceptedUs:        s.AcceptedUs,
 	}
 }
 
@@ -102,6 +106,7 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 
 		DuringMaintenance: d.DuringMaintenance,
 		Evidence:          d.Evidence,
+		AcceptedUs:        d.AcceptedUs,
 	}
 }
 
@@ -126,6 +131,7 @@ func (s *Spec) toCall(method string) *fleetpb.Call {
 		Comment:      []byte(s.Comment),
 		Evidence:     s.Evidence,
 		Stream:       s.Stream,
+		AcceptedUs:   s.AcceptedUs,
 	}
 }
 
