@@ -67,6 +67,8 @@ func (attentive) Attach(context.Context, session.AttachArgs, func() (*session.Du
 	return errors.ErrUnsupported
 }
 
+func (attentive) ExpectOrders([]call.JobID, bool) {}
+
 func (h attentive) Opened() { h.opened <- struct{}{} }
 
 func TestEmbeddedAgentPassesItsParentsCallsToTheHost(t *testing.T) {

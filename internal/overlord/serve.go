@@ -46,6 +46,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 	var reason string
 	var revoked bool // since the handshake
 	o.rosters.Learn(s, s.PeerHello().Roster)
+	o.jobs.AnnounceBacklog(s) // No call may reach the peer before it.
 	old := o.Fleet.Join(s, time.Now(), func() bool {
 		reason, revoked = o.access.PeerRevoked(s)
 		return revoked

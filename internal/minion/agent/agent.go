@@ -19,7 +19,6 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/download"
 	"dominion/internal/sys/await"
-	"dominion/internal/sys/turn"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/seal"
@@ -138,7 +137,6 @@ type Agent struct {
 	verifier verifier
 	states   jobStates
 	workers  workerPool
-	turns    turn.Table
 	streams  streams
 	own      recorder
 	heads    heads
@@ -203,7 +201,7 @@ func applyOptions(name string, opt Options) *Agent {
 		opt:        session.Options{Credit: opt.Credit, Heartbeat: opt.Heartbeat, Stats: opt.Stats, Log: opt.Log},
 		own:        recorder{log: opt.Own, carried: opt.CarriedLog},
 		streams:    streams{max: opt.MaxStreams, certificate: opt.StreamCertificate},
-		features:   []string{session.FeatureStrings, session.FeatureRoster, session.FeatureCleanup},
+		features:   []string{session.FeatureStrings, session.FeatureRoster, session.FeatureCleanup, session.FeatureBacklog},
 		status:     opt.Status,
 		onList:     opt.OnRevocations,
 		host:       opt.Host,
@@ -429,7 +427,7 @@ func (a *Agent) attach(l *Link) error {
 	a.mu.Lock()
 	if a.leaving {
 		a.mu.Unlock()
-		return call.Errorf(call.Unavailable, "this machine's agent is shutting down")
+		return errShuttingDown
 	}
 	old := a.links[l.peer]
 	if a.links == nil {
@@ -453,17 +451,22 @@ func (a *Agent) detach(l *Link) {
 	}
 }
 
-// Drain refuses new calls and sessions, sends the overlords GOAWAY, and waits for the running and queued
-// calls. When ctx ends it cancels them, and waits up to 10 s more for them to end and deliver their
-// results. The callers of Serve end the sessions. After that, Wait waits for the last call.
+var errShuttingDown = call.Errorf(call.Unavailable, "this machine's agent is shutting down")
+
+// Drain refuses new calls and sessions, and leaves the calls that wait for their turn to the next process. It sends the
+// overlords GOAWAY, and waits for the other calls. When ctx ends it cancels them, and waits up to 10 s more for them
+// to end and deliver their results. The callers of Serve end the sessions. After that, Wait waits for the last call.
 func (a *Agent) Drain(ctx context.Context) {
-	a.workers.stop(call.Errorf(call.Unavailable, "this machine's agent is shutting down"))
+	postponed := a.workers.stop(errShuttingDown)
 	a.mu.Lock()
 	if !a.leaving {
 		close(a.draining)
 	}
 	a.leaving = true
 	a.mu.Unlock()
+	for _, w := range postponed {
+		a.turnAway(w, errShuttingDown)
+	}
 	a.endStreams()
 	for _, l := range a.allLinks() {
 		_ = l.session.Goaway(call.Unavailable, "this machine's agent is shutting down", 0) // fails only if the session is over
@@ -473,7 +476,7 @@ func (a *Agent) Drain(ctx context.Context) {
 	}
 	gone := call.Errorf(call.Cancelled, "this machine's agent is shutting down")
 	for _, w := range a.workers.cancelAll(gone) {
-		a.turnAway(w, call.Errorf(call.Unavailable, "this machine's agent is shutting down"))
+		a.turnAway(w, errShuttingDown)
 	}
 	_ = a.Wait(context.WithoutCancel(ctx), a.drainLimit) // bounded: an overlord may never take the results
 }

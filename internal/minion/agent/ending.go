@@ -13,12 +13,11 @@ import (
 
 // work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
 func (a *Agent) work(ctx context.Context, w *Work) {
-	w.turn = a.newTurn(w)
-	ctx = a.turns.Enter(ctx, w.turn)
-	defer w.turn.Leave()
-
-	endChange := a.beginChange(ctx, w) // It can take seconds, so the last checks come after it.
-	err := a.begin(ctx, w)
+	endChange, err := func() {}, a.awaitTurn(ctx, w)
+	if err == nil {
+		endChange = a.beginChange(ctx, w) // It can take seconds, so the last checks come after it.
+		err = a.begin(ctx, w)
+	}
 	if err != nil {
 		defer endChange()
 	}
@@ -53,6 +52,9 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 		w.link.forget(w.id)
 		a.log.Info("call ends after a restart", "job", w.verdict.order.Job, "method", w.verdict.order.Method)
 		return
+	}
+	if r.Code == 0 {
+		r.Detail = w.note
 	}
 	writeRecord := a.own.ran
 	if err == nil && !isRename && w.states == callStates(a.states.disk) {
@@ -95,11 +97,18 @@ func (a *Agent) turnAway(w *Work, why error) {
 		return
 	}
 	if w.link == nil { // A schedule has started it.
-		a.finish(w, Failure(why))
+		if errors.Is(why, errShuttingDown) {
+			w.states.Withdraw(w.verdict.order.Job)
+		} else {
+			a.finish(w, Failure(why))
+		}
 		return
 	}
 	w.states.Withdraw(w.verdict.order.Job)
 	w.link.forget(w.id)
+	if s := w.verdict.steps; s != nil && len(s.ListTurns()) > 0 && errors.Is(why, errShuttingDown) {
+		return // Another list may be rebooting. Without an answer, the overlord sends this one again after the boot.
+	}
 	r := Failure(why)
 	a.log.Info("call refused", "job", w.verdict.order.Job, "method", w.verdict.order.Method, "code", codeText(r), "detail", r.Detail)
 	_ = w.link.session.Reply(w.id, r) // if the session is over, the overlord asks on the next

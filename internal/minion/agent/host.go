@@ -24,6 +24,8 @@ type Host interface {
 	Delegate(ctx context.Context, d Delegation) *fleetpb.Result
 	// Attach passes a stream on towards a machine below. It calls accept for the parent's end of it.
 	Attach(ctx context.Context, in session.AttachArgs, accept func() (*session.Duplex, error)) error
+	// ExpectOrders is told which orders have waited for this overlord, before they come. See backlog.NewNotice.
+	ExpectOrders(jobs []call.JobID, isPartial bool)
 	// Opened is called when a session with the parent has begun. It must not block.
 	Opened()
 }

@@ -224,6 +224,9 @@ func (l *Link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	if err == nil {
 		err = l.accept(id, c, d, now)
 	}
+	if code := call.CodeOf(err); d.order != nil && code != call.Busy && code != call.Unavailable { // Those come again.
+		a.workers.noteArrival(d.order.Job)
+	}
 	if err != nil {
 		if call.CodeOf(err) == call.Repeated {
 			a.states.addSecondSender(d.order.Job, l.peer)
@@ -251,8 +254,11 @@ func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 		link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream,
 		timeout: d.timeout, hint: c.Files,
 	}
+	if c.AcceptedUs != 0 {
+		w.setDue(c.AcceptedUs, now.Add(-l.view(now).skew))
+	}
 	l.remember(w)
-	if err := a.workers.add(l.ctx, w); err != nil { // only if several sessions raced for the last slot
+	if err := a.submit(l.ctx, w); err != nil { // the queue is full of late work, or sessions raced for the last slot
 		l.forget(id)
 		b.Withdraw(d.order.Job)
 		return err
@@ -319,17 +325,27 @@ func (l *Link) Cancel(_ *session.Session, id uint64) {
 
 // Ack implements session.Handler.
 func (l *Link) Ack(_ *session.Session, _ uint64, m *fleetpb.Ack) {
+	if m.State == fleetpb.Ack_BACKLOG {
+		l.expectBacklog(m)
+	}
 	if m.State != fleetpb.Ack_STORED {
 		return
 	}
-	for _, b := range m.Jobs {
-		if len(b) != len(call.JobID{}) {
-			continue
-		}
-		if k := l.statesOfOwnJob(call.JobID(b)); k != nil {
-			k.Release(call.JobID(b))
+	for _, job := range parseJobs(m.Jobs) {
+		if k := l.statesOfOwnJob(job); k != nil {
+			k.Release(job)
 		}
 	}
+}
+
+// parseJobs leaves out what is no job id.
+func parseJobs(ids [][]byte) (jobs []call.JobID) {
+	for _, id := range ids {
+		if len(id) == len(call.JobID{}) {
+			jobs = append(jobs, call.JobID(id))
+		}
+	}
+	return jobs
 }
 
 // Open implements session.Handler. The only stream that an overlord opens carries an order to a

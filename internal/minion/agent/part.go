@@ -119,8 +119,8 @@ func (a *Agent) addFeatures(features ...string) {
 // Resume takes up the timed orders and the steps that an earlier process has left. Call it before the first session,
 // once the table has the site's modules. It needs Options.Dir.
 func (a *Agent) Resume(ctx context.Context) {
-	a.schedule.load()
-	a.resumeSteps(ctx)
+	a.resumeSteps(ctx) // A list that has begun comes before all late work.
+	a.schedule.resume(ctx)
 }
 
 // Run runs the parts and starts timed orders, and returns when all have ended. See Hooks.Run for the contexts.

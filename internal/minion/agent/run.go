@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"iter"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +18,7 @@ import (
 	"dominion/internal/text/private"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/backlog"
 	"dominion/module"
 )
 
@@ -46,9 +45,16 @@ type Work struct {
 	stream   bool
 	recent   [2]tail.Buffer // of a command's stdout and stderr
 
-	turn     *turn.Call             // turn is set when the call runs.
+	turn     turn.Call
 	waitsFor atomic.Pointer[string] // See setWaitsFor.
 
+	// workerPool.mu guards these until the call runs. See turns.go and latework.go.
+	place      backlog.Place
+	waitsSince time.Time // waitsSince is zero unless the call has waited for late work.
+	note       string    // note is the detail of a successful result.
+	expired    error     // expired is set if the call has waited in vain.
+
+	ctx     context.Context         //nolint:containedctx // It has the values for the method, which may start much later.
 	cancel  context.CancelCauseFunc // set when it runs
 	started bool                    // its method has begun; guarded by workerPool.mu
 }
@@ -62,7 +68,7 @@ func (w *Work) Operator() string { return w.verdict.operator }
 // Overlord returns the name of the overlord that has brought the call.
 func (w *Work) Overlord() string { return w.overlord }
 
-// ListCalls returns the calls that wait for a worker, and then the running ones.
+// ListCalls returns the calls that wait for a worker or their turn, and then the running ones.
 func (a *Agent) ListCalls() []*Work { return slices.Concat(a.workers.all()) }
 
 // ErrNoDaemon is the error of methods that need the agent's state directory.
@@ -74,209 +80,6 @@ func (a *Agent) FindSender(job call.JobID) (string, error) {
 		return w.overlord, nil
 	}
 	return "", errors.New("this method needs a signed order")
-}
-
-// A workerPool runs a bounded number of calls at a time and queues the rest. It has one goroutine for each
-// running call and none when idle.
-type workerPool struct {
-	running int // limit of running calls
-	queued  int // limit of waiting calls
-	do      func(ctx context.Context, w *Work)
-
-	mu      sync.Mutex
-	active  map[*Work]struct{}
-	waiting []*Work
-	stopped error // set when no more calls are taken
-	done    chan struct{}
-}
-
-// add runs w now or queues it. The error is a *call.Error with Busy, or the reason given to stop.
-func (c *workerPool) add(ctx context.Context, w *Work) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := c.roomLocked(w.verdict.operator)
-	switch {
-	case err != nil:
-	case c.mayStart(w.verdict.operator):
-		c.start(ctx, w)
-	default:
-		c.waiting = append(c.waiting, w)
-	}
-	return err
-}
-
-// resume runs a call at once that had its place before a restart.
-func (c *workerPool) resume(ctx context.Context, w *Work) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.start(ctx, w)
-}
-
-// room returns the error that add would return for another call of an operator.
-func (c *workerPool) room(operator string) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.roomLocked(operator)
-}
-
-func (c *workerPool) roomLocked(operator string) error {
-	if c.stopped != nil || c.mayStart(operator) {
-		return c.stopped
-	}
-	if !hasPlace(slices.Values(c.waiting), len(c.waiting), c.queued, operator) {
-		return call.Errorf(call.Busy, "%d calls run and %d wait on this machine", len(c.active), len(c.waiting))
-	}
-	return nil
-}
-
-func (c *workerPool) mayStart(operator string) bool {
-	return hasPlace(maps.Keys(c.active), len(c.active), c.running, operator)
-}
-
-// hasPlace reports whether an operator may take one of most slots, of which n are taken. Each operator
-// must leave an eighth of them to the others.
-func hasPlace(taken iter.Seq[*Work], n, most int, operator string) bool {
-	share := shareOf(most)
-	if n < share || n >= most {
-		return n < most
-	}
-	for w := range taken {
-		if w.verdict.operator == operator {
-			share--
-		}
-	}
-	return share > 0
-}
-
-// shareOf returns how many of most slots one operator may take.
-func shareOf(most int) int { return most - most/8 }
-
-// start is called with mu held.
-func (c *workerPool) start(ctx context.Context, w *Work) {
-	if c.active == nil {
-		c.active = make(map[*Work]struct{})
-	}
-	// A call outlives the session that brought it.
-	ctx, w.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	c.active[w] = struct{}{}
-	go func() {
-		for w != nil {
-			c.do(ctx, w)
-			w.cancel(nil)
-			w, ctx = c.next(ctx, w)
-		}
-	}()
-}
-
-// next ends one call, and returns the oldest waiting call that may start, for the same goroutine to run.
-func (c *workerPool) next(ctx context.Context, ended *Work) (*Work, context.Context) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.active, ended)
-	at := slices.IndexFunc(c.waiting, func(w *Work) bool { return c.mayStart(w.verdict.operator) })
-	if at < 0 {
-		if len(c.active) == 0 {
-			c.active = nil
-			if c.done != nil {
-				close(c.done)
-				c.done = nil
-			}
-		}
-		return nil, nil
-	}
-	w := c.waiting[at]
-	if c.waiting = slices.Delete(c.waiting, at, at+1); len(c.waiting) == 0 {
-		c.waiting = nil
-	}
-	c.active[w] = struct{}{}
-	ctx, w.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	return w, ctx
-}
-
-// markStarted notes that the method of w is about to begin.
-func (c *workerPool) markStarted(w *Work) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	w.started = true
-}
-
-// all returns the waiting calls and the running ones.
-func (c *workerPool) all() (queued, active []*Work) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Clone(c.waiting), slices.Collect(maps.Keys(c.active))
-}
-
-// withdraw removes w from the queue, or else cancels it: only with started if its method has begun. It reports
-// whether w was still in the queue, and so never runs.
-func (c *workerPool) withdraw(w *Work, cause error, started bool) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i, q := range c.waiting {
-		if q == w {
-			c.waiting = append(c.waiting[:i], c.waiting[i+1:]...)
-			return true
-		}
-	}
-	if _, ok := c.active[w]; ok && (started || !w.started) {
-		w.cancel(cause)
-	}
-	return false
-}
-
-// find returns the waiting or running call of a job, or nil.
-func (c *workerPool) find(job call.JobID) *Work {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for w := range c.active {
-		if w.verdict.order.Job == job {
-			return w
-		}
-	}
-	for _, w := range c.waiting {
-		if w.verdict.order.Job == job {
-			return w
-		}
-	}
-	return nil
-}
-
-// stop makes add refuse calls with reason. Running and waiting calls continue.
-func (c *workerPool) stop(reason error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.stopped = reason
-}
-
-// wait returns when no call is running or waiting, or when ctx ends. Only one goroutine may call it, after
-// stop.
-func (c *workerPool) wait(ctx context.Context) error {
-	c.mu.Lock()
-	if len(c.active) == 0 {
-		c.mu.Unlock()
-		return nil
-	}
-	done := make(chan struct{})
-	c.done = done
-	c.mu.Unlock()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// cancelAll cancels the running calls with cause, and removes and returns the waiting ones.
-func (c *workerPool) cancelAll(cause error) []*Work {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	never := c.waiting
-	c.waiting = nil
-	for w := range c.active {
-		w.cancel(cause)
-	}
-	return never
 }
 
 // perform runs one method and returns its result, or nil if the result comes after a restart. The method

@@ -18,6 +18,7 @@ import (
 	"dominion/internal/sys/statefile"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/seal"
+	"dominion/internal/work/backlog"
 	"dominion/module"
 )
 
@@ -26,7 +27,7 @@ const (
 	timedLook = time.Second // between checks of the clock, which may be set
 
 	// SettleTime is the delay of overdue work after a start, so that an overlord can cancel it.
-	SettleTime = 15 * time.Second
+	SettleTime = backlog.NoticeTime
 )
 
 // schedule keeps timed orders on disk, and starts them by this machine's clock.
@@ -38,6 +39,7 @@ type schedule struct {
 
 	mu      sync.Mutex
 	waiting map[call.JobID]*Work
+	settled time.Time // settled is SettleTime after the start.
 }
 
 func newSchedule(a *Agent, machineKey *ecdsa.PrivateKey) (*schedule, error) {
@@ -59,6 +61,7 @@ func timedFile(job call.JobID) statefile.File[[]byte] { return dirTimed.In(job.S
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*Work, error) {
 	states := s.agent.states.of(module.Change)
 	w := &Work{overlord: overlord, timed: true, verdict: d, states: states, args: c.Args, timeout: d.timeout}
+	w.setDue(c.AcceptedUs, time.Time{})
 	return w, states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
 }
 
@@ -135,24 +138,24 @@ func (s *schedule) read(id call.JobID) (*Work, error) {
 	return s.claim(string(overlord), c, d)
 }
 
+// resume queues the orders whose time has passed while the agent was down. They wait for SettleTime.
+func (s *schedule) resume(ctx context.Context) {
+	s.load()
+	now := s.agent.now()
+	s.settled = time.Now().Add(SettleTime)
+	for _, w := range s.all() {
+		if !w.verdict.order.Early(now) {
+			w.place.Role = backlog.Late
+			s.agent.workers.expect(sourceStart, backlog.NewNotice(nil, true, time.Now()))
+		}
+	}
+	s.startDue(ctx)
+}
+
 // run starts orders when they are due, until ctx ends.
 func (s *schedule) run(ctx context.Context) {
-	started, settled := s.agent.now(), time.Now().Add(SettleTime)
 	for {
-		now, pause := s.agent.now(), timedLook
-		s.mu.Lock()
-		for _, w := range slices.SortedFunc(maps.Values(s.waiting), func(a, b *Work) int { return a.verdict.order.NotBefore.Compare(b.verdict.order.NotBefore) }) {
-			switch o := w.verdict.order; {
-			case o.Early(now):
-				pause = min(pause, o.NotBefore.Sub(now))
-			case !o.Early(started) && time.Now().Before(settled), s.agent.listLost.Load():
-			case s.agent.workers.add(ctx, w) == nil:
-				delete(s.waiting, o.Job)
-			}
-		}
-		idle := len(s.waiting) == 0
-		s.mu.Unlock()
-		if idle {
+		if pause, isIdle := s.startDue(ctx); isIdle {
 			select {
 			case <-s.wake:
 			case <-ctx.Done():
@@ -164,6 +167,28 @@ func (s *schedule) run(ctx context.Context) {
 	}
 }
 
+// startDue gives the orders that are due to the worker pool, and returns the time until the next look.
+func (s *schedule) startDue(ctx context.Context) (pause time.Duration, isIdle bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, pause := s.agent.now(), timedLook
+	byTime := func(a, b *Work) int { return backlog.Compare(&a.place, &b.place) }
+	for _, w := range slices.SortedFunc(maps.Values(s.waiting), byTime) {
+		o := w.verdict.order
+		w.markIfLate(now)
+		switch {
+		case o.Early(now):
+			pause = min(pause, o.NotBefore.Sub(now))
+		case s.agent.listLost.Load():
+		case w.place.Role == backlog.Late && w.classify() < kindCommand && time.Now().Before(s.settled):
+			// The pool would start such a call at once.
+		case s.agent.submit(ctx, w) == nil:
+			delete(s.waiting, o.Job)
+		}
+	}
+	return pause, len(s.waiting) == 0
+}
+
 // putBack requeues an order that could not start, and retries it a little later.
 func (s *schedule) putBack(w *Work) {
 	s.mu.Lock()
@@ -172,6 +197,7 @@ func (s *schedule) putBack(w *Work) {
 	s.waiting[w.verdict.order.Job] = &Work{
 		link: w.link, overlord: w.overlord, timed: w.timed, id: w.id, verdict: w.verdict, states: w.states,
 		args: w.args, timeout: w.timeout, stream: w.stream,
+		place: backlog.Place{Due: w.place.Due, Accepted: w.place.Accepted, Signed: w.place.Signed},
 	}
 	time.AfterFunc(timedLook, func() { await.Notify(s.wake) })
 }

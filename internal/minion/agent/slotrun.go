@@ -33,14 +33,17 @@ func (s *SlotRun) dropSameOutput(r *fleetpb.Result) {
 	s.Output = sum[:]
 }
 
-// Finisher keeps the result of a list that the machine has started by itself. An error is only logged.
+// Finisher keeps the result of a list that the machine has started by itself. An error is only logged. The result is
+// nil if the agent stops before the list has had its turn, so that the next process should start it.
 type Finisher func(r *fleetpb.Result) error
 
 // StartSteps runs a list of NewStepWork that has a slot, unless it has to wait beyond expiry.
-func (a *Agent) StartSteps(ctx context.Context, w *Work, expiry time.Time, finish Finisher) error {
+func (a *Agent) StartSteps(ctx context.Context, w *Work, due, expiry time.Time, finish Finisher) error {
 	w.states = slotStates{finish}
 	w.timeout, w.verdict.order.Expiry = w.verdict.steps.Timeout, expiry
-	return a.workers.add(ctx, w)
+	w.place.Due, w.place.Signed = due, due
+	w.markIfLate(a.now())
+	return a.submit(ctx, w)
 }
 
 // findFinisher reports whether a part takes over the run of an earlier process.
@@ -73,7 +76,7 @@ type slotStates struct{ finish Finisher }
 func (slotStates) Start(call.JobID) error { return nil }
 
 // Withdraw implements workStates.
-func (slotStates) Withdraw(call.JobID) {}
+func (s slotStates) Withdraw(call.JobID) { _ = s.finish(nil) } // After an error the run counts as missed.
 
 // Finish implements workStates.
 func (s slotStates) Finish(_ call.JobID, r *fleetpb.Result) error { return s.finish(r) }

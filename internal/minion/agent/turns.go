@@ -1,11 +1,16 @@
 package agent
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
+	"time"
 
+	"dominion/call"
+	"dominion/internal/sys/await"
 	"dominion/internal/sys/turn"
 	"dominion/internal/wire/stream"
+	"dominion/internal/work/backlog"
 	"dominion/internal/work/builtin"
 	"dominion/module"
 )
@@ -47,21 +52,86 @@ func (w *Work) classify() workKind {
 	return kindChange
 }
 
-func (w *Work) describeJob() turn.Job {
-	return turn.Job{ID: w.verdict.order.Job, Operator: w.verdict.operator, Method: w.verdict.order.Method}
+// submit gives a call to the worker pool.
+func (a *Agent) submit(ctx context.Context, w *Work) error {
+	kind, p := a.describeTurn(w), &w.place
+	switch {
+	case kind < kindCommand:
+		p.Role, p.Due = backlog.Free, time.Time{}
+	case !p.Due.IsZero():
+		p.Issued, p.Until = w.verdict.order.IssuedAt, time.Now().Add(w.verdict.order.Expiry.Sub(a.now()))
+	case kind == kindChange:
+		p.Role, p.Until = backlog.Yielding, time.Now().Add(backlog.Patience(w.timeout))
+	}
+	return a.workers.add(ctx, w)
 }
 
-// newTurn describes a call for the table of locks.
-func (a *Agent) newTurn(w *Work) *turn.Call {
-	kind := w.classify()
-	c := &turn.Call{
-		Job: w.describeJob(), IsRead: kind == kindRead,
+// describeTurn prepares a call for the table of locks.
+func (a *Agent) describeTurn(w *Work) workKind {
+	kind, o := w.classify(), w.verdict.order
+	w.place.Job = turn.Job{ID: o.Job, Operator: w.verdict.operator, Method: o.Method}
+	w.turn = turn.Call{
+		Job: w.place.Job, IsRead: kind == kindRead,
 		OnWait: w.setWaitsFor, MayGoOn: func() error { return a.mayStart(w) },
 	}
-	if kind == kindChange && w.verdict.steps == nil {
-		_, c.MayLock = builtin.Find(c.Method)
+	if s := w.verdict.steps; s != nil {
+		w.turn.MayLock = kind == kindChange && len(s.ListTurns()) > 0
+	} else if kind == kindChange {
+		_, w.turn.MayLock = builtin.Find(o.Method)
 	}
-	return c
+	return kind
+}
+
+// awaitTurn lets a list wait for the other lists that clean up alike, or that reboot as it does. The list keeps its
+// locks until it leaves the table. It has not started yet, so after a restart of the agent it is simply sent again.
+func (a *Agent) awaitTurn(ctx context.Context, w *Work) error {
+	s := w.verdict.steps
+	if w.expired != nil || s == nil || !w.turn.MayLock {
+		return w.expired
+	}
+
+	waiting, stop := a.limitWait(ctx, w)
+	defer stop()
+	began := time.Now()
+	_, err := turn.Lock(waiting, s.ListTurns()...)
+	switch {
+	case s.resumed: // Its cleanup must run, even beside another list that a released agent began.
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case await.Closed(a.draining): // The list before it may have left for its reboot.
+		return errShuttingDown
+	}
+	w.countWait(time.Since(began))
+	return err
+}
+
+// limitWait returns the context in which a list waits for another.
+func (a *Agent) limitWait(ctx context.Context, w *Work) (context.Context, context.CancelFunc) {
+	limit, code := w.verdict.order.Expiry.Sub(a.now()), call.Expired
+	switch {
+	case w.isResumed():
+		limit = newsTime
+	case !w.place.IsInBacklog() && w.timeout > 0 && w.timeout < limit:
+		limit, code = w.timeout, call.Timeout
+	}
+
+	ctx, stop := context.WithTimeoutCause(ctx, limit, &call.Error{Code: code})
+	go func() {
+		select {
+		case <-a.draining:
+			stop()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, stop
+}
+
+// countWait takes a wait off the call's timeout. Late work has all of its timeout when its turn comes.
+func (w *Work) countWait(waited time.Duration) {
+	if w.timeout > 0 && !w.place.IsInBacklog() {
+		w.timeout = max(w.timeout-waited, 1)
+	}
 }
 
 // setWaitsFor notes for what the call waits, such as "job X of ann", or "" if it does not wait. It does not block.

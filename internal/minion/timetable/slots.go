@@ -1,7 +1,6 @@
 package timetable
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -32,6 +31,7 @@ func (t *timetable) run(ctx, _ context.Context) {
 		if t.settled.IsZero() && time.Since(began) > agent.SettleTime {
 			t.settleLocked()
 		}
+		t.announceMissedLocked()
 		if len(t.saved.Held) == 0 || !t.settled.IsZero() && !t.agent.IsListLost() {
 			pause = t.startDueLocked(ctx)
 		}
@@ -44,8 +44,25 @@ func (t *timetable) run(ctx, _ context.Context) {
 	}
 }
 
+// announceMissedLocked tells the agent of the slots that have passed, so that newer late work does not start first.
+func (t *timetable) announceMissedLocked() {
+	var missed []call.JobID
+	now := t.agent.Now()
+	for _, h := range t.saved.Held {
+		delay := h.doc.DelayOf(t.agent.Name())
+		slot := h.doc.Latest(h.Last, now.Add(-delay))
+		if !slot.IsZero() && (t.settled.IsZero() || slot.Add(delay).Before(t.settled)) {
+			missed = append(missed, h.doc.JobOf(slot))
+		}
+	}
+	t.agent.ExpectSlots(missed)
+}
+
 // startDueLocked returns the time until the next look.
 func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
+	var awaited []call.JobID // Only these slots keep their place. One that waits for its spread has none.
+	defer func() { t.agent.ExpectSlots(awaited) }()
+
 	now, sure := t.clock.Look()
 	if !sure && len(t.saved.Held) > 0 {
 		t.sureSince = time.Time{}
@@ -74,7 +91,7 @@ func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
 		case due.After(now):
 			pause = min(pause, due.Sub(now))
 		case t.awaitsNewsLocked(slot.Add(h.doc.DelayOf(t.agent.Name())), now):
-			pause = min(pause, settleLook)
+			pause, awaited = min(pause, settleLook), append(awaited, h.doc.JobOf(slot))
 		default:
 			pause = 0
 			if err := t.startLocked(ctx, h, slot, now); err != nil {
@@ -130,7 +147,11 @@ func (t *timetable) startLocked(ctx context.Context, h *heldSchedule, slot, now 
 	if err := t.saveLocked(); err != nil {
 		return call.Errorf(call.Failed, "keep the run on the agent's disk: %v; no step has run", fileop.Cause(err))
 	}
-	return a.StartSteps(ctx, w, now.Add(cmp.Or(h.doc.Within, time.Hour)), t.newFinisher(w))
+	expiry := now.Add(time.Hour)
+	if h.doc.Within > 0 {
+		expiry = due.Add(h.doc.Within)
+	}
+	return a.StartSteps(ctx, w, due, expiry, t.newFinisher(w))
 }
 
 // adopt takes over the run of an earlier process, unless it has a result.
@@ -157,11 +178,18 @@ func (t *timetable) describeRun(slot *agent.SlotRun) schedules.Run {
 func (t *timetable) newFinisher(w *agent.Work) agent.Finisher {
 	slot := w.Slot()
 	return func(r *fleetpb.Result) error {
-		t.runs.addResult(w.Overlord(), w.Order().Job, t.describeRun(slot), r)
+		if r != nil {
+			t.runs.addResult(w.Overlord(), w.Order().Job, t.describeRun(slot), r)
+		}
+
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if h := t.saved.Held[slot.Schedule]; h != nil {
+		switch h := t.saved.Held[slot.Schedule]; {
+		case h == nil:
+		case r != nil:
 			h.Output = slot.Output
+		case h.Last.Equal(slot.Slot): // The slot is unused again.
+			h.Last = slot.Slot.Add(-time.Millisecond)
 		}
 		return t.saveLocked()
 	}

@@ -43,6 +43,7 @@ func Part() agent.Part {
 		IsMachineOnly: true,
 		Open: func(a *agent.Agent) (agent.Hooks, error) {
 			t := openTimetable(a)
+			t.announceMissedLocked()
 			return agent.Hooks{
 				Routes:        []session.Route{session.Handle(session.MethodSchedules, t.answerOffer)},
 				Reports:       []*agent.Report{t.runs.report},

@@ -278,7 +278,6 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 	if err := CheckExpiry(p.Order); err != nil {
 		return nil, err
 	}
-	p.Wait = p.Wait || p.Order.Timed() && rules == nil
 	m, ok := jm.Methods.Lookup(p.Order.Method)
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)

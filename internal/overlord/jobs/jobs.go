@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/backlog"
 	"dominion/internal/work/job"
 )
 
@@ -58,6 +59,9 @@ type Manager struct {
 	held      sync.Map // held has the *Running of each job that HoldOpen kept out of Table, or nil, by its id.
 	strays    *semaphore.Weighted
 	withdrawn lostorders.Withdrawn
+
+	announcing sync.Mutex     // announcing keeps the announcements in their order, and guards fromParent.
+	fromParent backlog.Notice // fromParent has the orders that have waited for this sub-overlord.
 
 	ordersTotal, resultsTotal prometheus.Counter
 }

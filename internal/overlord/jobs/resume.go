@@ -24,6 +24,7 @@ func IsFromParent(r *Running, j store.Job) bool {
 
 // LoadOpen loads the jobs that an earlier process left open. Their machines are queried when they connect.
 func (jm *Manager) LoadOpen(ctx context.Context) error {
+	jm.ExpectFromParent(nil, jm.Parent != nil) // Its machines may connect before it has reached its parent.
 	_, err := jm.load(ctx, func(call.JobID) bool { return true })
 	return err
 }
@@ -59,6 +60,7 @@ func (jm *Manager) load(ctx context.Context, chosen func(call.JobID) bool) (load
 func (jm *Manager) ResumeAll() { jm.start(jm.Table.All()) }
 
 func (jm *Manager) start(loaded []*Running) {
+	jm.AnnounceBacklog(jm.Fleet.Sessions()...) // They have stayed connected during a hold.
 	for _, r := range loaded {
 		jm.Log.Info("job goes on", "job", r.Run.Plan.ID.String(), "method", r.Run.Plan.Order.Method, "waiting", len(r.Run.Waiting(call.MaxMachines)))
 		r.refuseAgain()

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dominion/api/fleetpb"
+	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/minion/agent"
 	"dominion/internal/trust/pki"
@@ -62,6 +63,11 @@ func (h parentHandler) Delegate(ctx context.Context, d agent.Delegation) *fleetp
 // Attach implements agent.Host.
 func (h parentHandler) Attach(ctx context.Context, in session.AttachArgs, accept func() (*session.Duplex, error)) error {
 	return h.l.Streams.AttachForParent(ctx, in, accept)
+}
+
+// ExpectOrders implements agent.Host.
+func (h parentHandler) ExpectOrders(jobs []call.JobID, isPartial bool) {
+	h.l.Jobs.ExpectFromParent(jobs, isPartial)
 }
 
 // Opened implements agent.Host.

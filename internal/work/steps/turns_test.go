@@ -1,0 +1,45 @@
+package steps
+
+import (
+	"slices"
+	"testing"
+
+	"dominion/module"
+)
+
+func TestListsShareATurnIfTheyCleanUpAlikeOrBothReboot(t *testing.T) {
+	const (
+		work    = `{"call":"command.shell","with":{"command":"work"}}`
+		undrain = `{"call":"command.run","with":{"argv":["undrain"],"user":"web"},"always":true}`
+		reboot  = `{"call":"reboot.now","with":{"wait":true}}`
+	)
+	listTurns := func(steps string) []string {
+		list, err := Parse([]byte(`{"steps":[` + steps + `]}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return NewPlan(list, func(string) []module.Schema { return nil }).ListTurns()
+	}
+
+	for _, c := range []struct {
+		name, one, other string
+		want             bool
+	}{
+		{"equal work", work, work, false},
+		{"equal cleanup", work + "," + undrain, undrain, true},
+		{
+			"the same call under another id, with its arguments in another order", undrain,
+			`{"id":"end","call":"command.run","with":{"user":"web","argv":["undrain"]},"always":true,"timeout_ms":5000}`, true,
+		},
+		{"another cleanup", undrain, `{"call":"command.run","with":{"argv":["unlock"]},"always":true}`, false},
+		{"the call without always", undrain, `{"call":"command.run","with":{"argv":["undrain"],"user":"web"}}`, false},
+		{"two reboots", work + "," + reboot, reboot, true},
+		{"one reboot", reboot, undrain, false},
+	} {
+		others := listTurns(c.other)
+		got := slices.ContainsFunc(listTurns(c.one), func(name string) bool { return slices.Contains(others, name) })
+		if got != c.want {
+			t.Errorf("%s: the lists share a turn: %v; want %v", c.name, got, c.want)
+		}
+	}
+}
