@@ -60,6 +60,7 @@ type daemon struct {
 	jobs     *journal.Journal
 	clock    *session.Clock
 	copies   prune.Turns
+	programs *process.Tracker // programs is nil if its file cannot be opened.
 
 	changed      chan struct{}            // changed has room for one signal that files may have changed.
 	nextSettings atomic.Pointer[settings] // nextSettings are the last valid ones that checkNextStart has read.
@@ -137,6 +138,11 @@ func (d *daemon) openIdentity() (err error) {
 		return err
 	}
 
+	// This comes before the agent, which reports interrupted calls and runs their cleanup.
+	if d.programs, err = process.OpenTracker(d.dir.Root(), d.log); err != nil {
+		d.log.Warn("commands may outlive a crash of the agent", "error", err)
+	}
+
 	opt := identity.Options{
 		Settings: d.cfg.Settings, Dir: d.dir, Files: listFiles(), Log: d.log, ConfiguredName: d.started.Name,
 		MayRename: d.stop != nil, IsOnTrial: d.started.Trial != "", Stop: d.stop, CheckStart: d.cfg.checkPolicy,
@@ -206,6 +212,7 @@ func (d *daemon) close() error {
 	if d.own != nil {
 		errs = append(errs, d.own.Close())
 	}
+	d.programs.Close()
 	if d.dir != nil {
 		errs = append(errs, d.dir.Close())
 	}

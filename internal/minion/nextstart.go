@@ -20,6 +20,7 @@ import (
 	"dominion/internal/minion/rules"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
+	"dominion/internal/sys/process"
 	"dominion/internal/trust/pki"
 )
 
@@ -30,7 +31,9 @@ const EventStart = rules.OwnPrefix + "start"
 const startCheckEvery = time.Minute
 
 // withStartChecker returns a context in which methods can ask about the next start, and spare the daemon's files.
+// The daemon tracks the programs that they run.
 func (d *daemon) withStartChecker(ctx context.Context) context.Context {
+	ctx = process.WithTracker(ctx, d.programs)
 	ctx = prune.WithTurns(prune.WithOwnFiles(ctx, d.listOwnFiles), &d.copies)
 	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
 }

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/modules/prune"
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
+	"dominion/internal/sys/process"
 	"dominion/internal/sys/statefile"
 	"dominion/internal/trust/policy"
 )
@@ -57,6 +58,7 @@ var filePolicy = statefile.Declare[policy.Policy]("policy.yaml", statefile.DoNot
 func listFiles() []statefile.Entry {
 	files := []statefile.Entry{
 		filePolicy.Entry, fileLock.Entry, track.FileState.Entry, terminal.DirRecordings, prune.FileTurns.Entry,
+		process.FileRunning.Entry,
 	}
 	for _, part := range new(daemon).listParts() {
 		files = append(files, part.Files...)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/godbus/dbus/v5"
-	"github.com/prometheus/procfs"
 
 	"dominion/call"
 )
@@ -88,14 +87,7 @@ func moveOut(ctx context.Context, manager dbus.BusObject, service string, job ca
 }
 
 // parentOf returns the parent of a process, or 0.
-func parentOf(pid int) int {
-	p, err := procfs.NewProc(pid)
-	if err != nil {
-		return 0
-	}
-	stat, _ := p.Stat() // It may have ended.
-	return stat.PPID
-}
+func parentOf(pid int) int { return readStat(pid).PPID }
 
 // RestartUnit queues the restart of a systemd unit.
 func RestartUnit(ctx context.Context, unit string) error {

@@ -104,7 +104,7 @@ func TestNoneIsLeft(t *testing.T) {
 // startIn begins a script as Run does.
 func startIn(r Runner, script string) (*process, error) {
 	c := shell(script, nil)
-	p, err := r.spawn(&c)
+	p, err := r.spawn(&c, nil)
 	if err == nil && p.group == nil {
 		err = errors.New("it has no cgroup")
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -33,7 +34,10 @@ type process struct {
 	Runner
 	cmd      *exec.Cmd
 	login    *login.Settings
-	mark     string        // environment variable that tags descendants; empty: they may outlive it
+	mark     string        // environment variable that tags descendants; empty: it has none
+	isWhole  bool          // see Command.Whole
+	tracker  *Tracker      // nil: no later process looks for it
+	tag      string        // its key in the tracker
 	memory   uint64        // RLIMIT_DATA; zero: inherited from the agent
 	group    *group        // its cgroup; nil: it has none
 	readers  []*os.File    // our ends of its standard output and error
@@ -121,6 +125,7 @@ func (p *process) try(job call.JobID) error {
 		attr := *p.cmd.SysProcAttr
 		linux.StartInCgroup(&attr, g.file)
 		in.SysProcAttr = &attr
+		p.track(filepath.Base(g.dir))
 		if err := p.login.Start(&in); err == nil {
 			p.cmd, p.group = &in, g
 			p.limitMemory()
@@ -128,13 +133,29 @@ func (p *process) try(job call.JobID) error {
 		}
 		g.release() // nothing has run: an old kernel, seccomp, or an error that the next Start reports
 	}
+	if p.tracker != nil {
+		p.addMark()
+		p.track(p.mark)
+	}
 	plain := *p.cmd // a Cmd can be started only once
 	if err := p.login.Start(&plain); err != nil {
 		return err
 	}
 	p.cmd = &plain
 	p.limitMemory()
+	if pid := plain.Process.Pid; p.tracker != nil { // The program may drop its mark, as env -i does.
+		p.tracker.add(p.tag, leader{pid, readStat(pid).Starttime})
+	}
 	return nil
+}
+
+// track lists the program before it starts, because its first action may be to kill the agent.
+func (p *process) track(tag string) {
+	if p.tag != "" { // An earlier attempt has failed.
+		p.tracker.remove(p.tag)
+	}
+	p.tag = tag
+	p.tracker.add(tag, leader{})
 }
 
 func (p *process) newGroup(job call.JobID) (*group, error) {
@@ -191,7 +212,10 @@ func (p *process) wait(ctx context.Context) (stopped bool) {
 			<-p.exited
 		}
 	}
-	p.killRemaining()
+	if p.isWhole && !stopped {
+		p.killRemaining()
+	}
+	p.tracker.remove(p.tag)
 	close(p.drain)
 	for _, r := range p.readers {
 		_ = r.SetReadDeadline(time.Now().Add(p.Idle)) // wakes a blocked copy
@@ -224,8 +248,7 @@ func (p *process) stop(cause error) {
 		wait = p.Cancel
 	}
 	p.await(time.After(wait))
-	_ = syscall.Kill(-id, syscall.SIGKILL)
-	p.group.kill()
+	p.killRemaining()
 }
 
 // await returns when no process of the call is left, or when late fires.

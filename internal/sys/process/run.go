@@ -6,7 +6,10 @@
 //
 // When ctx ends, the process group gets SIGTERM and, after a grace period, SIGKILL. If the agent can
 // create a cgroup (version 2) for each call, processes that left the group get both signals too. Only a
-// process that moved to another cgroup, as root can, survives.
+// process that moved to another cgroup, as root can, survives. Without a cgroup, a program of the agent has the
+// variable DOMINION_RUN, and processes that left the group but kept the variable get SIGKILL.
+//
+// If the agent dies, its next process kills the programs that were running: see [Tracker].
 //
 // If a program exits by itself, its background processes keep running unless Command.Whole is set. Their
 // later output is not kept. Under systemd they move to a scope unit, so that they outlive the agent's
@@ -113,7 +116,8 @@ func (t Runner) Run(ctx context.Context, c Command) (*Result, error) {
 	if s, ok := ctx.Value(simulatorKey{}).(Simulator); ok && s.Plays(c) {
 		return s.Run(ctx, c)
 	}
-	p, err := t.spawn(&c)
+	tracker, _ := ctx.Value(trackerKey{}).(*Tracker)
+	p, err := t.spawn(&c, tracker)
 	if err != nil {
 		return nil, err
 	}
@@ -128,15 +132,15 @@ func (t Runner) Run(ctx context.Context, c Command) (*Result, error) {
 // NotStarted wraps the cause of a context that ended before a program started.
 func NotStarted(cause error) error { return fmt.Errorf("not started: %w", cause) }
 
-// spawn starts a program. The caller must call wait.
-func (t Runner) spawn(c *Command) (*process, error) {
+// spawn starts a program. The caller must call wait. tracker may be nil.
+func (t Runner) spawn(c *Command, tracker *Tracker) (*process, error) {
 	for _, s := range append([]string{c.Path, c.Dir}, c.Args...) {
 		if strings.ContainsRune(s, 0) {
 			return nil, call.Errorf(call.Invalid, "a zero byte in %.60q", s)
 		}
 	}
 	p := &process{
-		Runner: t,
+		Runner: t, isWhole: c.Whole, tracker: tracker,
 		cmd: &exec.Cmd{
 			Path: c.Path, Args: c.Args, Env: append([]string{}, c.Env...), Dir: c.Dir, // nil would be the agent's environment
 			SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential},
@@ -146,10 +150,10 @@ func (t Runner) spawn(c *Command) (*process, error) {
 	p.out.Max, p.err.Max, p.memory = c.KeepStdout, c.KeepStderr, c.Memory
 	p.discardLater, p.login = c.DiscardLater, c.Login
 	if c.Whole {
-		p.mark = newMark()
-		p.cmd.Env = append(p.cmd.Env, p.mark)
+		p.addMark()
 	}
 	if err := p.start(c); err != nil {
+		tracker.remove(p.tag)
 		return nil, call.Errorf(call.Failed, "start %s: %s", c.Path, notStartable(c.Path, err))
 	}
 	return p, nil

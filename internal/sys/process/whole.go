@@ -1,23 +1,22 @@
 package process
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/hex"
-	"os"
-	"path/filepath"
-	"strconv"
 	"syscall"
-	"time"
 
 	"dominion/internal/sys/linux"
 )
 
-// newMark returns a unique environment variable that tags a program's processes.
-func newMark() string {
+// addMark gives the program a unique environment variable that tags its processes, unless it has one.
+func (p *process) addMark() {
+	if p.mark != "" {
+		return
+	}
 	id := make([]byte, 16)
 	rand.Read(id) // never fails (crypto/rand since Go 1.24)
-	return "DOMINION_RUN=" + hex.EncodeToString(id)
+	p.mark = "DOMINION_RUN=" + hex.EncodeToString(id)
+	p.cmd.Env = append(p.cmd.Env, p.mark)
 }
 
 // limitMemory limits the memory of a program that has just started, and of its later children. It only guards
@@ -28,47 +27,13 @@ func (p *process) limitMemory() {
 	}
 }
 
-// killRemaining kills the remaining processes of a program with Command.Whole. The program has exited but is not
-// reaped, so its process group id cannot have been reused.
+// killRemaining kills the remaining processes of a program that was stopped, or has Command.Whole. The program is
+// not reaped yet, so its process group id cannot have been reused.
 func (p *process) killRemaining() {
-	if p.mark == "" {
-		return
-	}
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
 	if p.group != nil {
 		p.group.kill()
-		return
+	} else if p.mark != "" {
+		killLeftovers(programs{p.mark: {}})
 	}
-	for end := time.Now().Add(emptyTime); killMarked(p.mark) > 0 && time.Now().Before(end); {
-		time.Sleep(emptyTick)
-	}
-}
-
-// killMarked sends SIGKILL to every process whose initial environment has mark, and returns their number.
-func killMarked(mark string) (n int) {
-	files, _ := filepath.Glob("/proc/[0-9]*/environ") // the pattern is valid
-	for _, file := range files {
-		if !marked(file, mark) {
-			continue
-		}
-		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-		if err != nil {
-			continue
-		}
-		p, err := os.FindProcess(pid) // holds a pidfd if the process exists
-		if err != nil {
-			continue
-		}
-		if marked(file, mark) { // check again: the pid may have been reused
-			_ = p.Signal(syscall.SIGKILL) // it may have exited
-			n++
-		}
-		_ = p.Release()
-	}
-	return n
-}
-
-func marked(file, mark string) bool {
-	b, err := os.ReadFile(file) // empty for a zombie
-	return err == nil && bytes.Contains(append([]byte{0}, b...), []byte("\x00"+mark+"\x00"))
 }
