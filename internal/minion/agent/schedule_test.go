@@ -74,9 +74,9 @@ func withTimetable(t *testing.T, test func(t *testing.T, x *timedStation)) {
 func (x *timedStation) up() {
 	x.agent.SetTable(Must[*module.Table](x.t)(module.NewTable([]module.Module{x.ledger.module()})))
 	s := x.agent.schedule
-	s.load()
 	var ctx context.Context
 	ctx, x.stop = context.WithCancel(x.t.Context())
+	s.resume(ctx)
 	go s.run(ctx) // The test's bubble waits for it.
 	x.peer = Piped(x.t, x.agent, NewOverlord(x.t, x.f))
 }
