@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 
 	"dominion/call"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/truncate"
 )
 
@@ -36,6 +37,9 @@ func (m Method) Run(ctx context.Context, env *Env, args []byte) (output []byte, 
 	}
 	if env == nil {
 		env = &Env{}
+	}
+	if i, ok := c.spec.index["dry_run"]; ok && values[i] == true {
+		ctx = turn.WithDryRun(ctx)
 	}
 	if m.declared != nil {
 		return m.runDeclared(ctx, env, c, values)

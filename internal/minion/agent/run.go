@@ -134,9 +134,6 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	r := &fleetpb.Result{Output: output, TookUs: uint64(max(took.Microseconds(), 1))}
 	if err != nil {
 		f := Failure(reason(ctx, hideArguments(w.verdict.method, w.verdict.salt, w.args, err)))
-		if blocked, ok := errors.AsType[*turn.BlockedError](err); ok {
-			f = Failure(blocked)
-		}
 		r.Code, r.Detail = f.Code, f.Detail
 	}
 	return r
@@ -159,7 +156,7 @@ func reason(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
-	if e, ok := errors.AsType[*call.Error](context.Cause(ctx)); ok {
+	if e, ok := errors.AsType[*call.Error](turn.Cause(ctx)); ok {
 		return e
 	}
 	return err

@@ -2,6 +2,7 @@ package turn
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -23,27 +24,15 @@ type request struct {
 	isHeld bool
 }
 
-// BlockedError says that a call was stopped, or ran out of time, while it waited for another.
-type BlockedError struct {
-	WaitsFor Job
-	Cause    error
-}
-
-func (e *BlockedError) Error() string { return e.Unwrap().Error() }
-
-// Unwrap returns a *call.Error with the code of the cause, which names the other job.
-func (e *BlockedError) Unwrap() error {
-	return call.Errorf(call.CodeOf(e.Cause), "it has not started, because it still waited for %s", e.WaitsFor)
-}
-
 // Lock waits until no other call has any of the things, and takes them. A thing is an absolute path without links, or
 // a name such as "packages" or "unit/nginx.service". It includes all things below it. A call never waits for itself.
-// It takes paths last, so that two calls do not wait for each other.
+// A method takes one lock, before it reads or changes anything, so that two calls do not wait for each other.
 //
-// Lock does nothing for a read, or in a context without a call. If ctx ends first, the error is a *BlockedError.
+// Lock does nothing for a read or a dry run, or in a context without a call. If ctx ends first, the error is a
+// *call.Error that has the code of the cause, and names the other job.
 func Lock(ctx context.Context, things ...string) (unlock func(), _ error) {
 	c, _ := ctx.Value(callKey{}).(*Call)
-	if c == nil || c.IsRead {
+	if c == nil || c.IsRead || ctx.Value(dryRunKey{}) != nil {
 		return func() {}, nil
 	}
 
@@ -91,7 +80,9 @@ func (r *request) awaitGrant(ctx context.Context) error {
 		case <-look:
 		case <-ctx.Done():
 			c.OnWait("")
-			return &BlockedError{WaitsFor: blocker.Job, Cause: context.Cause(ctx)}
+			c.stoppedBy = context.Cause(ctx)
+			c.waitError = newWaitError(blocker.Job, c.stoppedBy)
+			return c.waitError
 		}
 	}
 	if !hasWaited {
@@ -100,6 +91,32 @@ func (r *request) awaitGrant(ctx context.Context) error {
 
 	c.OnWait("")
 	return c.MayGoOn()
+}
+
+// newWaitError keeps the detail of the cause at the end, where an overlord looks for a withdrawal.
+func newWaitError(blocker Job, cause error) *call.Error {
+	err := call.Errorf(call.Cancelled, "it has not started, because it still waited for %s", blocker)
+	if e, ok := errors.AsType[*call.Error](cause); ok {
+		err.Code, err.Detail = e.Code, strings.TrimSuffix(err.Detail+"; "+e.Detail, "; ")
+	}
+	return err
+}
+
+// Cause is context.Cause for the goroutine that has run a method. If the end of ctx has stopped a wait for a lock, it
+// returns the error of that wait, however the method has wrapped or replaced it.
+func Cause(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if c, ok := ctx.Value(callKey{}).(*Call); ok && errors.Is(cause, c.stoppedBy) {
+		return c.waitError
+	}
+	return cause
+}
+
+type dryRunKey struct{}
+
+// WithDryRun returns a context in which Lock does nothing. A step or a Func call can be a dry run by its arguments.
+func WithDryRun(ctx context.Context) context.Context {
+	return context.WithValue(ctx, dryRunKey{}, true)
 }
 
 // tryGrant gives r its locks, or returns the result of findBlocker and a channel that is closed at the next change.

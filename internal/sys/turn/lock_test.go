@@ -120,3 +120,53 @@ func TestRightsAreCheckedWhenTheLockComes(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitErrorKeepsTheCodeAndDetailOfItsCause(t *testing.T) {
+	ann := Job{Operator: "ann"}
+	text := "it has not started, because it still waited for " + ann.String()
+	for _, c := range []struct {
+		cause error
+		want  call.Error
+	}{
+		{&call.Error{Code: call.Timeout}, call.Error{Code: call.Timeout, Detail: text}},
+		{call.Errorf(call.Revoked, "withdrawn"), call.Error{Code: call.Revoked, Detail: text + "; withdrawn"}},
+		{context.Canceled, call.Error{Code: call.Cancelled, Detail: text}},
+	} {
+		if got := newWaitError(ann, c.cause); *got != c.want {
+			t.Errorf("newWaitError(%v) = %v; want %v", c.cause, got, &c.want)
+		}
+	}
+}
+
+func TestCauseNamesTheBlockerOnlyForTheStepThatWaited(t *testing.T) {
+	var table Table
+	ctx, _ := enterCall(t.Context(), &table, "ann")
+	if _, err := Lock(ctx, "packages"); err != nil {
+		t.Fatal(err)
+	}
+
+	list, _ := enterCall(t.Context(), &table, "bob")
+	first, stopFirst := context.WithCancelCause(list)
+	stopFirst(&call.Error{Code: call.Timeout})
+	if _, err := Lock(first, "packages"); err == nil || !errors.Is(Cause(first), err) {
+		t.Errorf("Lock = %v, and Cause = %v; want the same error", err, Cause(first))
+	}
+
+	second, stopSecond := context.WithCancelCause(list)
+	if err := Cause(second); err != nil {
+		t.Errorf("Cause of a running step = %v; want nil", err)
+	}
+	own := &call.Error{Code: call.Timeout}
+	stopSecond(own)
+	if err := Cause(second); !errors.Is(err, own) {
+		t.Errorf("Cause of a step that has not waited = %v; want %v", err, own)
+	}
+}
+
+func TestIsLateReadsTheCallOfAContext(t *testing.T) {
+	var table Table
+	late, timely := table.Enter(t.Context(), &Call{IsLate: true}), table.Enter(t.Context(), new(Call))
+	if !IsLate(late) || IsLate(timely) || IsLate(t.Context()) {
+		t.Errorf("IsLate = %t, %t, %t; want only the first", IsLate(late), IsLate(timely), IsLate(t.Context()))
+	}
+}

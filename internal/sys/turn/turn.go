@@ -28,6 +28,8 @@ type Call struct {
 	Job
 	// IsRead marks a read or a dry run, which takes no lock and waits for none.
 	IsRead bool
+	// IsLate marks late work, which the agent has already put in order.
+	IsLate bool
 	// MayLock marks a call that will probably ask for a lock as soon as it begins. Later calls let it ask first.
 	MayLock bool
 	// OnWait gets the name of the job for which the call waits, and "" when the wait is over. It must not block.
@@ -38,6 +40,10 @@ type Call struct {
 	table *Table
 	rank  uint64    // rank counts the calls in their order of arrival.
 	began time.Time // began is zero until the method begins.
+
+	// stoppedBy is the cause that last stopped a wait, and waitError is what Lock returned for it. They belong to the
+	// goroutine of the method.
+	stoppedBy, waitError error
 }
 
 // Table has the running calls of one machine, and their locks. The zero value is ready.
@@ -50,6 +56,12 @@ type Table struct {
 }
 
 type callKey struct{}
+
+// IsLate reports whether ctx belongs to late work.
+func IsLate(ctx context.Context) bool {
+	c, ok := ctx.Value(callKey{}).(*Call)
+	return ok && c.IsLate
+}
 
 // Enter adds a call behind all others, and returns the context for its method. The caller calls Leave after it.
 func (t *Table) Enter(ctx context.Context, c *Call) context.Context {

@@ -9,6 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/phrase"
 	"dominion/module"
 )
@@ -45,7 +46,7 @@ func (r *Run) attempt(whole context.Context, i int, body func(context.Context) (
 	case errors.Is(err, module.ErrLater), errors.Is(err, errPaused) && r.save(Mark{}) == nil:
 		return Outcome{}, module.ErrLater
 	}
-	return r.describeFailure(i, output, cmp.Or(context.Cause(ctx), err)), nil
+	return r.describeFailure(i, output, cmp.Or(turn.Cause(ctx), err)), nil
 }
 
 func (r *Run) setInterrupt(interrupt func(*Stop)) {
@@ -112,7 +113,7 @@ func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error
 	if errors.Is(err, module.ErrLater) || err == nil && c.until == nil {
 		return output, err
 	} else if err != nil {
-		return output, cmp.Or(context.Cause(ctx), err)
+		return output, cmp.Or(turn.Cause(ctx), err)
 	}
 	switch holds, err := r.judge(whole, c.until, output); {
 	case holds, errors.Is(err, errUndecidedDry):
