@@ -59,7 +59,7 @@ type daemon struct {
 	own      *audit.FileLog
 	jobs     *journal.Journal
 	clock    *session.Clock
-	copies   prune.Turns
+	copies   prune.History
 	programs *process.Tracker // programs is nil if its file cannot be opened.
 
 	changed      chan struct{}            // changed has room for one signal that files may have changed.
@@ -180,7 +180,6 @@ func (d *daemon) openAgent() error {
 	}
 
 	d.openSite()
-	d.copies.KeepIn(d.dir, d.log)
 	d.track = track.New(d.dir)
 	d.recordings = terminal.NewRecordings(d.dir, d.cfg.terminal.settings(), d.cfg.Now, d.log)
 

@@ -34,7 +34,7 @@ const startCheckEvery = time.Minute
 // The daemon tracks the programs that they run.
 func (d *daemon) withStartChecker(ctx context.Context) context.Context {
 	ctx = process.WithTracker(ctx, d.programs)
-	ctx = prune.WithTurns(prune.WithOwnFiles(ctx, d.listOwnFiles), &d.copies)
+	ctx = prune.WithHistory(prune.WithOwnFiles(ctx, d.listOwnFiles), &d.copies)
 	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
 }
 

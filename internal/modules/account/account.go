@@ -20,6 +20,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/process"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/lazyregexp"
 	"dominion/module"
 )
@@ -36,6 +37,21 @@ func CheckNewName(name string) error {
 		return call.Errorf(call.Invalid, "%q cannot be a new name: use at most 32 letters, digits, dots, hyphens and underscores, and begin with a letter or an underscore", name)
 	}
 	return nil
+}
+
+// WithLock makes a method wait for other changes of accounts. Users and groups have one lock, since most programs of
+// the shadow suite change both.
+func WithLock[In, Out any](
+	method func(context.Context, *module.Env, In) (Out, error),
+) func(context.Context, *module.Env, In) (Out, error) {
+	return func(ctx context.Context, env *module.Env, in In) (none Out, _ error) {
+		unlock, err := turn.Lock(ctx, "accounts")
+		if err != nil {
+			return none, err
+		}
+		defer unlock()
+		return method(ctx, env, in)
+	}
 }
 
 const maxFile = 32 << 20 // bytes per file

@@ -9,6 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/prune"
 	"dominion/internal/sys/place"
+	"dominion/internal/sys/turn"
 )
 
 // deletion is the state of a copy that also deletes.
@@ -21,7 +22,14 @@ type deletion struct {
 // putAndDelete copies, and then deletes if the order asks for that and no file has failed. The entries that replace a
 // file of another kind come in a second pass, so that this file too is deleted only when all others have arrived.
 func (p *putter) putAndDelete() error {
-	end, err := p.awaitTurn()
+	name, _ := blob.UnescapeName(p.in.Path, p.in.Escaped) // follow reports the error.
+	unlock, err := place.Lock(p.ctx, name, place.Follow)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+
+	end, err := p.checkHistory()
 	if err != nil {
 		return err
 	}
@@ -50,8 +58,8 @@ func (p *putter) putAndDelete() error {
 	return err
 }
 
-// awaitTurn waits while another copy deletes in the destination, or writes where this one deletes.
-func (p *putter) awaitTurn() (end func(), _ error) {
+// checkHistory refuses a copy that would undo a newer one. The caller calls end after the copy.
+func (p *putter) checkHistory() (end func(), _ error) {
 	if p.in.DryRun {
 		return func() {}, nil
 	}
@@ -63,7 +71,9 @@ func (p *putter) awaitTurn() (end func(), _ error) {
 		return func() {}, nil // The copy reports it, after the faults of its order.
 	}
 	defer top.Close()
-	return prune.AwaitTurn(p.ctx, prune.Copy{Job: p.env.Job, Path: top.Path(), Deletes: p.in.Delete})
+	return prune.CheckHistory(p.ctx, prune.Copy{
+		Job: p.env.Job, Path: top.Path(), Deletes: p.in.Delete, Spare: p.in.Spare, IsLate: turn.IsLate(p.ctx),
+	})
 }
 
 func (p *putter) deleteAfterCopy(top *place.Place) error {

@@ -37,15 +37,15 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 			return Result{}, call.Errorf(call.Invalid, "the content has a line that is a marker of the block")
 		}
 	}
-	d, err := in.Access.resolve(ctx, env)
-	if err != nil {
-		return Result{}, err
-	}
-	e, err := begin(in.Path)
+	e, err := begin(ctx, in.Path)
 	if err != nil {
 		return Result{}, err
 	}
 	defer e.close()
+	d, err := in.Access.resolve(ctx, env)
+	if err != nil {
+		return Result{}, err
+	}
 	if in.Absent && e.old == nil {
 		return Result{}, nil
 	}

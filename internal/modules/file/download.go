@@ -51,15 +51,15 @@ var internet = web{&http.Transport{
 }}
 
 func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Downloaded, error) {
-	d, err := in.Access.resolve(ctx, env)
-	if err != nil {
-		return Downloaded{}, err
-	}
-	e, err := begin(in.Path)
+	e, err := begin(ctx, in.Path)
 	if err != nil {
 		return Downloaded{}, err
 	}
 	defer e.close()
+	d, err := in.Access.resolve(ctx, env)
+	if err != nil {
+		return Downloaded{}, err
+	}
 	old, err := e.digest(ctx)
 	if err != nil {
 		return Downloaded{}, err

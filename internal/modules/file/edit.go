@@ -38,21 +38,28 @@ type Show struct {
 
 // edit is a file about to be replaced.
 type edit struct {
-	place *place.Place
-	old   *os.File    // nil: the file does not exist
-	info  fs.FileInfo // of old
+	place  *place.Place
+	old    *os.File    // nil: the file does not exist
+	info   fs.FileInfo // of old
+	unlock func()
 }
 
-// begin opens a file for replacement. The caller closes the edit.
-func begin(path string) (*edit, error) {
-	p, err := place.Follow(path)
+// begin locks a file, and opens it for replacement. The caller closes the edit.
+func begin(ctx context.Context, path string) (*edit, error) {
+	unlock, err := place.Lock(ctx, path, place.Follow)
 	if err != nil {
 		return nil, err
 	}
-	e := &edit{place: p}
+	p, err := place.Follow(path)
+	if err != nil {
+		unlock()
+		return nil, err
+	}
+
+	e := &edit{place: p, unlock: unlock}
 	e.old, e.info, err = p.File(os.O_RDONLY)
 	if err != nil && !missing(err) {
-		p.Close()
+		e.close()
 		return nil, err
 	}
 	return e, nil
@@ -63,6 +70,7 @@ func (e *edit) close() {
 		e.old.Close()
 	}
 	e.place.Close()
+	e.unlock()
 }
 
 // text returns the old content, or nil if the file does not exist. For a file of more than maxText bytes
@@ -141,15 +149,15 @@ type writeIn struct {
 }
 
 func write(ctx context.Context, env *module.Env, in writeIn) (Result, error) {
-	d, err := in.Access.resolve(ctx, env)
-	if err != nil {
-		return Result{}, err
-	}
-	e, err := begin(in.Path)
+	e, err := begin(ctx, in.Path)
 	if err != nil {
 		return Result{}, err
 	}
 	defer e.close()
+	d, err := in.Access.resolve(ctx, env)
+	if err != nil {
+		return Result{}, err
+	}
 	if in.New && e.old != nil {
 		return Result{}, call.Errorf(call.Conflict, "%s exists", e.place.Path())
 	}
@@ -203,7 +211,7 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	if in.InPlace && in.Once {
 		return Result{}, call.Errorf(call.Invalid, "fields once and in_place exclude each other")
 	}
-	e, err := begin(in.Path)
+	e, err := begin(ctx, in.Path)
 	if err != nil {
 		return Result{}, err
 	}

@@ -22,10 +22,16 @@ type linkIn struct {
 	Plan
 }
 
-func link(_ context.Context, _ *module.Env, in linkIn) (Made, error) {
+func link(ctx context.Context, _ *module.Env, in linkIn) (Made, error) {
 	if strings.ContainsRune(in.Target, 0) {
 		return Made{}, call.Errorf(call.Invalid, "field target: a zero byte")
 	}
+	unlock, err := place.Lock(ctx, in.Path, place.Open)
+	if err != nil {
+		return Made{}, err
+	}
+	defer unlock()
+
 	p, err := place.Open(in.Path)
 	if err != nil {
 		return Made{}, err

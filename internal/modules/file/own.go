@@ -34,6 +34,12 @@ func chown(ctx context.Context, env *module.Env, in chownIn) (Made, error) {
 }
 
 func own(ctx context.Context, env *module.Env, path string, o Access, dry bool) (Made, error) {
+	unlock, err := place.Lock(ctx, path, place.Follow)
+	if err != nil {
+		return Made{}, err
+	}
+	defer unlock()
+
 	d, err := o.resolve(ctx, env)
 	if err != nil {
 		return Made{}, err

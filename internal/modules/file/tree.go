@@ -34,6 +34,12 @@ type Removed struct {
 }
 
 func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
+	unlock, err := place.Lock(ctx, in.Path, place.Open)
+	if err != nil {
+		return Removed{}, err
+	}
+	defer unlock()
+
 	p, err := place.Open(in.Path)
 	if missing(err) {
 		return Removed{}, nil
@@ -161,6 +167,12 @@ type Made struct {
 }
 
 func mkdir(ctx context.Context, env *module.Env, in mkdirIn) (Made, error) {
+	unlock, err := place.Lock(ctx, in.Path, place.Follow)
+	if err != nil {
+		return Made{}, err
+	}
+	defer unlock()
+
 	d, err := in.Access.resolve(ctx, env)
 	if err != nil {
 		return Made{}, err

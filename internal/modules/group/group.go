@@ -21,11 +21,16 @@ var Module = module.Module{
 		"An existing group may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
 	Methods: []module.Method{
 		module.Func("list", "Lists groups, by gid.", module.Read, here.list, module.MethodOptions{}),
-		module.Func("add", "Creates a group if it does not exist.", module.Change, here.add, module.MethodOptions{}),
-		module.Func("modify", "Changes the name or gid of a group. Omitted fields stay as they are.", module.Change, here.modify, module.MethodOptions{}),
-		module.Func("remove", "Removes a group, unless it is a user's primary group.", module.Destroy, here.remove, module.MethodOptions{}),
-		module.Func("join", "Adds users to a group, including users of a directory service.", module.Change, here.join, module.MethodOptions{}),
-		module.Func("leave", "Removes users from a group.", module.Change, here.leave, module.MethodOptions{}),
+		module.Func("add", "Creates a group if it does not exist.",
+			module.Change, account.WithLock(here.add), module.MethodOptions{}),
+		module.Func("modify", "Changes the name or gid of a group. Omitted fields stay as they are.",
+			module.Change, account.WithLock(here.modify), module.MethodOptions{}),
+		module.Func("remove", "Removes a group, unless it is a user's primary group.",
+			module.Destroy, account.WithLock(here.remove), module.MethodOptions{}),
+		module.Func("join", "Adds users to a group, including users of a directory service.",
+			module.Change, account.WithLock(here.join), module.MethodOptions{}),
+		module.Func("leave", "Removes users from a group.",
+			module.Change, account.WithLock(here.leave), module.MethodOptions{}),
 	},
 }
 

@@ -210,6 +210,12 @@ func (s machine) remove(ctx context.Context, _ *module.Env, in removeIn) (Edited
 
 // edit replaces the entry for e's directory with line. An empty line removes the entry.
 func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edited, error) {
+	unlock, err := place.Lock(ctx, s.fstab, place.Follow)
+	if err != nil {
+		return Edited{}, err
+	}
+	defer unlock()
+
 	old, err := s.read()
 	if err != nil {
 		return Edited{}, err

@@ -10,6 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/process"
+	"dominion/internal/sys/turn"
 	"dominion/module"
 )
 
@@ -63,6 +64,12 @@ func (o order) hasWork(have inventory) bool {
 }
 
 func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, error) {
+	unlock, err := turn.Lock(ctx, "packages")
+	if err != nil {
+		return Changed{}, err
+	}
+	defer unlock()
+
 	mgr, err := m.manager(env)
 	if err != nil {
 		return Changed{}, err

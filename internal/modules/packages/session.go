@@ -22,7 +22,7 @@ type session struct {
 }
 
 // begin waits for a running transaction, and then lists the packages. An order with nothing to do waits
-// only for an earlier call, which may be about to change its packages.
+// only for the transaction of an earlier call, which has outlived that call and may be about to change its packages.
 func (s *session) begin(ctx context.Context) (err error) {
 	var h holder
 	if !s.dry {

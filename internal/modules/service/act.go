@@ -10,6 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
+	"dominion/internal/sys/turn"
 	"dominion/module"
 )
 
@@ -36,6 +37,12 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 		return Acted{}, err
 	}
 	defer s.conn.Close()
+	unlock, err := s.lockUnit(ctx, in.Name)
+	if err != nil {
+		return Acted{}, err
+	}
+	defer unlock()
+
 	u, err := s.loadFor(ctx, in.Name, a, in.DryRun)
 	if err != nil {
 		return Acted{}, err
@@ -78,6 +85,15 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 		}
 	}
 	return out, err
+}
+
+// lockUnit locks a unit by systemd's name for it, which all its aliases share. The caller reads its state afterwards.
+func (s *systemd) lockUnit(ctx context.Context, name string) (unlock func(), _ error) {
+	u, err := s.lookUp(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return turn.Lock(ctx, "unit/"+u.name)
 }
 
 // loadFor loads a unit for an action. A stop uses the settings that systemd has, because a daemon-reload

@@ -16,6 +16,12 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 		return Enabled{}, err
 	}
 	defer s.conn.Close()
+	unlock, err := s.lockUnit(ctx, in.Name)
+	if err != nil {
+		return Enabled{}, err
+	}
+	defer unlock()
+
 	act := start
 	if !on {
 		act = stop

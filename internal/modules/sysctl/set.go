@@ -44,6 +44,14 @@ func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 	if err != nil {
 		return Set{}, err
 	}
+
+	// The lock of the file also covers the kernel's values, so that both end with those of the same call.
+	unlock, err := place.Lock(ctx, k.kept, place.Follow)
+	if err != nil {
+		return Set{}, err
+	}
+	defer unlock()
+
 	root, err := os.OpenRoot(k.proc)
 	if err != nil {
 		return Set{}, err
@@ -98,6 +106,12 @@ func (k kernel) forget(ctx context.Context, _ *module.Env, in forgetIn) (Set, er
 	if err != nil {
 		return Set{}, err
 	}
+	unlock, err := place.Lock(ctx, k.kept, place.Follow)
+	if err != nil {
+		return Set{}, err
+	}
+	defer unlock()
+
 	out := Set{Name: shown}
 	out.Changed, out.Diff, err = k.keep(ctx, file, nil, in.DryRun)
 	return out, err

@@ -31,9 +31,6 @@ const (
 	maxOptionText = 4096 // bytes of each
 )
 
-// writing is the lock for changes of keys. Without it, concurrent calls could lose an update.
-var writing = make(chan struct{}, 1)
-
 // Keys is the answer of keys.
 type Keys struct {
 	Name string `json:"name" doc:"the account"`
@@ -202,18 +199,19 @@ func fingerprintOf(text string) (string, error) {
 	return k.fingerprint(), damage
 }
 
-// changeKeys replaces a user's authorized_keys with the result of change.
+// changeKeys replaces a user's authorized_keys with the result of change. It does not lock the accounts: while it
+// waited for a copy to the home directory, nobody could lock a user.
 func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, change func([]byte) []byte) (KeyChanged, error) {
 	u, err := m.NeedUser(name)
 	if err != nil {
 		return KeyChanged{}, err
 	}
-	select {
-	case writing <- struct{}{}:
-		defer func() { <-writing }()
-	case <-ctx.Done():
-		return KeyChanged{}, context.Cause(ctx)
+	unlock, err := place.Lock(ctx, filepath.Join(m.ssh(u), "authorized_keys"), place.Open)
+	if err != nil {
+		return KeyChanged{}, err
 	}
+	defer unlock()
+
 	before, file, err := m.readKeys(u)
 	if err != nil {
 		return KeyChanged{}, fmt.Errorf("keys of %s: %w", u.Name, err)

@@ -1,0 +1,41 @@
+package place
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+
+	"dominion/internal/sys/turn"
+)
+
+// Lock waits until no other call changes a path, or anything above or below it; see [turn.Lock]. open is Open or
+// Follow, whichever the caller uses next. It opens the path only afterwards, since the other call may replace it.
+func Lock(ctx context.Context, name string, open func(string) (*Place, error)) (unlock func(), _ error) {
+	if !path.IsAbs(name) { // The caller gets the error from open.
+		return func() {}, nil
+	}
+
+	for {
+		locked := resolvePath(name, open)
+		unlock, err := turn.Lock(ctx, locked)
+		if err != nil || turn.IsWithin(resolvePath(name, open), locked) {
+			return unlock, err
+		}
+		unlock() // A link on the way has changed during the wait.
+	}
+}
+
+// resolvePath returns a path without links, as far as the walk gets. So a call that has to create directories locks the
+// first of them.
+func resolvePath(name string, open func(string) (*Place, error)) string {
+	p, err := open(name)
+	if err == nil {
+		defer p.Close()
+		return p.path
+	}
+	if stop, ok := errors.AsType[*fs.PathError](err); ok {
+		return stop.Path
+	}
+	return name
+}
