@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/func/xmlrpc"
 	"dominion/internal/modules/hosted"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
@@ -226,7 +227,13 @@ func (c *running) invoke(args []any) (value any, err error) {
 	if err := c.method.arity(args); err != nil {
 		return nil, err
 	}
-	ctx := c.s.life
+	entry := &turn.Call{
+		Job: turn.Job{ID: c.record.ID, Operator: c.record.Caller, Method: c.name}, IsRead: c.record.Reads,
+		OnWait: func(string) {}, MayGoOn: c.allowed,
+	}
+	ctx := c.s.opt.Enter(c.s.life, entry)
+	defer entry.Leave()
+
 	if t := c.method.timeout(); t > 0 {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeoutCause(ctx, t, call.Errorf(call.Timeout, "it did not end within %s", t))
@@ -242,7 +249,7 @@ func (c *running) invoke(args []any) (value any, err error) {
 		Machine: c.s.opt.Machine, Version: c.s.opt.Version, Caller: c.peer.String(), ID: c.record.ID, Log: c.log, peer: c.peer, size: c.size, log: c.s.log, book: c.s.catalogue, Facts: c.s.facts,
 	}, args)
 	if err != nil && ctx.Err() != nil {
-		if e, ok := errors.AsType[*call.Error](context.Cause(ctx)); ok {
+		if e, ok := errors.AsType[*call.Error](turn.Cause(ctx)); ok {
 			err = e
 		}
 	}

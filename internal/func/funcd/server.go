@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/internal/func/xmlrpc"
+	"dominion/internal/sys/turn"
 	"dominion/internal/trust/pki"
 	"dominion/module"
 )
@@ -58,6 +59,8 @@ type Options struct {
 	Facts func() []Fact
 	// CallContext adds values to the context of all calls. It may be nil.
 	CallContext func(context.Context) context.Context
+	// Enter adds a call to the agent's table of locks, as turn.Table.Enter does. By default, the server has its own.
+	Enter func(context.Context, *turn.Call) context.Context
 	// Running bounds the calls that run at a time; zero: 64.
 	Running int
 	Now     func() time.Time // nil: time.Now
@@ -99,6 +102,9 @@ func New(opt Options) (*Server, error) {
 	s := &Server{opt: opt, log: opt.Log, bodies: semaphore.NewWeighted(maxBodies), parked: semaphore.NewWeighted(maxParked), conns: make(map[net.Conn][sha256.Size]byte)}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
+	}
+	if opt.Enter == nil {
+		s.opt.Enter = new(turn.Table).Enter
 	}
 	opt.Running = cmp.Or(opt.Running, defaultRunning)
 	s.slots = make(chan struct{}, opt.Running)

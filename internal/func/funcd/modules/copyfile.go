@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/internal/func/funcd"
+	"dominion/internal/sys/place"
 	"dominion/module"
 )
 
@@ -120,6 +121,14 @@ func writeFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// One lock covers the comparison, the backup and the write.
+	unlock, err := place.Lock(ctx, name, place.Follow)
+	if err != nil {
+		return failureValue(env, err, -1)
+	}
+	defer unlock()
+
 	old, err := fileSum(ctx, env, name)
 	if err != nil {
 		return failureValue(env, err, -1)

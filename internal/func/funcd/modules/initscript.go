@@ -12,6 +12,7 @@ import (
 	"dominion/internal/func/funcd"
 	"dominion/internal/func/xmlrpc"
 	"dominion/internal/sys/place"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/lazyregexp"
 )
 
@@ -28,6 +29,12 @@ func (m machine) script(ctx context.Context, env *funcd.Env, name, verb string) 
 	if !scriptName().MatchString(name) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 		return "", 0, funcd.Raise("Service not installed: %s", name)
 	}
+	unlock, err := turn.Lock(ctx, "unit/"+name)
+	if err != nil {
+		return "", 0, err
+	}
+	defer unlock()
+
 	output, stderr, status, err := execute(ctx, env, nil, file, verb)
 	if err == nil && status != 0 {
 		env.Tell("%s %s: exit %d: %s", name, verb, status, strings.TrimSpace(stderr))
