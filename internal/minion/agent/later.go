@@ -119,6 +119,11 @@ func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Resu
 	}
 	ctx, stop := context.WithTimeoutCause(context.Background(), resumeTime, &call.Error{Code: call.Timeout})
 	defer stop()
+	w := a.restoreWork(lost, n, method)
+	a.describeTurn(w)
+	ctx = a.workers.turns.Enter(ctx, &w.turn)
+	defer w.turn.Leave()
+
 	began := time.Now()
 	env := &module.Env{Machine: a.name, Job: lost.Job, Operator: n.Operator, Version: a.version, Log: a.log}
 	output, err := method.Resume(ctx, env, n.Note)
@@ -138,6 +143,29 @@ func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Resu
 		m.OutputSha256 = sum[:]
 	}
 	return r
+}
+
+// restoreWork returns as much of a call of an earlier process as failReboot needs.
+func (a *Agent) restoreWork(lost journal.Lost, n note, method module.Method) *Work {
+	d := verdict{order: &call.Order{Job: lost.Job, Method: lost.Method}, operator: n.Operator, method: method}
+	copy(d.order.ArgsDigest[:], n.Digest)
+	d.line, d.comment, _ = audit.SplitMinionDetail(n.Line)
+	return &Work{overlord: lost.Overlord, verdict: d, states: a.states.disk}
+}
+
+// failReboot fails an order or a step that waits for a restart which will not come.
+func (a *Agent) failReboot(w *Work, why error) {
+	if s := w.verdict.steps; s != nil {
+		s.FailReboot(why)
+		return
+	}
+
+	r := Failure(why)
+	if err := a.own.ran(record(a.now(), w.verdict, w.overlord, r)); err != nil {
+		a.log.Error("call not recorded", "job", w.verdict.order.Job, "error", err)
+	}
+	a.finish(w, r)
+	a.dropNote(w.verdict.order.Job)
 }
 
 // dropNote frees the note of a call that ended without a restart.

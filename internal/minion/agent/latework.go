@@ -109,6 +109,9 @@ func (c *workerPool) readStateLocked(now time.Time) (s backlog.State) {
 	for _, n := range c.notices {
 		s.Hold, s.IsMoreComing = "late work that may still arrive", s.IsMoreComing || n.HasJobs()
 	}
+	if c.turns.HoldsLateWork(now) {
+		s.Hold = "the planned restart"
+	}
 	return s
 }
 

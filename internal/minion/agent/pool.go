@@ -109,6 +109,7 @@ func (c *workerPool) startLocked(w *Work) {
 	// A call outlives the session that brought it.
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(w.ctx))
 	c.active[w], w.cancel, w.place.IsRunning = struct{}{}, cancel, true
+	w.turn.IsLate = w.place.IsInBacklog()
 	ctx = c.turns.Enter(ctx, &w.turn)
 	go func() {
 		c.do(ctx, w)

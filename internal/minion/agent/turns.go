@@ -73,6 +73,7 @@ func (a *Agent) describeTurn(w *Work) workKind {
 	w.turn = turn.Call{
 		Job: w.place.Job, IsRead: kind == kindRead,
 		OnWait: w.setWaitsFor, MayGoOn: func() error { return a.mayStart(w) },
+		IsUrgent: kind == kindUrgent, OnRestartLost: func(why error) { a.failReboot(w, why) },
 	}
 	if s := w.verdict.steps; s != nil {
 		w.turn.MayLock = kind == kindChange && len(s.ListTurns()) > 0

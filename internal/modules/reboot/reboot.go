@@ -25,6 +25,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/bus"
+	"dominion/internal/sys/turn"
 	"dominion/module"
 )
 
@@ -33,7 +34,11 @@ var Module = module.Module{
 	Name: "reboot",
 	Doc: "Restarts the machine through systemd-logind. With wait=true, reboot.now finishes when the machine and " +
 		"its agent are back online. The call fails if the machine has not restarted 25 minutes after the planned " +
-		"time. If somebody cancels the restart, the call waits until its timeout. Since systemd 257, a program " +
+		"time, or if another job replaces or cancels the restart. With if_wanted=true, and without force or delay, " +
+		"reboot.now first lets package changes finish. If a restart is wanted then, it waits for the changes, " +
+		"commands and lists of steps that were running at its arrival; at its timeout it fails and does not " +
+		"restart. If another job's restart is due within a minute, it shares that restart. Any other reboot.now " +
+		"waits for nothing, and replaces a planned restart. Since systemd 257, a program " +
 		"can block a restart with systemd-inhibit; the error then names that program, and force=true restarts " +
 		"anyway. reboot.status reports that a restart is wanted if /run/reboot-required (Debian, Ubuntu) or " +
 		"/run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. On a network-booted node, " +
@@ -74,9 +79,12 @@ type NowIn struct {
 	Message  string        `json:"message" doc:"message for logged-in users" max:"512"`
 	Wait     bool          `json:"wait" doc:"do not answer until the machine is back online; the delay counts towards the call's timeout (default 30m)"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
-	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted"`
-	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor"`
+	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted; without force or delay, wait for running jobs first"`
+	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor, and do not wait for running jobs"`
 }
+
+// isRoutine reports whether the reboot gives way to running work.
+func (in NowIn) isRoutine() bool { return in.IfWanted && !in.Force && in.Delay == 0 }
 
 // Planned is the answer of now, and of a call that waited.
 type Planned struct {
@@ -88,6 +96,8 @@ type Planned struct {
 	Seconds   float64    `json:"seconds,omitempty" doc:"time from the call until the agent had started again"`
 	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that need the restart"`
 	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores, because force is set or systemd is older than version 257"`
+	WaitsFor  []string   `json:"waits_for,omitempty" doc:"in a dry run: the running jobs that would finish before the restart"`
+	Kills     []string   `json:"kills,omitempty" doc:"the jobs that were running when the restart was planned, except reads; it kills those that do not finish in time"`
 }
 
 // bootNote is the note that a waiting call saves.
@@ -97,16 +107,28 @@ type bootNote struct {
 	At    time.Time `json:"at"`    // when the restart is planned
 	// InitStart is the result of readInitStart during the call.
 	InitStart string `json:"init_start,omitempty"`
+	// Kills is Planned.Kills.
+	Kills []string `json:"kills,omitempty"`
 }
 
 func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, error) {
+	begun := time.Now()
+	reboot := turn.FindCall(ctx).BeginReboot(in.isRoutine())
+	defer reboot.Finish()
+
 	out := Planned{Changed: true}
+	var err error
 	if in.IfWanted {
-		var err error
-		if out.Changed, out.For, err = m.wanted(ctx, env); err != nil || !out.Changed {
+		if out.Changed, out.For, err = m.checkWanted(ctx, env, in); err != nil || !out.Changed {
 			return Planned{}, err
 		}
 	}
+	if in.DryRun {
+		out.WaitsFor, out.Kills = reboot.ListWork()
+	} else if out.Kills, err = reboot.AwaitWork(ctx); err != nil {
+		return Planned{}, err
+	}
+
 	if err := nextstart.Refuse(ctx); err != nil {
 		return Planned{}, err
 	}
@@ -122,14 +144,17 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 	if len(binding) > 0 && !in.Force {
 		return Planned{}, call.Errorf(call.Failed, "the restart is blocked by %s; try again later, or use force=true", strings.Join(binding, " and "))
 	}
-	begun := time.Now()
-	at := begun.Add(max(in.Delay, soonest)).UTC().Truncate(time.Millisecond)
+	delay := in.Delay
+	if in.isRoutine() { // It shares a restart that is due, and must not cut that one's delay short.
+		delay = time.Until(reboot.FindDueRestart())
+	}
+	at := time.Now().Add(max(delay, soonest)).UTC().Truncate(time.Millisecond)
 	out.At = &at
 	if in.DryRun {
 		return out, nil
 	}
 	if in.Wait {
-		if err := m.note(env, bootNote{Begun: begun, At: at}); err != nil {
+		if err := m.note(env, bootNote{Begun: begun, At: at, Kills: out.Kills}); err != nil {
 			return Planned{}, err
 		}
 	}
@@ -140,10 +165,24 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 	if err := plan(ctx, at, in.Message); err != nil {
 		return Planned{}, fmt.Errorf("plan the restart: %w", err)
 	}
+	reboot.Plan(at, in.Wait)
 	if in.Wait {
 		return Planned{}, module.ErrLater
 	}
 	return out, nil
+}
+
+// checkWanted is wanted, but a routine reboot first lets package changes finish. It keeps no lock afterwards, since it
+// may then wait for a list that has a package step to come.
+func (m machine) checkWanted(ctx context.Context, env *module.Env, in NowIn) (bool, []string, error) {
+	if in.isRoutine() && !in.DryRun {
+		unlock, err := turn.Lock(ctx, "packages")
+		if err != nil {
+			return false, nil, err
+		}
+		defer unlock()
+	}
+	return m.wanted(ctx, env)
 }
 
 // note saves n with the current boot id, for resume.
@@ -185,7 +224,7 @@ func (m machine) readInitStart() string {
 }
 
 // resume answers a waiting call after the agent has restarted.
-func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, error) {
+func (m machine) resume(ctx context.Context, _ *module.Env, note []byte) (any, error) {
 	var n bootNote
 	if err := json.Unmarshal(note, &n); err != nil || n.Boot == "" {
 		return nil, call.Errorf(call.Unknown, "the note of the call cannot be read: whether the machine restarted for it is not known")
@@ -198,11 +237,13 @@ func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, err
 	hasNewInit := initStart != "" && n.InitStart != "" && initStart != n.InitStart
 	if boot == n.Boot && !hasNewInit {
 		if time.Now().Before(n.At.Add(patience)) {
+			turn.FindCall(ctx).RestoreRestart(n.At)
 			return nil, module.ErrLater // only the agent has restarted; the reboot is still to come
 		}
 		return nil, call.Errorf(call.Failed, "the machine has not restarted: it was planned for %s and the agent has started again in the same boot", n.At.UTC().Format(time.RFC3339))
 	}
-	out := Planned{Changed: true, Back: true, BootID: boot, Seconds: max(0, time.Since(n.Begun).Round(time.Millisecond).Seconds())}
+	out := Planned{Changed: true, Back: true, BootID: boot, Kills: n.Kills}
+	out.Seconds = max(0, time.Since(n.Begun).Round(time.Millisecond).Seconds())
 	if at, err := m.bootedAt(); err == nil {
 		out.BootedAt = &at
 	}
@@ -250,6 +291,9 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 	if !in.DryRun {
 		if out.Changed, err = l.cancel(ctx); err != nil {
 			return Cancelled{}, fmt.Errorf("cancel the restart: %w", err)
+		}
+		if out.Changed {
+			turn.FindCall(ctx).CancelRestart()
 		}
 	}
 	return out, nil

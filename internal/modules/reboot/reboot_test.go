@@ -97,10 +97,10 @@ func TestResume(t *testing.T) {
 		back bool
 		err  string
 	}{
-		{"restarted", bootNote{"first", time.Now().Add(-time.Minute), time.Now(), ""}, "", true, ""},
-		{"the agent alone", bootNote{"second", time.Now(), time.Now().Add(time.Minute), ""}, "", false, module.ErrLater.Error()},
-		{"not restarted", bootNote{"second", time.Now(), time.Now().Add(-time.Hour), ""}, "", false, "failed: the machine has not restarted"},
-		{"clock set back", bootNote{"first", time.Now().Add(time.Hour), time.Now(), ""}, "", true, ""},
+		{"restarted", bootNote{"first", time.Now().Add(-time.Minute), time.Now(), "", nil}, "", true, ""},
+		{"the agent alone", bootNote{"second", time.Now(), time.Now().Add(time.Minute), "", nil}, "", false, module.ErrLater.Error()},
+		{"not restarted", bootNote{"second", time.Now(), time.Now().Add(-time.Hour), "", nil}, "", false, "failed: the machine has not restarted"},
+		{"clock set back", bootNote{"first", time.Now().Add(time.Hour), time.Now(), "", nil}, "", true, ""},
 		{"garbage", bootNote{}, "x", false, "unknown: the note"},
 		{"empty", bootNote{}, "{}", false, "unknown: the note"},
 	} {

@@ -79,10 +79,7 @@ func (r *request) awaitGrant(ctx context.Context) error {
 		case <-changed:
 		case <-look:
 		case <-ctx.Done():
-			c.OnWait("")
-			c.stoppedBy = context.Cause(ctx)
-			c.waitError = newWaitError(blocker.Job, c.stoppedBy)
-			return c.waitError
+			return c.failWait(ctx, blocker.String())
 		}
 	}
 	if !hasWaited {
@@ -93,9 +90,17 @@ func (r *request) awaitGrant(ctx context.Context) error {
 	return c.MayGoOn()
 }
 
+// failWait returns the error of a wait that the end of ctx has stopped, and keeps it for Cause.
+func (c *Call) failWait(ctx context.Context, blockers string) error {
+	c.OnWait("")
+	c.stoppedBy = context.Cause(ctx)
+	c.waitError = newWaitError(blockers, c.stoppedBy)
+	return c.waitError
+}
+
 // newWaitError keeps the detail of the cause at the end, where an overlord looks for a withdrawal.
-func newWaitError(blocker Job, cause error) *call.Error {
-	err := call.Errorf(call.Cancelled, "it has not started, because it still waited for %s", blocker)
+func newWaitError(blockers string, cause error) *call.Error {
+	err := call.Errorf(call.Cancelled, "it has not started, because it still waited for %s", blockers)
 	if e, ok := errors.AsType[*call.Error](cause); ok {
 		err.Code, err.Detail = e.Code, strings.TrimSuffix(err.Detail+"; "+e.Detail, "; ")
 	}

@@ -2,6 +2,8 @@
 //
 // The agent enters each running call into its [Table], and puts the call into the context of its method. The code that
 // owns a thing, such as a path or the package manager, calls [Lock]. Methods declare nothing.
+//
+// The table also knows the machine's planned restart, and the work that a [Reboot] waits for or kills.
 package turn
 
 import (
@@ -30,12 +32,18 @@ type Call struct {
 	IsRead bool
 	// IsLate marks late work, which the agent has already put in order.
 	IsLate bool
+	// IsUrgent marks a terminal, a tunnel or the agent's upkeep, for which no reboot waits.
+	IsUrgent bool
 	// MayLock marks a call that will probably ask for a lock as soon as it begins. Later calls let it ask first.
 	MayLock bool
 	// OnWait gets the name of the job for which the call waits, and "" when the wait is over. It must not block.
 	OnWait func(waitsFor string)
 	// MayGoOn is asked after a wait. Its error fails Lock.
 	MayGoOn func() error
+	// OnRestartLost gets the reason when another call replaces or cancels the restart for which this one waits.
+	OnRestartLost func(why error)
+
+	isRebooting bool // isRebooting is true while the call is in reboot.now.
 
 	table *Table
 	rank  uint64    // rank counts the calls in their order of arrival.
@@ -52,6 +60,7 @@ type Table struct {
 	arrivals uint64
 	calls    []*Call // calls is in the order of arrival.
 	requests []*request
+	restart  restart
 	changed  chan struct{} // changed is nil unless a request waits.
 }
 

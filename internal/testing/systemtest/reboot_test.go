@@ -5,28 +5,23 @@ package systemtest_test
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"dominion/internal/testing/fleettest/box"
 	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/testing/fleettest/wait"
 )
 
 // A machine with systemd is restarted by an order that waits for it: the job
 // ends when it is back, answered by the machine itself.
 func TestFleetReboot(t *testing.T) {
 	t.Parallel()
-	binary := program.Today(t)
-	s := startSite(t, binary, 0)
-	b := box.New(t, map[string]string{"boot-minion.service": fmt.Sprintf(`[Unit]
-ConditionPathExists=/srv/dominion
-[Service]
-ExecStart=/srv/dominion minion --state /srv/minion --name m01 --overlord %s --pin %s
-`, s.address, s.pin)})
-	b.Copy(binary, "dominion")
-	b.Do("systemctl", "start", "boot-minion.service")
-	s.await(1)
+	s := startRebootSite(t)
+	b := s.box
 
 	type answer struct {
 		Changed, Back bool
@@ -77,4 +72,138 @@ ExecStart=/srv/dominion minion --state /srv/minion --name m01 --overlord %s --pi
 	}
 	s.accounted(a.Job, "answered", "m01")
 	s.root.run("audit", "verify", "--fleet").exits(0)
+}
+
+// rebootSite has one machine with systemd, m01.
+type rebootSite struct {
+	*site
+	box *box.Box
+}
+
+// startJob gives an order without waiting for it, and returns the job's id.
+func (s rebootSite) startJob(line string) string {
+	s.t.Helper()
+	return strings.Fields(s.root.do(line + " --async --quiet").word())[0]
+}
+
+// startList starts steps that drain the machine, reboot it, and undrain it.
+func (s rebootSite) startList(with, timeout string) *command {
+	s.t.Helper()
+	file := filepath.Join(s.dir, "reboot.yaml")
+	text := "[{run: 'echo drain >>/srv/ledger'}, {call: reboot.now, with: {wait: true, " + with + "}," +
+		" timeout: " + timeout + "}, {run: 'echo undrain >>/srv/ledger', always: true}]"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	return s.root.start("steps", file, "m01", "--yes-count=1", "-o", "json")
+}
+
+func (s rebootSite) awaitPlan() {
+	s.t.Helper()
+	s.until("the restart is planned", func() bool {
+		return strings.Contains(s.root.do("call m01 reboot.status").word(), "planned: reboot")
+	})
+}
+
+func (s rebootSite) readLedger() string {
+	text, _ := os.ReadFile(s.box.Files + "/ledger") // It is missing at first.
+	return strings.Join(strings.Fields(string(text)), " ")
+}
+
+func (s rebootSite) bootAgain() {
+	s.t.Helper()
+	select {
+	case <-s.box.Ended():
+	case <-time.After(wait.Patience):
+		s.t.Fatal(wait.TimedOut + "the machine does not go down")
+	}
+	ledger := []byte(s.readLedger() + " boot\n")
+	if err := os.WriteFile(s.box.Files+"/ledger", ledger, 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	s.box.Boot()
+}
+
+func startRebootSite(t *testing.T) rebootSite {
+	t.Helper()
+	binary := program.Today(t)
+	s := startSite(t, binary, 0)
+	b := box.New(t, map[string]string{"boot-minion.service": fmt.Sprintf(`[Unit]
+ConditionPathExists=/srv/dominion
+[Service]
+ExecStart=/srv/dominion minion --state /srv/minion --name m01 --overlord %s --pin %s
+`, s.address, s.pin)})
+	b.Copy(binary, "dominion")
+	b.Do("systemctl", "start", "boot-minion.service")
+	s.await(1)
+	return rebootSite{s, b}
+}
+
+func TestFleetRoutineRebootWaitsForABackup(t *testing.T) {
+	t.Parallel()
+	s := startRebootSite(t)
+	const routine = "call m01 reboot.now if_wanted=true wait=true --yes-count=1"
+	startHeld := func(name string) string {
+		script := fmt.Sprintf("cd /srv; touch %s; while [ -e %[1]s ]; do sleep 0.1; done; echo %[1]s >>ledger", name)
+		job := s.root.do("run m01 --timeout 20m --async --quiet --", "sh", "-c", script).word()
+		s.until(name+" runs", func() bool {
+			_, err := os.Stat(s.box.Files + "/" + name)
+			return err == nil
+		})
+		return strings.Fields(job)[0]
+	}
+	s.box.Do("touch", "/run/reboot-required")
+	backup := startHeld("backup")
+
+	s.root.run(strings.Fields(routine+" --timeout 4s -o json")...).exits(3).prints("still waited for", backup)
+	s.startList("if_wanted: true", "2s").exits(3).prints("still waited for", backup)
+	s.root.do("call m01 reboot.status").lacks("planned")
+	s.root.do(routine+" dry_run=true").prints("waits_for", backup).lacks("kills")
+	s.root.do(routine+" dry_run=true force=true").prints("kills", backup).lacks("waits_for")
+
+	// The step and the order wait for the backup but not for each other, and then share one restart.
+	list := s.startList("if_wanted: true", "30m")
+	s.until("the list has drained", func() bool { return s.readLedger() == "drain undrain drain" })
+	order := s.root.start(strings.Fields(routine)...)
+	s.until("the order has arrived", func() bool {
+		log := s.box.Do("journalctl", "-u", "boot-minion")
+		return strings.Count(log, `"reboot.now wait=true if_wanted=true"`) >= 2
+	})
+	late := startHeld("late")
+	s.box.Do("rm", "/srv/backup")
+	s.bootAgain()
+	order.exits(0).prints("back: true", "kills", late).lacks(backup)
+	list.exits(0)
+	if got, want := s.readLedger(), "drain undrain drain backup boot undrain"; got != want {
+		t.Errorf("the ledger has %q; want %q", got, want)
+	}
+}
+
+func TestFleetReplacedRebootFailsItsJob(t *testing.T) {
+	t.Parallel()
+	s := startRebootSite(t)
+	waiting := strings.Fields("call m01 reboot.now delay=20m wait=true --yes-count=1 -o json")
+
+	first := s.root.start(waiting...)
+	s.awaitPlan()
+	other := s.startJob("call m01 reboot.now delay=8h --yes-count=1")
+	first.exits(3).prints(other, "has replaced the restart")
+	s.root.do("call m01 reboot.cancel")
+
+	second := s.root.start(waiting...)
+	s.awaitPlan()
+	s.box.Do("systemctl", "restart", "boot-minion.service")
+	s.await(1)
+	other = s.startJob("call m01 reboot.cancel")
+	second.exits(3).prints(other, "has cancelled the restart")
+
+	list := s.startList("delay: 20m", "30m")
+	s.awaitPlan()
+	other = s.startJob("call m01 reboot.now delay=3s --yes-count=1")
+	s.bootAgain()
+	list.exits(3).prints(other, "has replaced the restart")
+	if got, want := s.readLedger(), "drain boot undrain"; got != want {
+		t.Errorf("the ledger has %q; want %q", got, want)
+	}
+	s.root.do("audit verify --fleet")
 }

@@ -57,6 +57,14 @@ func (r *Run) setInterrupt(interrupt func(*Stop)) {
 	}
 }
 
+// FailReboot fails the step that waits for a restart, because another job has replaced or cancelled that restart.
+func (r *Run) FailReboot(why error) {
+	select {
+	case r.restartLost <- why:
+	default:
+	}
+}
+
 // awaitReboot returns module.ErrLater when the agent stops. The next step must not run just before a reboot, so the
 // wait ends early only if the reboot can be taken back.
 func (r *Run) awaitReboot(ctx context.Context, i int) error {
@@ -72,6 +80,12 @@ func (r *Run) awaitReboot(ctx context.Context, i int) error {
 		select {
 		case <-r.host.Leaving:
 			return module.ErrLater
+		case why := <-r.restartLost:
+			// The other job's restart is not ours to take back. If it is due, the cleanup follows the boot.
+			for !turn.FindCall(ctx).FindDueRestart().IsZero() && !await.Closed(r.host.Leaving) {
+				time.Sleep(retryEvery)
+			}
+			return why
 		case <-interrupted:
 			if interrupted, late = nil, time.After(min(limit, shutdownTime)); unplan() {
 				return context.Cause(ctx)

@@ -87,11 +87,13 @@ func (s *Stop) interrupts(step Step) bool {
 	return (s.Code == call.Cancelled || s.Code == call.Timeout) && (s.Final || !step.Always)
 }
 
-// Run carries out one list on one machine. Only Stop may be called beside Do.
+// Run carries out one list on one machine. Only Stop and FailReboot may be called beside Do.
 type Run struct {
 	*Plan
 	salt  []byte
 	lines []string // Masking is costly, so each step is described once.
+
+	restartLost chan error // restartLost has room for the one reason that a step can get. See FailReboot.
 
 	outcomes []Outcome
 	saved    int  // So many of the outcomes are durable.
@@ -106,7 +108,7 @@ type Run struct {
 
 // NewRun prepares the run of a plan that has passed Check.
 func NewRun(p *Plan, salt []byte) *Run {
-	return &Run{Plan: p, salt: salt, lines: make([]string, len(p.Steps))}
+	return &Run{Plan: p, salt: salt, lines: make([]string, len(p.Steps)), restartLost: make(chan error, 1)}
 }
 
 // Attach gives the run its machine, and the marks of earlier processes.
