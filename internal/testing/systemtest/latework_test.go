@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/testing/fleettest/box"
+	"dominion/internal/sys/await"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -151,16 +151,7 @@ func TestFleetLateWorkRunsInAMixedFleet(t *testing.T) {
 
 func TestFleetHangingListKeepsNoAdministratorOut(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	b := box.New(t, map[string]string{"boot-minion.service": fmt.Sprintf(`[Unit]
-ConditionPathExists=/srv/dominion
-[Service]
-ExecStart=/srv/dominion minion --state /srv/minion --name m01 --overlord %s --pin %s
-`, s.address, s.pin)})
-	b.Copy(s.binary, "dominion")
-	b.Do("systemctl", "start", "boot-minion.service")
-	s.await(1)
-
+	s := startRebootSite(t)
 	list := s.write("hang.yaml", "- {call: user.add, with: {name: mallory}}\n"+
 		"- {run: 'usermod -p x mallory; touch /srv/hangs; sleep 1000', timeout: 1h}\n"+
 		"- {run: [touch, /srv/undrained], always: true}\n")
@@ -171,9 +162,40 @@ ExecStart=/srv/dominion minion --state /srv/minion --name m01 --overlord %s --pi
 	for _, line := range []string{"call m01 file.stat /srv", "run m01 -- true", "call m01 user.lock mallory"} {
 		s.root.do(line).within(2 * time.Second)
 	}
-	if entry := b.Do("getent", "shadow", "mallory"); !strings.HasPrefix(entry, "mallory:!") {
+	if entry := s.box.Do("getent", "shadow", "mallory"); !strings.HasPrefix(entry, "mallory:!") {
 		t.Errorf("the account is not locked: %s", entry)
 	}
 	s.root.do("job cancel " + job).within(2 * time.Second)
-	b.Do("test", "-e", "/srv/undrained")
+	s.box.Do("test", "-e", "/srv/undrained")
+}
+
+func TestFleetLateWorkAndListsKeepTheirTurnsAcrossAReboot(t *testing.T) {
+	t.Parallel()
+	s := startRebootSite(t)
+	s.box.Do("systemctl", "stop", "boot-minion.service")
+	s.await(0)
+	w := s.newLateWork("m01")
+	w.give("run m01 --shell", "--", "sleep 1; touch /run/reboot-required; echo install >>/srv/ledger")
+	w.give("call m01 reboot.now if_wanted=true wait=true --yes-count 1")
+	w.give("run m01 --shell", "--", "echo check >>/srv/ledger")
+	s.box.Do("systemctl", "start", "boot-minion.service")
+	s.until("the last order has run, or the machine is down", func() bool {
+		return strings.Contains(s.readLedger(), "check") || await.Closed(s.box.Ended())
+	})
+	if got := s.readLedger(); got != "install" {
+		t.Fatalf("before the reboot, the ledger has %q; want only install", got)
+	}
+	s.bootAgain()
+	w.await()
+
+	first := s.startList("delay: 3s", "30m")
+	s.awaitPlan()
+	second := s.startList("delay: 2s", "30m")
+	s.bootAgain()
+	first.exits(0)
+	s.bootAgain()
+	second.exits(0)
+	if got, want := s.readLedger(), "install boot check drain boot undrain drain boot undrain"; got != want {
+		t.Errorf("the ledger has %q; want %q", got, want)
+	}
 }
