@@ -59,6 +59,7 @@ func rollingOf(r *apipb.Rolling) *rollout.Progress {
 	return &rollout.Progress{
 		Step: rollout.Step(r.GetStep()), Until: timeOf(r.GetUntilMs()), Stage: int(r.GetStage()), Stages: int(r.GetStages()), Coming: int(r.GetNext()),
 		Failures: int(r.GetFailures()), Tolerated: int(r.GetTolerated()), PausedBy: r.GetPausedBy(),
+		WaitsFor: r.GetWaitsFor(),
 	}
 }
 

@@ -57,6 +57,7 @@ type Progress struct {
 	Failures  int
 	Tolerated int    // failures allowed
 	PausedBy  string // the operator who paused it; empty: not paused
+	WaitsFor  string // with Begin: the rollout whose turn it is, as in "job 0193… of ann"; empty: none
 }
 
 // Progress returns a rollout's progress at now.

@@ -204,6 +204,7 @@ func TestBadRules(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{
 		"--canary 1,25%,100% --max-failures 1", "--canary 1 --batch 10% --order-by group=rack* --max-failures 0.5% --ignore-unreachable --pause 30s --confirm", "--batch 5",
+		"--no-turn --batch 1",
 	} {
 		f.Add(s, 12)
 	}

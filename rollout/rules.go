@@ -28,6 +28,7 @@ type Rules struct {
 	IgnoreUnreachable bool          // an unreachable machine does not count as a failure
 	Pause             time.Duration // between two stages
 	Confirm           bool          // an operator has to confirm each stage after the first
+	NoTurn            bool          // no stage waits for another rollout that takes the same machines out of service
 }
 
 // On reports whether there are stages.
@@ -79,6 +80,9 @@ func grows(a, b Share) bool {
 func (r *Rules) String() string {
 	var words []string
 	add := func(name, value string) { words = append(words, "--"+name, value) }
+	if r.NoTurn { // It comes first, so that an overlord that does not know it says so, instead of missing a value.
+		words = append(words, "--no-turn")
+	}
 	if len(r.Canary) > 0 {
 		stages := make([]string, len(r.Canary))
 		for i, s := range r.Canary {
@@ -119,6 +123,9 @@ func Parse(text string) (Rules, error) {
 		switch name {
 		case "--ignore-unreachable":
 			r.IgnoreUnreachable = true
+			continue
+		case "--no-turn":
+			r.NoTurn = true
 			continue
 		case "--confirm":
 			r.Confirm = true

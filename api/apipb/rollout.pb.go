@@ -30,13 +30,15 @@ type Rolling struct {
 	// confirm the next stage, 4 paused by an operator, 5 stopped after too many failures, 6 all stages have finished
 	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
 	// when the pause between two stages is over; 0 if the rollout is not in such a pause
-	UntilMs       int64  `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
-	Stage         uint64 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"` // the number of the latest stage that has begun, counted from 1; 0 if none has
-	Stages        uint64 `protobuf:"varint,4,opt,name=stages,proto3" json:"stages,omitempty"`
-	Next          uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"` // the number of machines in the next stage
-	Failures      uint64 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
-	Tolerated     uint64 `protobuf:"varint,7,opt,name=tolerated,proto3" json:"tolerated,omitempty"`              // the number of failures that the rollout tolerates
-	PausedBy      string `protobuf:"bytes,8,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"` // the operator who paused the rollout; empty if it is not paused
+	UntilMs   int64  `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	Stage     uint64 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"` // the number of the latest stage that has begun, counted from 1; 0 if none has
+	Stages    uint64 `protobuf:"varint,4,opt,name=stages,proto3" json:"stages,omitempty"`
+	Next      uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"` // the number of machines in the next stage
+	Failures  uint64 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	Tolerated uint64 `protobuf:"varint,7,opt,name=tolerated,proto3" json:"tolerated,omitempty"`              // the number of failures that the rollout tolerates
+	PausedBy  string `protobuf:"bytes,8,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"` // the operator who paused the rollout; empty if it is not paused
+	// with step 0: the rollout for which the next stage waits, as in "job 0193… of ann"; empty if it waits for none
+	WaitsFor      string `protobuf:"bytes,9,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +125,13 @@ func (x *Rolling) GetTolerated() uint64 {
 func (x *Rolling) GetPausedBy() string {
 	if x != nil {
 		return x.PausedBy
+	}
+	return ""
+}
+
+func (x *Rolling) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
 	}
 	return ""
 }
@@ -392,7 +401,7 @@ var File_apipb_rollout_proto protoreflect.FileDescriptor
 
 const file_apipb_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x13apipb/rollout.proto\x12\vdominion.v1\"\xd1\x01\n" +
+	"\x13apipb/rollout.proto\x12\vdominion.v1\"\xee\x01\n" +
 	"\aRolling\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x19\n" +
 	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\x12\x14\n" +
@@ -401,7 +410,8 @@ const file_apipb_rollout_proto_rawDesc = "" +
 	"\x04next\x18\x05 \x01(\x04R\x04next\x12\x1a\n" +
 	"\bfailures\x18\x06 \x01(\x04R\bfailures\x12\x1c\n" +
 	"\ttolerated\x18\a \x01(\x04R\ttolerated\x12\x1b\n" +
-	"\tpaused_by\x18\b \x01(\tR\bpausedBy\"s\n" +
+	"\tpaused_by\x18\b \x01(\tR\bpausedBy\x12\x1b\n" +
+	"\twaits_for\x18\t \x01(\tR\bwaitsFor\"s\n" +
 	"\aRollout\x12\x14\n" +
 	"\x05rules\x18\x01 \x01(\tR\x05rules\x12*\n" +
 	"\x06stages\x18\x02 \x03(\v2\x12.dominion.v1.StageR\x06stages\x12&\n" +

@@ -15,7 +15,10 @@ import (
 // a new command gets the groups with the flags. Its other flags come first, under "Flags".
 var flagGroups = []struct{ title, flags string }{
 	{"Which machines (see: dominion help targets):", "exclude where connected as-of hosts-from rerun sample seed max-machines delegate map"},
-	{"Stages (see: dominion help rollouts):", "canary batch order-by pause confirm max-failures ignore-unreachable"},
+	{
+		"Stages (see: dominion help rollouts):",
+		"canary batch order-by pause confirm max-failures ignore-unreachable no-turn",
+	},
 	{"Output:", "quiet diff sort fold follow raw live output"},
 	{"Waiting:", "timeout wait-for at async"},
 	{"Safety and audit:", "dry-run yes-count force during-maintenance comment private"},

@@ -81,6 +81,10 @@ unreachable machine counts as a failure, unless you give --ignore-unreachable.
 When more machines fail than --max-failures allows, the rollout stops. Calls
 that have already started finish, and all remaining machines are skipped.
 
+Rollouts that reboot or have a step with always take turns: if two of them share
+a machine, only one has a stage running. --no-turn skips the wait, and is
+audited.
+
 The overlord runs the rollout, so it continues after your command has exited. A
 rollout expires after 24 hours. You cannot combine it with --wait-for.
 

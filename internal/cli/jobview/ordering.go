@@ -222,9 +222,5 @@ func (o *Ordering) tellLimits(job *client.Job) {
 		v.Tell("each machine stops the job after %s; longer work needs --timeout 2h, or --timeout 0 for no limit",
 			limit)
 	}
-	long := job.Timeout == 0 || job.Timeout > time.Minute
-	if long && opt.Timeout != 0 && opt.Wait <= 0 && opt.At.IsZero() {
-		v.Tell("the job gives up on a machine that is offline for 30 s; to wait through longer outages, give " +
-			"--wait-for 24h")
-	}
+
 }

@@ -39,6 +39,7 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	fl.BoolVar(&f.rules.Confirm, "confirm", false,
 		"ask before each stage after the first; without a terminal, the job waits until you resume it (dominion job "+
 			"resume)")
+	fl.BoolVar(&f.rules.NoTurn, "no-turn", false, "do not wait for other rollouts; this is audited")
 	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
 	for flag, words := range map[string][]string{
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts.", "labels."},
@@ -63,6 +64,7 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		{"ignore-unreachable", nil},
 		{"pause", nil},
 		{"confirm", nil},
+		{"no-turn", nil},
 	} {
 		if !given(flag.name) {
 			continue
@@ -104,7 +106,8 @@ func (v *View) stage(ctx context.Context, job *client.Job, now *rollout.Progress
 	if now.Step == rollout.Await && old != nil && old.Step == now.Step && old.Stage == now.Stage {
 		return // another failure; the final message lists them
 	}
-	if now.Step == rollout.Begin || now.Step == rollout.Done || now.Step == rollout.Await && now.Stages > maxStagesTold {
+	isBeginning := now.Step == rollout.Begin && now.WaitsFor == ""
+	if isBeginning || now.Step == rollout.Done || now.Step == rollout.Await && now.Stages > maxStagesTold {
 		return
 	}
 	v.Tell("%s", StageText(now))

@@ -173,7 +173,8 @@ func readOptions(form url.Values, dryRun bool) (o client.Options, flags []string
 
 func readStages(form url.Values) (r rollout.Rules, err error) {
 	r.Confirm, r.IgnoreUnreachable = form.Has("confirm"), form.Has("ignore-unreachable")
-	given := r.Confirm || r.IgnoreUnreachable
+	r.NoTurn = form.Has("no-turn")
+	given := r.Confirm || r.IgnoreUnreachable || r.NoTurn
 	for _, f := range []struct {
 		key  string
 		read func(string)

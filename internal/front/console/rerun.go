@@ -57,7 +57,9 @@ func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, 
 // fillInStages sets the fields for the flags of a job's stages. The text is the overlord's, so it must set no other
 // field, such as an argument.
 func fillInStages(flags string, form url.Values) {
-	fields := []string{"canary", "batch", "max-failures", "pause", "order-by", "confirm", "ignore-unreachable"}
+	fields := []string{
+		"canary", "batch", "max-failures", "pause", "order-by", "confirm", "ignore-unreachable", "no-turn",
+	}
 	key := ""
 	for word := range strings.FieldsSeq(flags) {
 		if flag, ok := strings.CutPrefix(word, "--"); ok {

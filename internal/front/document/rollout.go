@@ -17,11 +17,14 @@ type RolloutProgress struct {
 	Failures  int        `json:"failures"`
 	Tolerated int        `json:"tolerated"`
 	PausedBy  string     `json:"paused_by,omitempty"`
+	WaitsFor  string     `json:"waits_for,omitempty"` // the rollout whose turn it is
 }
 
 // RolloutProgressOf converts a rollout's progress.
 func RolloutProgressOf(p *rollout.Progress) RolloutProgress {
-	return RolloutProgress{p.Step.String(), Time(p.Until), p.Stage, p.Stages, p.Coming, p.Failures, p.Tolerated, p.PausedBy}
+	return RolloutProgress{
+		p.Step.String(), Time(p.Until), p.Stage, p.Stages, p.Coming, p.Failures, p.Tolerated, p.PausedBy, p.WaitsFor,
+	}
 }
 
 // Rollout is the JSON form of a rollout and its stages. Lists are folded.

@@ -100,8 +100,8 @@ func (k *Keeper) hold(accept, work context.Context, addr, overlord string, t *tr
 	_ = t.wait.Wait(accept, atLeast)
 }
 
-// restartBackoff begins the waits anew after a session. A machine that has calls hurries, because their jobs soon give
-// up on it. So does a sub-overlord: there are too few of them for a storm.
+// restartBackoff begins the waits anew after a session. A machine that has calls hurries, because their timeouts keep
+// running. So does a sub-overlord: there are too few of them for a storm.
 func (k *Keeper) restartBackoff(t *tries) {
 	t.wait.Reset()
 	if len(k.agent.ListCalls()) > 0 || k.agent.IsEmbedded() {

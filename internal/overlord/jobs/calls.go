@@ -355,7 +355,7 @@ func (jm *Manager) newRunning(ctx context.Context, p *job.Plan, live chan<- *api
 		signer, _ = x509.ParseCertificate(p.Signed.Cert)
 	}
 	r := &Running{
-		jm: jm, Signer: signer, Run: job.NewRun(p, &jm.budget, jm.Log), id: jm.CallID.Add(1), live: live,
+		jm: jm, Signer: signer, Run: job.NewRun(p, &jm.shared, jm.Log), id: jm.CallID.Add(1), live: live,
 		copied: jm.files.BeginAll(p), gone: make(chan struct{}),
 	}
 	r.work = r.describeWork(ctx)

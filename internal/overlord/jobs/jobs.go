@@ -48,7 +48,7 @@ type Manager struct {
 	stops      stopTable
 	dismissing atomic.Int32 // calls of Dismiss that are under way
 	outputs    outputs
-	budget     job.Budget
+	shared     job.Shared
 	resumed    atomic.Bool // the open jobs of the store are in Table, so any other job is closed
 	collecting sync.Map    // set of lateKey; see collectLate
 	finishing  *semaphore.Weighted
@@ -76,7 +76,7 @@ func New(co *core.Core, ac *access.Control, m *methods.Catalogue, tr *targets.Re
 		ordersTotal:  co.Counter("dominion_orders_total", "Orders accepted."),
 		resultsTotal: co.Counter("dominion_results_total", "Answers of minions received."),
 	}
-	jm.budget.Spare = jm.spareForOutputs
-	jm.budget.Full = func() bool { return jm.DiskProblem() != "" }
+	jm.shared.Budget.Spare = jm.spareForOutputs
+	jm.shared.Budget.Full = func() bool { return jm.DiskProblem() != "" }
 	return jm
 }

@@ -56,11 +56,21 @@ func (jm *Manager) load(ctx context.Context, chosen func(call.JobID) bool) (load
 	return loaded, nil
 }
 
-// ResumeAll starts the jobs that LoadOpen loaded.
-func (jm *Manager) ResumeAll() { jm.start(jm.Table.All()) }
+// ResumeAll starts the jobs that LoadOpen loaded, and begins to watch for stalls.
+func (jm *Manager) ResumeAll() {
+	jm.Background.Go(func() { jm.shared.Stalls.Watch(jm.Life) })
+	jm.start(jm.Table.All())
+}
 
 func (jm *Manager) start(loaded []*Running) {
 	jm.AnnounceBacklog(jm.Fleet.Sessions()...) // They have stayed connected during a hold.
+
+	var runs []*job.Run
+	for _, r := range loaded {
+		runs = append(runs, r.Run)
+	}
+	job.ReclaimTurns(runs)
+
 	for _, r := range loaded {
 		jm.Log.Info("job goes on", "job", r.Run.Plan.ID.String(), "method", r.Run.Plan.Order.Method, "waiting", len(r.Run.Waiting(call.MaxMachines)))
 		r.refuseAgain()

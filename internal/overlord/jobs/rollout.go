@@ -226,7 +226,7 @@ func rollingPB(r *rollout.Progress) *apipb.Rolling {
 	}
 	return &apipb.Rolling{
 		Step: uint32(r.Step), UntilMs: apipb.Millis(r.Until), Stage: uint64(r.Stage), Stages: uint64(r.Stages), Next: uint64(r.Coming),
-		Failures: uint64(r.Failures), Tolerated: uint64(r.Tolerated), PausedBy: r.PausedBy,
+		Failures: uint64(r.Failures), Tolerated: uint64(r.Tolerated), PausedBy: r.PausedBy, WaitsFor: r.WaitsFor,
 	}
 }
 
@@ -276,6 +276,9 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 	now := ro.Rules.Progress(at, ro.State, time.Now())
 	if !j.Closed.IsZero() && now.Step != rollout.Stopped {
 		now.Step, now.Until = rollout.Done, time.Time{}
+	}
+	if run := jm.Table.job(j.ID); run != nil && now.Step == rollout.Begin {
+		now.WaitsFor = run.Run.Watch(0).Rolling.WaitsFor
 	}
 	out.Now = rollingPB(&now)
 	return out, nil

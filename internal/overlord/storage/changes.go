@@ -22,7 +22,7 @@ import (
 // feature is safe from snapshots as soon as it writes an audit record.
 var routineActions = []string{
 	"order", "delegation", "results", audit.ActionLate, audit.ActionClosed, "schedule.run", "schedule.results",
-	"request", "request.approved", "denied", "conflict", "vetoed",
+	actionNoTurn, "request", "request.approved", "denied", "conflict", "vetoed",
 	"enrolled", "renewed", "login", "cert.adopt", "token.create", "operator.add",
 	ActionRetire,  // It is done again, or a successor's certificate shows it.
 	"revocations", // The signed list is its own proof.

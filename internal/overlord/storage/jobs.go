@@ -17,6 +17,9 @@ import (
 	"dominion/target"
 )
 
+// actionNoTurn is the action of the audit record about a rollout that waits for no other.
+const actionNoTurn = "job.no-turn"
+
 // storedRollout converts a rollout to its row in the store.
 func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
 	lines := make([]string, len(ro.Stages))
@@ -90,6 +93,12 @@ func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record
 		}
 		if p.Rollout != nil {
 			if err := tx.AddRollout(ctx, stages); err != nil {
+				return err
+			}
+		}
+		if p.Rollout != nil && p.Rollout.Rules.NoTurn {
+			skipped := &auditpb.Record{Actor: rec.Actor, Action: actionNoTurn, Subject: rec.Subject}
+			if _, err := tx.Audit(skipped); err != nil {
 				return err
 			}
 		}

@@ -18,7 +18,7 @@ type Reconnect struct {
 	brisk bool       // see Hurry
 }
 
-// After Hurry, no wait exceeds briskLimit for briskTime. An overlord waits 30 s for a machine that has a call.
+// After Hurry, no wait exceeds briskLimit for briskTime. The timeout of a call runs while its machine is offline.
 const (
 	briskLimit = 3 * time.Second
 	briskTime  = time.Minute

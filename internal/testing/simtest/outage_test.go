@@ -25,7 +25,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		start := func(u *user, name, machines string) string {
 			commands[name] = s.heldLedger(name)
 			job := u.do("run "+machines+" --delegate --async --timeout 0 --shell --", commands[name].Line).
-				tells("--wait-for").word()
+				tells("no time limit").neverTells("--wait-for").word()
 			for m := range strings.SplitSeq(machines, ",") {
 				s.Until(name+" runs on "+m, func() bool { return slices.Contains(commands[name].Runs(), m) })
 			}
@@ -41,6 +41,8 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		heals := []func(){
 			m02.Host.Cut(memnet.Reset), low.Host.CutLink(s.Host.Host, memnet.Reset), low3.Host.Cut(memnet.Reset),
 		}
+		s.bubble.Pass(29 * time.Minute)
+		s.root.ends(3, "job results "+whole).tells("3 of 3 machines awaited")
 		for _, job := range []string{whole, direct, below, lost, away, ofBob, queued} {
 			s.root.try("job watch", job).exits(3).tells("session lost")
 		}

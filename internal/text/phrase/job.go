@@ -20,6 +20,9 @@ func Stage(now *rollout.Progress, until string) string {
 	next := "; the next has " + Plural(now.Coming, "machine")
 	switch now.Step {
 	case rollout.Begin:
+		if now.WaitsFor != "" {
+			next += " and waits for " + now.WaitsFor
+		}
 		return over + next
 	case rollout.Await:
 		return fmt.Sprintf("stage %d of %d", now.Stage, now.Stages)

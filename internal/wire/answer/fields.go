@@ -188,6 +188,7 @@ func declareFields() map[string]fields {
 		},
 		"Rolling": {
 			"paused_by": text,
+			"waits_for": text,
 		},
 		"Rollout": {
 			"rules": text,

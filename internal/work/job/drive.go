@@ -13,7 +13,8 @@ import (
 
 const (
 	confirmTime = 5 * time.Second       // wait for calls to confirm a cancellation
-	returnGrace = 30 * time.Second      // wait for a machine that lost its session to reconnect
+	returnGrace = 30 * time.Second      // wait for a peer after a cancellation, the expiry or a refusal
+	maxOffline  = 30 * time.Minute      // wait for an offline machine whose call may still run
 	retryEvery  = 5 * time.Second       // between attempts when a machine refuses a call temporarily
 	minQueryGap = time.Second           // minimum gap between two queries that the machine itself triggers
 	minScanGap  = 50 * time.Millisecond // minimum gap between two scans of the late calls
@@ -96,18 +97,17 @@ func (d *driver) drive(ctx context.Context, done <-chan struct{}) {
 // limits sets the expiry, by which calls must start, and the deadline, by which they must end.
 func (d *driver) limits() {
 	p := d.r.Plan
+	from := d.begun
+	if p.Wait {
+		d.expiry, from = d.r.expiry, d.r.expiry
+	}
+
 	switch {
-	case p.Wait:
-		d.expiry = d.r.expiry
-		if p.Timeout > 0 {
-			d.deadline = d.r.expiry.Add(p.Timeout)
-		}
-		if p.Timeout > 0 && p.Order.Timed() { // the call may have run while the overlord was down
-			d.deadline = later(d.deadline, d.start.Add(returnGrace))
-		}
 	case p.Timeout == 0:
-	case d.r.earlier.resumed:
-		d.deadline = later(d.begun.Add(p.Timeout), d.start.Add(returnGrace))
+	case d.r.earlier.resumed: // The call may have run while the overlord was down.
+		d.deadline = later(from.Add(p.Timeout), d.start.Add(returnTime))
+	case p.Wait:
+		d.deadline = from.Add(p.Timeout)
 	default:
 		d.deadline = d.start.Add(p.Timeout)
 	}
@@ -213,26 +213,29 @@ func (d *driver) sendFirst(i int) {
 	}
 }
 
-// remaining returns the timeout for a call that is sent now; zero means no limit.
-func (d *driver) remaining() time.Duration {
-	p := d.r.Plan
-	switch {
-	case p.Timeout == 0:
+// remaining returns the timeout for a call or a delegation that is sent now; zero means no limit. The grace after a
+// restart or a stall never gives it more than the order's timeout.
+func (r *Run) remaining(deadline time.Time) time.Duration {
+	p := r.Plan
+	if p.Timeout == 0 {
 		return 0
-	case p.Wait:
-		return p.Timeout - margin(p.Timeout)
 	}
-	return max(time.Until(d.deadline.Add(-margin(p.Timeout))), time.Millisecond)
+
+	left := p.Timeout
+	if !p.Wait {
+		left = min(left, max(time.Until(r.postpone(deadline)), 0))
+	}
+	return max(left-margin(p.Timeout), time.Millisecond)
 }
 
 // send sends a planned call; again marks a repeat. A call that cannot be sent is finished, unless the
-// order waits for machines and the failure is temporary: then it stays planned.
+// order waits for machines and the failure is temporary, or the machine is about to return: then it stays planned.
 func (d *driver) send(i int, name string, again bool) {
 	r := d.r
 	if !r.advance(i, call.Sent) { // before sending: the answer may arrive before Send returns
 		return // cancelled
 	}
-	shared, part := r.Plan.Call(i, d.remaining(), d.part)
+	shared, part := r.Plan.Call(i, r.remaining(d.deadline), d.part)
 	err := d.w.Send(name, again, shared, part)
 	if err == nil {
 		return
@@ -242,10 +245,18 @@ func (d *driver) send(i int, name string, again bool) {
 		return
 	}
 	passing := code == call.NoSession || code == call.Busy || code == call.Unavailable
-	if !passing || !r.Plan.Wait || !time.Now().Before(r.expiry) {
+	var until time.Time
+	switch {
+	case passing && r.Plan.Wait:
+		until = r.expiry
+	case code == call.NoSession:
+		until = r.findReturnEnd(d.deadline)
+	}
+	if !time.Now().Before(until) {
 		r.finish(i, call.Result{Machine: name, Code: code, Detail: detail})
 		return
 	}
+	d.expiry = until
 	l := d.retryOf(i)
 	l.why, l.orphan, l.away = detail, false, code == call.NoSession
 	if errors.Is(err, ErrHeld) {
@@ -313,7 +324,7 @@ func (d *driver) cancel() {
 		case l == nil || l.mute || !l.orphan && !l.away && l.retry.IsZero():
 			d.w.Cancel(name)
 		case l.away:
-			d.endAt(l, d.awaitedUntil(l.lost))
+			d.endAt(l, d.r.awaitedUntil(l.lost, d.cancelled))
 		default: // the call came on an earlier session, or was refused
 			d.ask(i, l)
 		}
@@ -323,6 +334,7 @@ func (d *driver) cancel() {
 // handleTimers handles the timers that are due.
 func (d *driver) handleTimers() {
 	now := time.Now()
+	d.deadline, d.confirm = d.r.postpone(d.deadline), d.r.postpone(d.confirm)
 	due := func(t *time.Time) bool {
 		if t.IsZero() || now.Before(*t) {
 			return false
@@ -330,11 +342,11 @@ func (d *driver) handleTimers() {
 		*t = time.Time{}
 		return true
 	}
-	if due(&d.deadline) {
-		d.giveUp("no answer within " + d.r.Plan.Nominal.String())
-	}
 	if due(&d.expiry) {
 		d.expire()
+	}
+	if due(&d.deadline) {
+		d.giveUp("no answer within " + d.r.Plan.Nominal.String())
 	}
 	if due(&d.confirm) {
 		d.unconfirmed()
@@ -372,7 +384,7 @@ func (d *driver) querySilent(now time.Time) {
 	}
 }
 
-// expire ends the calls that still wait for their machines when the order expires.
+// expire ends the calls that still wait for their machines when the order expires, or their time to return is over.
 func (d *driver) expire() {
 	for i, name := range d.machines {
 		if d.r.callState(i) != call.Planned || d.r.Routes.isDelegated(i) {

@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/wire/stream"
 	"dominion/internal/work/job"
 )
 
@@ -118,5 +119,15 @@ func TestResultThatOvertakesAFailedSendStands(t *testing.T) {
 		got := account(t, f.run, s)
 		wantCode(t, got, call.OK, "", "m")
 		wantCode(t, got, call.Denied, "", "slow")
+	})
+}
+
+func TestTerminalIsNotAwaitedLongAfterItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, request(t, 0, nil, "m"))
+		s.run.Plan.Order.Method = stream.MethodTerminal
+		s.asks["m"] = []error{errAway}
+		time.AfterFunc(time.Second, func() { s.run.Lost("m") })
+		wantCode(t, s.play(t, "0s send m, 1s ask m, 31s end"), call.SessionLost, "", "m")
 	})
 }

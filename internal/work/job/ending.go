@@ -1,6 +1,7 @@
 package job
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"time"
@@ -44,21 +45,14 @@ func (e *endings) takeMark(peer string) bool {
 	return e.peers[peer]
 }
 
-// atDeadline schedules giveUp for the deadline, or endingTime later if calls are being stopped.
-func (b *batch) atDeadline(giveUp func()) (stop func()) {
-	if b.deadline.IsZero() {
-		return func() {}
+// enforceDeadline calls giveUp at the deadline, or endingTime later if calls are being stopped, unless ctx ends.
+func (b *batch) enforceDeadline(ctx context.Context, giveUp context.CancelCauseFunc) {
+	if b.deadline.IsZero() || !b.r.awaitDeadline(ctx, b.deadline) {
+		return
 	}
-	left := time.Until(b.deadline)
-	first := time.AfterFunc(left, func() {
-		if !b.r.endings.takeMark(b.name) {
-			giveUp()
-		}
-	})
-	last := time.AfterFunc(left+endingTime+b.r.Plan.cleanupTime(), giveUp)
-	return func() {
-		first.Stop()
-		last.Stop()
+	last := b.r.postpone(b.deadline).Add(endingTime + b.r.Plan.cleanupTime())
+	if !b.r.endings.takeMark(b.name) || b.r.awaitDeadline(ctx, last) {
+		giveUp(errDeadline)
 	}
 }
 

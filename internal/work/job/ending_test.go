@@ -40,16 +40,16 @@ func (gone) Ask(string, uint64, bool) error { return call.Errorf(call.NoSession,
 func TestPlannedRestartIsAwaited(t *testing.T) {
 	for restarts, want := range map[bool]call.Code{true: call.OK, false: call.SessionLost} {
 		synctest.Test(t, func(t *testing.T) {
-			req := request(t, 10*time.Minute, nil, "web7")
+			req := request(t, time.Hour, nil, "web7")
 			f, s := &fleet{run: newRun(t, req)}, new(shelf)
 			f.run.Plan.Restarts = restarts
 			f.answer = func(m string, _ *fleetpb.Call) (*call.Result, error) { f.run.Lost(m); return nil, nil }
-			defer time.AfterFunc(5*time.Minute, func() { f.run.Deliver(call.Result{Machine: "web7"}) }).Stop()
+			defer time.AfterFunc(45*time.Minute, func() { f.run.Deliver(call.Result{Machine: "web7"}) }).Stop()
 			if err := f.run.Do(t.Context(), gone{f}, s); err != nil {
 				t.Fatal(err)
 			}
 			if got := account(t, f.run, s)["web7"].Code; got != want {
-				t.Errorf("Restarts %t, back after 5 minutes: %s; want %s", restarts, got, want)
+				t.Errorf("Restarts %t, back after 45 minutes: %s; want %s", restarts, got, want)
 			}
 		})
 	}

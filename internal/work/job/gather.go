@@ -41,6 +41,9 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 	stop()
 	driving.Wait()
 	r.Routes.wait()
+	if err == nil { // A job that stays open keeps its turn while the process stops.
+		r.shared.turns.leave(r)
+	}
 	if err == nil && end == nil {
 		end = &End{r.Watch(0).Counts, r.reason(r.output.dropped)}
 		err = r.retryWrite(ctx, "the end of the job", func() error { return k.CloseJob(ctx, r.Plan.ID, *end) })

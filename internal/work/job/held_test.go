@@ -17,7 +17,7 @@ import (
 func TestStoredOutputIsLetGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
-		budget := new(job.Budget)
+		budget := new(job.Shared)
 		names := make([]string, 250)
 		for i := range names {
 			names[i] = fmt.Sprintf("m%04d", i)

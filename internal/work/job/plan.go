@@ -42,7 +42,7 @@ type Request struct {
 type Traits struct {
 	// Read is set if the method only reads, so that it is safe to run twice.
 	Read bool
-	// Restarts is set if the method may take the agent down. The job then waits for it until Timeout.
+	// Restarts is set if the method may take the agent down. The job then waits until Timeout, however long that is.
 	Restarts bool
 	// Steps is nil unless the order has a list of steps.
 	Steps *steps.Plan

@@ -49,10 +49,10 @@ func TestResume(t *testing.T) {
 			script: func(o *ordered) { time.Sleep(20 * time.Second); o.back("m") }, want: want{after: 21 * time.Second, sent: 1, runs: 1},
 		},
 		{
-			name: "it does not come back", ago: time.Second, want: want{code: call.SessionLost, after: 30 * time.Second},
+			name: "it does not come back", ago: time.Second, want: want{code: call.SessionLost, after: returnTime},
 		},
 		{
-			name: "its time-out was over and it does not come back", ago: time.Hour / 2, want: want{code: call.SessionLost, after: 30 * time.Second},
+			name: "its time-out was over and it does not come back", ago: time.Hour / 2, want: want{code: call.SessionLost, after: returnTime},
 		},
 		{
 			name: "the order has expired", ago: 2 * time.Hour,

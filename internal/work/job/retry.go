@@ -5,6 +5,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/text/errtext"
+	"dominion/internal/wire/stream"
 )
 
 // retryState tracks a call that is lost, late, refused or waiting for its machine. A call that is answered
@@ -70,26 +71,27 @@ func (d *driver) goneAway(l *retryState) {
 	if !l.away {
 		l.away, l.lost = true, time.Now()
 	}
-	d.endAt(l, d.awaitedUntil(l.lost))
+	d.endAt(l, d.r.awaitedUntil(l.lost, d.cancelled))
 }
 
-// awaitedUntil returns how long to wait for a machine that lost its session; zero: the common deadline.
-func (d *driver) awaitedUntil(lost time.Time) time.Time {
-	p := d.r.Plan
-	patient := p.Wait || d.r.earlier.resumed
+// awaitedUntil returns how long to wait for a machine or sub-overlord that has the call and lost its session; zero: the
+// common deadline. cancelled is when the job was cancelled, or zero.
+func (r *Run) awaitedUntil(lost, cancelled time.Time) time.Time {
+	p := r.Plan
+	patient := p.Wait || r.earlier.resumed
 	switch {
-	case !d.cancelled.IsZero() && patient:
-		return later(lost, d.cancelled).Add(returnGrace)
-	case !d.cancelled.IsZero():
-		return d.cancelled.Add(confirmTime)
-	case p.Restarts && p.Timeout > 0:
+	case !cancelled.IsZero() && patient:
+		return later(lost, cancelled).Add(returnGrace)
+	case !cancelled.IsZero():
+		return cancelled.Add(confirmTime)
+	case p.Timeout > 0 && (p.Restarts || p.Wait):
 		return time.Time{}
-	case !p.Wait:
+	case p.Wait:
+		return later(lost.Add(maxOffline), r.expiry.Add(returnGrace))
+	case stream.Opens(p.Order.Method): // A terminal or tunnel does not outlive its connection.
 		return lost.Add(returnGrace)
-	case p.Timeout == 0:
-		return later(lost, d.r.expiry).Add(returnGrace)
 	}
-	return time.Time{}
+	return lost.Add(maxOffline)
 }
 
 // handleUpdates handles the events in the inbox.
@@ -209,6 +211,7 @@ func (d *driver) expired(l *retryState) string {
 // lookLate handles the entries of retries that are due.
 func (d *driver) lookLate(now time.Time) {
 	for i, l := range d.retries {
+		l.end = d.r.postpone(l.end)
 		switch at := d.r.callState(i); {
 		case at >= call.Finished:
 			delete(d.retries, i)

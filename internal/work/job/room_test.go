@@ -28,7 +28,7 @@ func TestOutputWaitsForRoom(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var spare atomic.Int64
 				defer time.AfterFunc(c.lasts, func() { spare.Store(1 << 30) }).Stop()
-				budget := &job.Budget{Spare: spare.Load, Full: func() bool { return c.full && spare.Load() == 0 }}
+				budget := &job.Shared{Budget: job.Budget{Spare: spare.Load, Full: func() bool { return c.full && spare.Load() == 0 }}}
 				p, err := job.NewPlan(request(t, time.Hour, nil, "large", "small"))
 				if err != nil {
 					t.Fatal(err)
@@ -66,7 +66,7 @@ func TestOutputIsKeptIfRoomComesDuringTheCheck(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := job.NewRun(p, &job.Budget{Spare: spare.Load, Full: clearDisk}, slog.New(slog.DiscardHandler))
+		r := job.NewRun(p, &job.Shared{Budget: job.Budget{Spare: spare.Load, Full: clearDisk}}, slog.New(slog.DiscardHandler))
 		go func() { _ = r.Do(t.Context(), patient{}, new(shelf)) }()
 		synctest.Wait()
 

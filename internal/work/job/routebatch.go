@@ -33,6 +33,7 @@ type batch struct {
 	made      time.Time // when the batch was created
 	begun     time.Time // when the order was last sent
 	sent      bool      // the sub-overlord may have the order, from this process or an earlier one
+	mayRun    bool      // not every attempt was refused at once, so calls may be running
 	resent    bool      // the order was resent because the answer was incomplete
 	lost      time.Time // when the session was lost; zero: it is up
 	cancelled time.Time // when the batch noticed the cancellation; zero: not cancelled
@@ -135,8 +136,8 @@ func (b *batch) run(ctx context.Context) {
 func (b *batch) once(life context.Context) error {
 	ctx, giveUp := context.WithCancelCause(life)
 	defer giveUp(nil)
-	defer b.atDeadline(func() { giveUp(errDeadline) })()
-	for _, i := range b.rest() { // before the check of cancelled: Cancel closes it before it ends a planned call
+	go b.enforceDeadline(ctx, giveUp) // ends with this attempt
+	for _, i := range b.rest() {      // before the check of cancelled: Cancel closes it before it ends a planned call
 		b.r.advance(int(i), call.Sent)
 	}
 	select {
@@ -145,23 +146,17 @@ func (b *batch) once(life context.Context) error {
 	default:
 	}
 	goesOn, withdrawn := b.sent || b.r.earlier.resumed, b.cancelled
-	over := make(chan struct{})
-	defer close(over)
 	go func() { // ends with this attempt
 		select {
 		case <-b.r.cancelled:
-		case <-over:
+		case <-ctx.Done():
 			return
 		}
 		if withdrawn.IsZero() {
 			withdrawn = time.Now()
 		}
-		t := time.NewTimer(b.cancelTimeout(goesOn, withdrawn))
-		defer t.Stop()
-		select {
-		case <-t.C:
+		if b.r.awaitDeadline(ctx, time.Now().Add(b.cancelTimeout(goesOn, withdrawn))) {
 			giveUp(errUnconfirmed)
-		case <-over:
 		}
 	}()
 	for i := range b.left { // the request still includes the rerouted machines
@@ -171,8 +166,9 @@ func (b *batch) once(life context.Context) error {
 	b.begun = time.Now()
 	err := b.w.Delegate(ctx, b.name, b.request(), b.r.cancelled, func(g HopResults) { b.take(life, g) })
 	b.sent = b.sent || call.CodeOf(err) != call.NoSession
+	b.mayRun = b.mayRun || b.sent && call.CodeOf(err) != call.Unavailable
 	if time.Since(b.begun) > 2*retryEvery {
-		b.lost = time.Time{} // the session was up until now
+		b.lost, b.mayRun = time.Time{}, b.sent // the session was up until now
 	}
 	return err
 }
@@ -192,7 +188,7 @@ func (b *batch) cancelTimeout(goesOn bool, withdrawn time.Time) time.Duration {
 func (b *batch) paceRetry(ctx context.Context) {
 	wait := minQueryGap - time.Since(b.begun)
 	if !b.deadline.IsZero() {
-		wait = min(wait, time.Until(b.deadline))
+		wait = min(wait, time.Until(b.r.postpone(b.deadline)))
 	}
 	if wait > 0 {
 		pause(ctx, wait, nil)
@@ -207,16 +203,9 @@ func (b *batch) withdrawn() {
 
 // request builds the message for the sub-overlord. The carrier adds Names and Via.
 func (b *batch) request() *fleetpb.Delegate {
-	p := b.r.Plan
-	d := p.ToDelegate()
+	d := b.r.Plan.ToDelegate()
 	d.Reach, d.Seen, d.Cancel = b.reach, b.seen, !b.cancelled.IsZero()
-	switch {
-	case p.Timeout == 0:
-	case p.Wait:
-		d.TimeoutMs = uint64(max((p.Timeout - margin(p.Timeout)).Milliseconds(), 1))
-	default:
-		d.TimeoutMs = uint64(max(time.Until(b.deadline.Add(-margin(p.Timeout))).Milliseconds(), 1))
-	}
+	d.TimeoutMs = uint64(b.r.remaining(b.deadline).Milliseconds())
 	return d
 }
 
@@ -242,11 +231,13 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 	var until time.Time // zero: as long as the deadline allows
 	switch {
 	case !b.sent && !p.Wait:
-		until = b.lost
+		until = later(b.lost, b.r.findReturnEnd(b.deadline))
 	case !b.sent:
 		until = b.r.expiry
+	case !b.mayRun && !p.Wait && b.cancelled.IsZero():
+		until = b.lost.Add(returnGrace)
 	default:
-		until = b.awaitedUntil()
+		until = b.r.awaitedUntil(b.lost, b.cancelled)
 	}
 	for {
 		if rest = b.reroute(ctx, rest, true); len(rest) == 0 {
@@ -277,28 +268,9 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 			b.end(rest, call.Cancelled, detailNeverSent)
 			return false
 		default:
-			until = b.awaitedUntil()
+			until = b.r.awaitedUntil(b.lost, b.cancelled)
 		}
 	}
-}
-
-// awaitedUntil is driver.awaitedUntil for a sub-overlord.
-func (b *batch) awaitedUntil() time.Time {
-	p := b.r.Plan
-	patient := p.Wait || b.r.earlier.resumed
-	switch {
-	case !b.cancelled.IsZero() && patient:
-		return later(b.lost, b.cancelled).Add(returnGrace)
-	case !b.cancelled.IsZero():
-		return b.cancelled.Add(confirmTime)
-	case p.Restarts && p.Timeout > 0:
-		return time.Time{}
-	case !p.Wait:
-		return b.lost.Add(returnGrace)
-	case p.Timeout == 0:
-		return later(b.lost, b.r.expiry).Add(returnGrace)
-	}
-	return time.Time{}
 }
 
 // event is the reason why batch.await returned.
@@ -314,9 +286,12 @@ const (
 
 // await waits for the sub-overlord's session or, after a refusal, for the time to retry.
 func (b *batch) await(ctx context.Context, until time.Time, code call.Code) event {
+	if b.sent {
+		until = b.r.postpone(until)
+	}
 	wait, why := time.Hour, look
 	if !b.deadline.IsZero() {
-		wait, why = time.Until(b.deadline), tooLate
+		wait, why = time.Until(b.r.postpone(b.deadline)), tooLate
 	}
 	if d := time.Until(until); !until.IsZero() && d < wait {
 		wait, why = d, nobody
@@ -349,7 +324,10 @@ func (b *batch) await(ctx context.Context, until time.Time, code call.Code) even
 		b.withdrawn()
 		return look
 	case <-t.C:
-		return why
+		if why == arrived {
+			return arrived
+		}
+		return look // The next call judges the time, since the process may have stalled meanwhile.
 	}
 }
 

@@ -60,7 +60,7 @@ func BenchmarkDelegated(b *testing.B) {
 			b.Fatal(err)
 		}
 		h.plan = p
-		r := job.NewRun(p, new(job.Budget), slog.New(slog.DiscardHandler))
+		r := job.NewRun(p, new(job.Shared), slog.New(slog.DiscardHandler))
 		if err := r.Do(b.Context(), h, new(shelf)); err != nil {
 			b.Fatal(err)
 		}

@@ -65,7 +65,8 @@ func TestDelegatedHopDies(t *testing.T) {
 		takes time.Duration // at most
 	}{
 		{"it comes back", 20 * time.Second, false, call.OK, 45 * time.Second},
-		{"it stays away", 0, false, call.SessionLost, 45 * time.Second},
+		{"it stays away", 0, false, call.SessionLost, time.Minute},
+		{"it comes back just before the timeout", 50 * time.Second, false, call.OK, time.Minute},
 		{"it comes back late, and the order waits", 20 * time.Minute, true, call.OK, 21 * time.Minute},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -522,5 +523,13 @@ func TestDelegatedStopsAndIsGone(t *testing.T) {
 		dc1.down()
 		r.Cancel()
 		wantCode(t, wait(), call.SessionLost, "unreachable behind dc1: ", "a1", "a2", "b1")
+	})
+}
+
+func TestOfflineSubOverlordIsAwaitedForAtMostHalfAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, mapped(request(t, 0, nil, "m"), "", hop("dc1", "m")))
+		s.hops["dc1"], s.up["dc1"] = []attempt{fails(errFell)}, time.Hour
+		wantCode(t, s.play(t, "0s delegate dc1:m, 30m0s end"), call.SessionLost, "behind dc1", "m")
 	})
 }

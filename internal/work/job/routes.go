@@ -129,7 +129,10 @@ func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32
 		return
 	}
 	hop := &rt.ways.hops[h]
-	b := &batch{r: rt.run, w: w, hop: h, name: hop.name, depth: hop.depth, at: at, reach: hop.branch, deadline: deadline, made: time.Now(), sent: sent}
+	b := &batch{
+		r: rt.run, w: w, hop: h, name: hop.name, depth: hop.depth, at: at, reach: hop.branch, deadline: deadline,
+		made: time.Now(), sent: sent, mayRun: sent,
+	}
 	if len(b.rest()) == 0 {
 		return
 	}

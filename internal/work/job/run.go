@@ -43,6 +43,14 @@ func (b *Budget) take(n int) bool {
 	return true
 }
 
+// Shared is what all runs of a process have in common. The zero value is ready.
+type Shared struct {
+	Budget Budget
+	Stalls Stalls
+
+	turns turnQueue
+}
+
 // A wire puts calls on machines' sessions. Its methods return at once.
 type wire interface {
 	// Send writes one machine's CALL, given in two parts. again means that an earlier one did not arrive.
@@ -80,6 +88,8 @@ type Run struct {
 	Plan   *Plan
 	Routes Routes
 	log    *slog.Logger
+	shared *Shared
+	made   time.Time // made is when this process made the run.
 	// expiry is the order's, on the monotonic clock, so that a clock jump ends no waiting order.
 	expiry time.Time
 	// earlier is set before Do. Only its field resumed changes later, under mu and between stages.
@@ -105,12 +115,12 @@ type Run struct {
 	failureLogged time.Time // A failed write was last logged then.
 }
 
-// NewRun prepares a run. budget is shared by all runs of the process.
-func NewRun(p *Plan, budget *Budget, log *slog.Logger) *Run {
+// NewRun prepares a run.
+func NewRun(p *Plan, shared *Shared, log *slog.Logger) *Run {
 	targeted := call.Counts{Targeted: len(p.Machines()) + len(p.Unknown)}
 	now := time.Now()
 	r := &Run{
-		Plan: p, log: log, expiry: now.Add(p.Order.Expiry.Sub(now)),
+		Plan: p, log: log, shared: shared, made: now, expiry: now.Add(p.Order.Expiry.Sub(now)),
 		state:     make([]atomic.Uint32, len(p.Machines())),
 		inbox:     inbox{ready: make(chan struct{}, 1)},
 		endings:   endings{first: make(chan struct{})},
@@ -120,7 +130,7 @@ func NewRun(p *Plan, budget *Budget, log *slog.Logger) *Run {
 		done:      make(chan struct{}),
 		fold:      newFolder(p),
 		counts:    targeted,
-		output:    outputAccount{budget: budget},
+		output:    outputAccount{budget: &shared.Budget},
 		stored:    storedResults{counts: targeted, changed: make(chan struct{})},
 	}
 	for i := range r.state {

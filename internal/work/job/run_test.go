@@ -151,7 +151,7 @@ func newRunWith(t testing.TB, r job.Request, log *slog.Logger) *job.Run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return job.NewRun(p, new(job.Budget), log)
+	return job.NewRun(p, new(job.Shared), log)
 }
 
 // account fails unless every targeted machine stands in exactly one stored group.

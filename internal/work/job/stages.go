@@ -57,7 +57,8 @@ type rolling struct {
 	refused  int             // stored results that fail without counting as failures; see IsRefused
 	left     bool            // machines were left out because of the failures
 	exceeded chan struct{}   // closed when the failures exceed the tolerance
-	steered  chan struct{}   // capacity 1: an operator changed state
+	steered  chan struct{}   // capacity 1: an operator changed state, or a rollout ahead has left the queue
+	waitsFor string          // waitsFor names the rollout whose turn it is, while the next stage waits.
 }
 
 func newRolling(p *Plan) *rolling {
@@ -149,23 +150,32 @@ func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 	if begun < at.Stages {
 		at.Coming = len(r.Plan.stages[begun])
 	}
-	return new(rules.Progress(at, ro.state, now))
+	progress := rules.Progress(at, ro.state, now)
+	if progress.Step == rollout.Begin {
+		progress.WaitsFor = ro.waitsFor
+	}
+	return &progress
+}
+
+// readStage returns the rollout's progress, and whether its latest stage still lacks results.
+func (r *Run) readStage() (now *rollout.Progress, isRunning bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now = r.rollingLocked(time.Now())
+	return now, now.Stage > 0 && r.rolling.awaited[now.Stage-1] > 0
 }
 
 // roll runs the stages in order, until all are done or the remaining machines are left out.
 func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 	var back time.Time // after a restart, machines have until then to reconnect
 	if r.earlier.resumed {
-		back = time.Now().Add(returnGrace)
+		back = time.Now().Add(returnTime)
 	}
 	for ctx.Err() == nil {
 		if r.recordPauseStart(ctx, k) != nil {
 			return
 		}
-		r.mu.Lock()
-		now := r.rollingLocked(time.Now())
-		running := now.Stage > 0 && r.rolling.awaited[now.Stage-1] > 0
-		r.mu.Unlock()
+		now, running := r.readStage()
 		expiry := r.expiry
 		switch {
 		case now.Step == rollout.Stopped || await.Closed(r.rolling.exceeded):
@@ -176,6 +186,9 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			return
 		case running:
 			r.stage(ctx, w)
+			if ctx.Err() == nil { // Otherwise its calls may still run.
+				r.shared.turns.leave(r)
+			}
 		case now.Step == rollout.Done:
 			return
 		case await.Closed(r.cancelled):
@@ -185,21 +198,26 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			r.leaveOut(call.Result{Code: call.Expired, Detail: fmt.Sprintf("the order expired at %s, before stage %d of %d", expiry.UTC().Format(time.RFC3339), now.Stage+1, now.Stages)})
 			return
 		case r.Plan.Order.Early(time.Now()):
+			r.shared.turns.leave(r)
 			r.hold(ctx, r.Plan.NextLook())
-		case now.Step == rollout.Begin:
-			if time.Now().Before(back) && !r.awaitStageSessions(ctx, w, back) {
+		case now.Step != rollout.Begin:
+			r.shared.turns.leave(r)
+			r.hold(ctx, now.Until)
+		case !r.claimTurn():
+			r.hold(ctx, time.Time{})
+		default:
+			until := later(back, r.findReturnEnd(time.Time{}))
+			if time.Now().Before(until) && !r.awaitStageSessions(ctx, w, until) {
 				continue
 			}
 			if r.begin(ctx, k) != nil {
 				return
 			}
-		default:
-			r.hold(ctx, now.Until)
 		}
 	}
 }
 
-// hold waits for the time until (zero: none), an operator's command or the order's expiry.
+// hold waits for the time until (zero: none), an operator's command, a free turn or the order's expiry.
 func (r *Run) hold(ctx context.Context, until time.Time) {
 	if until.IsZero() || until.After(r.expiry) {
 		until = r.expiry
@@ -228,7 +246,7 @@ func (r *Run) awaitStageSessions(ctx context.Context, w wire, until time.Time) b
 			name = r.name(int(i))
 		}
 		here := w.Arrival(name)
-		if here == nil { // no longer enrolled
+		if here == nil || r.callState(int(i)) >= call.Finished { // no longer enrolled, or refused meanwhile
 			continue
 		}
 		select {

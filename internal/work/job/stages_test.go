@@ -256,7 +256,7 @@ func TestStageAfterRestart(t *testing.T) {
 		took  time.Duration
 	}{
 		{"all come back", []time.Duration{5 * time.Second, 2 * time.Second}, "4 answered, 0 failed, 0 unreachable, 0 skipped", 6 * time.Second},
-		{"one does not", []time.Duration{2 * time.Second, 0}, "3 answered, 0 failed, 1 unreachable, 0 skipped", 31 * time.Second},
+		{"one does not", []time.Duration{2 * time.Second, 0}, "3 answered, 0 failed, 1 unreachable, 0 skipped", returnTime + time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

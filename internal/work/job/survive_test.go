@@ -93,7 +93,17 @@ func TestSurvive(t *testing.T) {
 		{
 			name: "it does not come back", timeout: time.Minute,
 			script: func(o *ordered) { sleep(hurry); o.cut("m") },
-			want:   want{code: call.SessionLost, in: "whether the call ran is not known", after: 30*time.Second + hurry, sent: 1, runs: 1},
+			want:   want{code: call.SessionLost, in: "whether the call ran is not known", after: time.Minute, sent: 1, runs: 1},
+		},
+		{
+			name: "it comes back after many minutes", timeout: hour,
+			script: func(o *ordered) { sleep(hurry); o.cut("m"); sleep(29 * time.Minute); o.back("m") },
+			want:   want{after: 29*time.Minute + hurry, sent: 1, runs: 1},
+		},
+		{
+			name: "it does not come back, with a long time-out", timeout: hour,
+			script: func(o *ordered) { sleep(hurry); o.cut("m") },
+			want:   want{code: call.SessionLost, after: maxOffline + hurry, sent: 1, runs: 1},
 		},
 		{
 			name: "it does not come back in time", timeout: 10 * time.Second,
@@ -103,7 +113,7 @@ func TestSurvive(t *testing.T) {
 		{
 			name:   "it does not come back, without a time-out",
 			script: func(o *ordered) { sleep(hurry); o.cut("m") },
-			want:   want{code: call.SessionLost, after: 30*time.Second + hurry, sent: 1, runs: 1},
+			want:   want{code: call.SessionLost, after: maxOffline + hurry, sent: 1, runs: 1},
 		},
 		{
 			name: "it comes and goes", timeout: 5 * time.Minute, before: func(m *machine) { m.runs = 2 * time.Minute },

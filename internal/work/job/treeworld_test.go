@@ -15,8 +15,11 @@ import (
 	"dominion/target"
 )
 
-// returnGrace is how long a sub-overlord is awaited.
-const returnGrace = 30 * time.Second
+const (
+	returnGrace = 30 * time.Second // A refusal or a cancellation is waited out so long.
+	maxOffline  = 30 * time.Minute // A machine or sub-overlord that has a call is awaited so long.
+	returnTime  = 90 * time.Second // They get so long to reconnect after a restart.
+)
 
 // level is an overlord's view: its machines, and sub-overlords that carry out
 // what they are sent with a run of their own.
@@ -172,7 +175,7 @@ func (s *subOverlord) job(names []string, d *fleetpb.Delegate) (*job.Run, error)
 	if err != nil {
 		return nil, err
 	}
-	r := job.NewRun(p, new(job.Budget), slog.New(slog.DiscardHandler))
+	r := job.NewRun(p, new(job.Shared), slog.New(slog.DiscardHandler))
 	if s.jobs == nil {
 		s.jobs = make(map[string]*job.Run)
 	}

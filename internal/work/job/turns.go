@@ -1,0 +1,112 @@
+package job
+
+import (
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"dominion/internal/sys/await"
+	"dominion/internal/sys/turn"
+	"dominion/module"
+	"dominion/rollout"
+)
+
+// turnQueue has the rollouts that take turns and have a stage that is running or ready. A stage begins when no rollout
+// ahead of it shares a machine with its own. So it also waits behind a stage that waits, which thus cannot starve.
+type turnQueue struct {
+	mu   sync.Mutex
+	runs []*Run
+}
+
+// takesTurns reports whether the order is a rollout that takes machines out of service.
+func (p *Plan) takesTurns() bool {
+	switch s := p.Steps; {
+	case p.Rollout == nil:
+		return false
+	case s != nil:
+		return !s.DryRun && s.Effect != module.Read && (s.Restarts || s.Cleanup > 0)
+	}
+
+	var args struct {
+		IsDryRun bool `json:"dry_run"`
+	}
+	return p.Order.Method == "reboot.now" && json.Unmarshal(p.Args, &args) == nil && !args.IsDryRun
+}
+
+// join gives a rollout a place, unless it has one. It returns the rollout for which the stage has to wait, or nil.
+// A stage that does not wait goes to the front, so that all others wait for it.
+func (q *turnQueue) join(r *Run, skipsWait bool) (blocker *Run) {
+	if !r.Plan.takesTurns() {
+		return nil
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case slices.Contains(q.runs, r):
+	case skipsWait:
+		q.runs = slices.Insert(q.runs, 0, r)
+	default:
+		q.runs = append(q.runs, r)
+	}
+	if skipsWait {
+		return nil
+	}
+	return findBlocker(r, q.runs[:slices.Index(q.runs, r)])
+}
+
+// findBlocker returns the first of the rollouts ahead that shares a machine with r, or nil.
+func findBlocker(r *Run, ahead []*Run) *Run {
+	for _, other := range ahead {
+		if slices.ContainsFunc(other.Plan.Machines(), r.Concerns) {
+			return other
+		}
+	}
+	return nil
+}
+
+// leave removes a rollout's place, if it has one, and wakes the rollouts behind it.
+func (q *turnQueue) leave(r *Run) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	at := slices.Index(q.runs, r)
+	if at < 0 {
+		return
+	}
+
+	q.runs = slices.Delete(q.runs, at, at+1)
+	for _, behind := range q.runs[at:] {
+		await.Notify(behind.rolling.steered)
+	}
+}
+
+// claimTurn reports whether the next stage may begin. If not, it keeps its place, and watchers see for whom it waits.
+func (r *Run) claimTurn() bool {
+	waitsFor := ""
+	if blocker := r.shared.turns.join(r, r.Plan.Rollout.Rules.NoTurn); blocker != nil {
+		waitsFor = turn.Job{ID: blocker.Plan.ID, Operator: blocker.Plan.Operator}.String()
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.rolling.waitsFor != waitsFor {
+		r.rolling.waitsFor = waitsFor
+		r.stored.notifyWatchers()
+	}
+	return waitsFor == ""
+}
+
+// ReclaimTurns gives resumed rollouts their places back. Call it before any of them runs. A stage that was running goes
+// to the front. The store does not say when a waiting stage became ready, so the start of the one before it counts.
+func ReclaimTurns(runs []*Run) {
+	runs = slices.DeleteFunc(slices.Clone(runs), func(r *Run) bool { return r.rolling == nil })
+	readyAt := func(r *Run) time.Time { return later(r.Plan.Created, r.Plan.Rollout.State.Since) }
+	slices.SortStableFunc(runs, func(a, b *Run) int { return readyAt(a).Compare(readyAt(b)) })
+
+	for _, r := range runs {
+		if now, isRunning := r.readStage(); isRunning || now.Step == rollout.Begin {
+			r.shared.turns.join(r, isRunning || r.Plan.Rollout.Rules.NoTurn)
+		}
+	}
+}
