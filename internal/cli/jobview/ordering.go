@@ -222,5 +222,4 @@ func (o *Ordering) tellLimits(job *client.Job) {
 		v.Tell("each machine stops the job after %s; longer work needs --timeout 2h, or --timeout 0 for no limit",
 			limit)
 	}
-
 }
