@@ -33,7 +33,7 @@ type Group struct {
 	Names  []string // sorted
 	Status call.Status
 	Code   call.Code
-	Detail string          // readable text; empty when Code is OK
+	Detail string          // readable text; when Code is OK, a warning or empty
 	Output []byte          // JSON; nil when there is none
 	Cut    uint64          // bytes of output that were not kept
 	Took   []time.Duration // of each machine, in the order of Names; empty when not known
@@ -45,6 +45,7 @@ type Progress struct {
 	Waiting string            // folded; at most 64 of the machines still awaited
 	Problem string            // why the results are not durable; empty when they are
 	Rolling *rollout.Progress // nil: the job has no stages
+	Notes   *apipb.JobNotes   // what calls wait for on their machines; may be nil
 }
 
 // Closed is the last event of a job.
@@ -261,7 +262,10 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 		j.line.seen++
 		return g, nil
 	case *apipb.CallEvent_Progress:
-		return &Progress{Counts: countsOf(e.Progress.GetCounts()), Waiting: e.Progress.GetWaiting(), Problem: e.Progress.GetProblem(), Rolling: rollingOf(e.Progress.GetRolling())}, nil
+		return &Progress{
+			Counts: countsOf(e.Progress.GetCounts()), Waiting: e.Progress.GetWaiting(), Problem: e.Progress.GetProblem(),
+			Rolling: rollingOf(e.Progress.GetRolling()), Notes: e.Progress.GetNotes(),
+		}, nil
 	case *apipb.CallEvent_Closed:
 		j.endHeartbeat()
 		return j.closed(e.Closed)

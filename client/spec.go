@@ -164,6 +164,8 @@ type JobInfo struct {
 	Held      string    // folded; machines that get the order only at Starts; empty in a list
 
 	DuringMaintenance bool // It is as in Options, and false in a list.
+
+	Notes *apipb.JobNotes // Notes has what calls wait for, and the warnings of results. It may be nil.
 }
 
 // Open reports whether the job is still open.
@@ -179,7 +181,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Names: j.GetNames(), Unknown: j.GetUnknown(), Waiting: j.GetWaiting(), Held: j.GetHeld(),
 		Created: timeOf(j.GetCreatedMs()), Starts: timeOf(j.GetStartsMs()), Expires: timeOf(j.GetExpiresMs()),
 		Closed: timeOf(j.GetClosedMs()), Cancelled: timeOf(j.GetCancelledMs()), Reason: j.GetReason(),
-		Counts: countsOf(j.GetCounts()), Late: int(j.GetLate()), Dropped: j.GetDropped(),
+		Counts: countsOf(j.GetCounts()), Late: int(j.GetLate()), Dropped: j.GetDropped(), Notes: j.GetNotes(),
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
 		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(),

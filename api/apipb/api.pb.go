@@ -122,7 +122,7 @@ func (x SetGroupRequest_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetGroupRequest_Mode.Descriptor instead.
 func (SetGroupRequest_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{49, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{50, 0}
 }
 
 type EnrolRequest struct {
@@ -3255,7 +3255,8 @@ type Job struct {
 	Held       string `protobuf:"bytes,26,opt,name=held,proto3" json:"held,omitempty"`
 	ArgsDigest []byte `protobuf:"bytes,27,opt,name=args_digest,json=argsDigest,proto3" json:"args_digest,omitempty"` // the digest of the arguments, as in the signed order
 	// true if machines in maintenance get the order too; only if the request named this job by its id
-	DuringMaintenance bool `protobuf:"varint,28,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"`
+	DuringMaintenance bool      `protobuf:"varint,28,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"`
+	Notes             *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3486,6 +3487,67 @@ func (x *Job) GetDuringMaintenance() bool {
 	return false
 }
 
+func (x *Job) GetNotes() *JobNotes {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// JobNotes has what machines say about their calls. Each map has at most 20 human-readable texts as its keys, and the
+// machines of each text as its values (folded, as in web[1-3]).
+type JobNotes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Waits         map[string]string      `protobuf:"bytes,1,rep,name=waits,proto3" json:"waits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`       // what calls wait for, such as "job ID of ann"
+	Warnings      map[string]string      `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the details of successful results; only in a Job
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobNotes) Reset() {
+	*x = JobNotes{}
+	mi := &file_apipb_api_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobNotes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobNotes) ProtoMessage() {}
+
+func (x *JobNotes) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobNotes.ProtoReflect.Descriptor instead.
+func (*JobNotes) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *JobNotes) GetWaits() map[string]string {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+func (x *JobNotes) GetWarnings() map[string]string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type CallEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Event:
@@ -3503,7 +3565,7 @@ type CallEvent struct {
 
 func (x *CallEvent) Reset() {
 	*x = CallEvent{}
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3577,7 @@ func (x *CallEvent) String() string {
 func (*CallEvent) ProtoMessage() {}
 
 func (x *CallEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3590,7 @@ func (x *CallEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEvent.ProtoReflect.Descriptor instead.
 func (*CallEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CallEvent) GetEvent() isCallEvent_Event {
@@ -3638,14 +3700,15 @@ type Accepted struct {
 	Counts      *Counts                `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
 	HeartbeatMs uint64                 `protobuf:"varint,3,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // how often the caller should call WatcherService.Heartbeat; 0 if it need not
 	// true if the request had WatchRequest.recent, and the overlord supports that field
-	Recent        bool `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`
+	Recent        bool     `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`
+	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"` // human-readable warnings about the order; only in the answer to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Accepted) Reset() {
 	*x = Accepted{}
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3657,7 +3720,7 @@ func (x *Accepted) String() string {
 func (*Accepted) ProtoMessage() {}
 
 func (x *Accepted) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3670,7 +3733,7 @@ func (x *Accepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accepted.ProtoReflect.Descriptor instead.
 func (*Accepted) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Accepted) GetJob() string {
@@ -3701,6 +3764,13 @@ func (x *Accepted) GetRecent() bool {
 	return false
 }
 
+func (x *Accepted) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // Recent has recent output of a command that is still running, or the reason why that output is not available.
 type Recent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3716,7 +3786,7 @@ type Recent struct {
 
 func (x *Recent) Reset() {
 	*x = Recent{}
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3798,7 @@ func (x *Recent) String() string {
 func (*Recent) ProtoMessage() {}
 
 func (x *Recent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3811,7 @@ func (x *Recent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recent.ProtoReflect.Descriptor instead.
 func (*Recent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Recent) GetMachines() string {
@@ -3791,7 +3861,7 @@ type Output struct {
 
 func (x *Output) Reset() {
 	*x = Output{}
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3873,7 @@ func (x *Output) String() string {
 func (*Output) ProtoMessage() {}
 
 func (x *Output) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3886,7 @@ func (x *Output) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Output.ProtoReflect.Descriptor instead.
 func (*Output) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_apipb_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Output) GetMachine() string {
@@ -3852,9 +3922,9 @@ type ResultGroup struct {
 	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"`    // the machines that have this result (folded, as in web[1-3])
 	Status        uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"` // 1 answered, 2 failed, 3 unreachable, 4 skipped
 	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`     // a call.Code, which says why the call did not succeed; 0 if it did
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	Output        []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"` // JSON
-	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`      // bytes of the output that were not kept
+	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`  // why the call did not succeed or, if it did, a warning; may be empty
+	Output        []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`  // JSON
+	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`       // bytes of the output that were not kept
 	Count         uint64                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
 	TookUs        []uint64               `protobuf:"varint,8,rep,packed,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"` // the duration of the call on each machine, in microseconds, in the order of names
 	unknownFields protoimpl.UnknownFields
@@ -3863,7 +3933,7 @@ type ResultGroup struct {
 
 func (x *ResultGroup) Reset() {
 	*x = ResultGroup{}
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +3945,7 @@ func (x *ResultGroup) String() string {
 func (*ResultGroup) ProtoMessage() {}
 
 func (x *ResultGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +3958,7 @@ func (x *ResultGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultGroup.ProtoReflect.Descriptor instead.
 func (*ResultGroup) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ResultGroup) GetNames() string {
@@ -3953,13 +4023,14 @@ type Progress struct {
 	Waiting       string                 `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"` // at most 64 of the machines that have no result yet (folded, as in web[1-3])
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why the overlord cannot store results at present; empty if it can
 	Rolling       *Rolling               `protobuf:"bytes,4,opt,name=rolling,proto3" json:"rolling,omitempty"` // the progress of the rollout; absent if the job has no stages
+	Notes         *JobNotes              `protobuf:"bytes,10,opt,name=notes,proto3" json:"notes,omitempty"`    // absent if no call waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4042,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4055,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Progress) GetCounts() *Counts {
@@ -4015,6 +4086,13 @@ func (x *Progress) GetRolling() *Rolling {
 	return nil
 }
 
+func (x *Progress) GetNotes() *JobNotes {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 type Closed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Counts        *Counts                `protobuf:"bytes,1,opt,name=counts,proto3" json:"counts,omitempty"`
@@ -4025,7 +4103,7 @@ type Closed struct {
 
 func (x *Closed) Reset() {
 	*x = Closed{}
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4037,7 +4115,7 @@ func (x *Closed) String() string {
 func (*Closed) ProtoMessage() {}
 
 func (x *Closed) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4050,7 +4128,7 @@ func (x *Closed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closed.ProtoReflect.Descriptor instead.
 func (*Closed) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Closed) GetCounts() *Counts {
@@ -4076,7 +4154,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4166,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4179,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CancelRequest) GetJob() string {
@@ -4124,7 +4202,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4136,7 +4214,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4149,7 +4227,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CancelResponse) GetRunning() string {
@@ -4196,7 +4274,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4286,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4299,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Unreached) GetJob() string {
@@ -4284,7 +4362,7 @@ type GroupsRequest struct {
 
 func (x *GroupsRequest) Reset() {
 	*x = GroupsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4374,7 @@ func (x *GroupsRequest) String() string {
 func (*GroupsRequest) ProtoMessage() {}
 
 func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4387,7 @@ func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsRequest.ProtoReflect.Descriptor instead.
 func (*GroupsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GroupsRequest) GetName() string {
@@ -4340,7 +4418,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4430,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4443,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Group) GetName() string {
@@ -4413,7 +4491,7 @@ type GroupsResponse struct {
 
 func (x *GroupsResponse) Reset() {
 	*x = GroupsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4503,7 @@ func (x *GroupsResponse) String() string {
 func (*GroupsResponse) ProtoMessage() {}
 
 func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4516,7 @@ func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsResponse.ProtoReflect.Descriptor instead.
 func (*GroupsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupsResponse) GetGroups() []*Group {
@@ -4469,7 +4547,7 @@ type GroupSource struct {
 
 func (x *GroupSource) Reset() {
 	*x = GroupSource{}
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4481,7 +4559,7 @@ func (x *GroupSource) String() string {
 func (*GroupSource) ProtoMessage() {}
 
 func (x *GroupSource) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4494,7 +4572,7 @@ func (x *GroupSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSource.ProtoReflect.Descriptor instead.
 func (*GroupSource) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupSource) GetName() string {
@@ -4539,7 +4617,7 @@ type SetGroupRequest struct {
 
 func (x *SetGroupRequest) Reset() {
 	*x = SetGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4629,7 @@ func (x *SetGroupRequest) String() string {
 func (*SetGroupRequest) ProtoMessage() {}
 
 func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4642,7 @@ func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetGroupRequest) GetName() string {
@@ -4616,7 +4694,7 @@ type SetGroupResponse struct {
 
 func (x *SetGroupResponse) Reset() {
 	*x = SetGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4706,7 @@ func (x *SetGroupResponse) String() string {
 func (*SetGroupResponse) ProtoMessage() {}
 
 func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4719,7 @@ func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetGroupResponse) GetGroup() *Group {
@@ -4688,7 +4766,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4700,7 +4778,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4713,7 +4791,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -4731,7 +4809,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4743,7 +4821,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4756,7 +4834,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 type BuildMapRequest struct {
@@ -4771,7 +4849,7 @@ type BuildMapRequest struct {
 
 func (x *BuildMapRequest) Reset() {
 	*x = BuildMapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4861,7 @@ func (x *BuildMapRequest) String() string {
 func (*BuildMapRequest) ProtoMessage() {}
 
 func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4874,7 @@ func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapRequest.ProtoReflect.Descriptor instead.
 func (*BuildMapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BuildMapRequest) GetAppend() bool {
@@ -4840,7 +4918,7 @@ type BuildMapEvent struct {
 
 func (x *BuildMapEvent) Reset() {
 	*x = BuildMapEvent{}
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +4930,7 @@ func (x *BuildMapEvent) String() string {
 func (*BuildMapEvent) ProtoMessage() {}
 
 func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +4943,7 @@ func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapEvent.ProtoReflect.Descriptor instead.
 func (*BuildMapEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BuildMapEvent) GetLine() string {
@@ -4897,7 +4975,7 @@ type MapRequest struct {
 
 func (x *MapRequest) Reset() {
 	*x = MapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4909,7 +4987,7 @@ func (x *MapRequest) String() string {
 func (*MapRequest) ProtoMessage() {}
 
 func (x *MapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4922,7 +5000,7 @@ func (x *MapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapRequest.ProtoReflect.Descriptor instead.
 func (*MapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 type MapResponse struct {
@@ -4935,7 +5013,7 @@ type MapResponse struct {
 
 func (x *MapResponse) Reset() {
 	*x = MapResponse{}
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5025,7 @@ func (x *MapResponse) String() string {
 func (*MapResponse) ProtoMessage() {}
 
 func (x *MapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5038,7 @@ func (x *MapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapResponse.ProtoReflect.Descriptor instead.
 func (*MapResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *MapResponse) GetMap() *FleetMap {
@@ -4989,7 +5067,7 @@ type FleetMap struct {
 
 func (x *FleetMap) Reset() {
 	*x = FleetMap{}
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5001,7 +5079,7 @@ func (x *FleetMap) String() string {
 func (*FleetMap) ProtoMessage() {}
 
 func (x *FleetMap) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5014,7 +5092,7 @@ func (x *FleetMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FleetMap.ProtoReflect.Descriptor instead.
 func (*FleetMap) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FleetMap) GetRoot() *MapNode {
@@ -5053,7 +5131,7 @@ type MapNode struct {
 
 func (x *MapNode) Reset() {
 	*x = MapNode{}
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5065,7 +5143,7 @@ func (x *MapNode) String() string {
 func (*MapNode) ProtoMessage() {}
 
 func (x *MapNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5078,7 +5156,7 @@ func (x *MapNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapNode.ProtoReflect.Descriptor instead.
 func (*MapNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MapNode) GetName() string {
@@ -5133,7 +5211,7 @@ type MapConflict struct {
 
 func (x *MapConflict) Reset() {
 	*x = MapConflict{}
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5145,7 +5223,7 @@ func (x *MapConflict) String() string {
 func (*MapConflict) ProtoMessage() {}
 
 func (x *MapConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5158,7 +5236,7 @@ func (x *MapConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapConflict.ProtoReflect.Descriptor instead.
 func (*MapConflict) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MapConflict) GetName() string {
@@ -5187,7 +5265,7 @@ type ClusterChanged struct {
 
 func (x *ClusterChanged) Reset() {
 	*x = ClusterChanged{}
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5199,7 +5277,7 @@ func (x *ClusterChanged) String() string {
 func (*ClusterChanged) ProtoMessage() {}
 
 func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5212,7 +5290,7 @@ func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChanged.ProtoReflect.Descriptor instead.
 func (*ClusterChanged) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ClusterChanged) GetSerial() uint64 {
@@ -5244,7 +5322,7 @@ type ClusterShowRequest struct {
 
 func (x *ClusterShowRequest) Reset() {
 	*x = ClusterShowRequest{}
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5256,7 +5334,7 @@ func (x *ClusterShowRequest) String() string {
 func (*ClusterShowRequest) ProtoMessage() {}
 
 func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5269,7 +5347,7 @@ func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 type ClusterShowResponse struct {
@@ -5295,7 +5373,7 @@ type ClusterShowResponse struct {
 
 func (x *ClusterShowResponse) Reset() {
 	*x = ClusterShowResponse{}
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5385,7 @@ func (x *ClusterShowResponse) String() string {
 func (*ClusterShowResponse) ProtoMessage() {}
 
 func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5398,7 @@ func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowResponse.ProtoReflect.Descriptor instead.
 func (*ClusterShowResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ClusterShowResponse) GetExists() bool {
@@ -5439,7 +5517,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5451,7 +5529,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5464,7 +5542,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterNode) GetName() string {
@@ -5541,7 +5619,7 @@ type ClusterCandidate struct {
 
 func (x *ClusterCandidate) Reset() {
 	*x = ClusterCandidate{}
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5553,7 +5631,7 @@ func (x *ClusterCandidate) String() string {
 func (*ClusterCandidate) ProtoMessage() {}
 
 func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5566,7 +5644,7 @@ func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCandidate.ProtoReflect.Descriptor instead.
 func (*ClusterCandidate) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterCandidate) GetName() string {
@@ -5627,7 +5705,7 @@ type ClusterSetMasterRequest struct {
 
 func (x *ClusterSetMasterRequest) Reset() {
 	*x = ClusterSetMasterRequest{}
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5717,7 @@ func (x *ClusterSetMasterRequest) String() string {
 func (*ClusterSetMasterRequest) ProtoMessage() {}
 
 func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5730,7 @@ func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetMasterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetMasterRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterSetMasterRequest) GetNode() string {
@@ -5672,7 +5750,7 @@ type ClusterSetCandidatesRequest struct {
 
 func (x *ClusterSetCandidatesRequest) Reset() {
 	*x = ClusterSetCandidatesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5684,7 +5762,7 @@ func (x *ClusterSetCandidatesRequest) String() string {
 func (*ClusterSetCandidatesRequest) ProtoMessage() {}
 
 func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5697,7 +5775,7 @@ func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetCandidatesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetCandidatesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterSetCandidatesRequest) GetNodes() []string {
@@ -5726,7 +5804,7 @@ type ClusterSetNodeRequest struct {
 
 func (x *ClusterSetNodeRequest) Reset() {
 	*x = ClusterSetNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5738,7 +5816,7 @@ func (x *ClusterSetNodeRequest) String() string {
 func (*ClusterSetNodeRequest) ProtoMessage() {}
 
 func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5751,7 +5829,7 @@ func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{67}
+	return file_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterSetNodeRequest) GetNode() string {
@@ -5791,7 +5869,7 @@ type ClusterRemoveNodeRequest struct {
 
 func (x *ClusterRemoveNodeRequest) Reset() {
 	*x = ClusterRemoveNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5803,7 +5881,7 @@ func (x *ClusterRemoveNodeRequest) String() string {
 func (*ClusterRemoveNodeRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5816,7 +5894,7 @@ func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{68}
+	return file_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClusterRemoveNodeRequest) GetNode() string {
@@ -5835,7 +5913,7 @@ type ClusterInstancesRequest struct {
 
 func (x *ClusterInstancesRequest) Reset() {
 	*x = ClusterInstancesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5847,7 +5925,7 @@ func (x *ClusterInstancesRequest) String() string {
 func (*ClusterInstancesRequest) ProtoMessage() {}
 
 func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5860,7 +5938,7 @@ func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{69}
+	return file_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClusterInstancesRequest) GetName() string {
@@ -5880,7 +5958,7 @@ type ClusterInstancesResponse struct {
 
 func (x *ClusterInstancesResponse) Reset() {
 	*x = ClusterInstancesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5892,7 +5970,7 @@ func (x *ClusterInstancesResponse) String() string {
 func (*ClusterInstancesResponse) ProtoMessage() {}
 
 func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5905,7 +5983,7 @@ func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesResponse.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{70}
+	return file_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClusterInstancesResponse) GetInstances() []*ClusterInstance {
@@ -5938,7 +6016,7 @@ type ClusterInstance struct {
 
 func (x *ClusterInstance) Reset() {
 	*x = ClusterInstance{}
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5950,7 +6028,7 @@ func (x *ClusterInstance) String() string {
 func (*ClusterInstance) ProtoMessage() {}
 
 func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5963,7 +6041,7 @@ func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstance.ProtoReflect.Descriptor instead.
 func (*ClusterInstance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{71}
+	return file_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterInstance) GetName() string {
@@ -6032,7 +6110,7 @@ type ClusterNIC struct {
 
 func (x *ClusterNIC) Reset() {
 	*x = ClusterNIC{}
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6044,7 +6122,7 @@ func (x *ClusterNIC) String() string {
 func (*ClusterNIC) ProtoMessage() {}
 
 func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6057,7 +6135,7 @@ func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNIC.ProtoReflect.Descriptor instead.
 func (*ClusterNIC) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{72}
+	return file_apipb_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClusterNIC) GetIp() string {
@@ -6090,7 +6168,7 @@ type ClusterInstanceRequest struct {
 
 func (x *ClusterInstanceRequest) Reset() {
 	*x = ClusterInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6102,7 +6180,7 @@ func (x *ClusterInstanceRequest) String() string {
 func (*ClusterInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6115,7 +6193,7 @@ func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{73}
+	return file_apipb_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClusterInstanceRequest) GetName() string {
@@ -6183,7 +6261,7 @@ type ClusterRemoveInstanceRequest struct {
 
 func (x *ClusterRemoveInstanceRequest) Reset() {
 	*x = ClusterRemoveInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6273,7 @@ func (x *ClusterRemoveInstanceRequest) String() string {
 func (*ClusterRemoveInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6286,7 @@ func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{74}
+	return file_apipb_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterRemoveInstanceRequest) GetName() string {
@@ -6231,7 +6309,7 @@ type ClusterImportRequest struct {
 
 func (x *ClusterImportRequest) Reset() {
 	*x = ClusterImportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6321,7 @@ func (x *ClusterImportRequest) String() string {
 func (*ClusterImportRequest) ProtoMessage() {}
 
 func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6334,7 @@ func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterImportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterImportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{75}
+	return file_apipb_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClusterImportRequest) GetData() []byte {
@@ -6288,7 +6366,7 @@ type ClusterExportRequest struct {
 
 func (x *ClusterExportRequest) Reset() {
 	*x = ClusterExportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +6378,7 @@ func (x *ClusterExportRequest) String() string {
 func (*ClusterExportRequest) ProtoMessage() {}
 
 func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +6391,7 @@ func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{76}
+	return file_apipb_api_proto_rawDescGZIP(), []int{77}
 }
 
 type ClusterExportResponse struct {
@@ -6326,7 +6404,7 @@ type ClusterExportResponse struct {
 
 func (x *ClusterExportResponse) Reset() {
 	*x = ClusterExportResponse{}
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6338,7 +6416,7 @@ func (x *ClusterExportResponse) String() string {
 func (*ClusterExportResponse) ProtoMessage() {}
 
 func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6351,7 +6429,7 @@ func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExportResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{77}
+	return file_apipb_api_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ClusterExportResponse) GetData() []byte {
@@ -6376,7 +6454,7 @@ type ClusterShowKeyRequest struct {
 
 func (x *ClusterShowKeyRequest) Reset() {
 	*x = ClusterShowKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6388,7 +6466,7 @@ func (x *ClusterShowKeyRequest) String() string {
 func (*ClusterShowKeyRequest) ProtoMessage() {}
 
 func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6401,7 +6479,7 @@ func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{78}
+	return file_apipb_api_proto_rawDescGZIP(), []int{79}
 }
 
 type ClusterKeyResponse struct {
@@ -6413,7 +6491,7 @@ type ClusterKeyResponse struct {
 
 func (x *ClusterKeyResponse) Reset() {
 	*x = ClusterKeyResponse{}
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6425,7 +6503,7 @@ func (x *ClusterKeyResponse) String() string {
 func (*ClusterKeyResponse) ProtoMessage() {}
 
 func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6438,7 +6516,7 @@ func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterKeyResponse.ProtoReflect.Descriptor instead.
 func (*ClusterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{79}
+	return file_apipb_api_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ClusterKeyResponse) GetKey() []byte {
@@ -6457,7 +6535,7 @@ type ClusterRotateKeyRequest struct {
 
 func (x *ClusterRotateKeyRequest) Reset() {
 	*x = ClusterRotateKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6469,7 +6547,7 @@ func (x *ClusterRotateKeyRequest) String() string {
 func (*ClusterRotateKeyRequest) ProtoMessage() {}
 
 func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6482,7 +6560,7 @@ func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{80}
+	return file_apipb_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ClusterRotateKeyRequest) GetKey() []byte {
@@ -6502,7 +6580,7 @@ type CertsRequest struct {
 
 func (x *CertsRequest) Reset() {
 	*x = CertsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6514,7 +6592,7 @@ func (x *CertsRequest) String() string {
 func (*CertsRequest) ProtoMessage() {}
 
 func (x *CertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6527,7 +6605,7 @@ func (x *CertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsRequest.ProtoReflect.Descriptor instead.
 func (*CertsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{81}
+	return file_apipb_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CertsRequest) GetPendingOnly() bool {
@@ -6554,7 +6632,7 @@ type CertsResponse struct {
 
 func (x *CertsResponse) Reset() {
 	*x = CertsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6566,7 +6644,7 @@ func (x *CertsResponse) String() string {
 func (*CertsResponse) ProtoMessage() {}
 
 func (x *CertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6579,7 +6657,7 @@ func (x *CertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsResponse.ProtoReflect.Descriptor instead.
 func (*CertsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{82}
+	return file_apipb_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CertsResponse) GetPending() []*PendingRequest {
@@ -6612,7 +6690,7 @@ type PendingRequest struct {
 
 func (x *PendingRequest) Reset() {
 	*x = PendingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +6702,7 @@ func (x *PendingRequest) String() string {
 func (*PendingRequest) ProtoMessage() {}
 
 func (x *PendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +6715,7 @@ func (x *PendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRequest.ProtoReflect.Descriptor instead.
 func (*PendingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{83}
+	return file_apipb_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PendingRequest) GetName() string {
@@ -6713,7 +6791,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6725,7 +6803,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6738,7 +6816,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{84}
+	return file_apipb_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Cert) GetName() string {
@@ -6815,7 +6893,7 @@ type SignCertRequest struct {
 
 func (x *SignCertRequest) Reset() {
 	*x = SignCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6827,7 +6905,7 @@ func (x *SignCertRequest) String() string {
 func (*SignCertRequest) ProtoMessage() {}
 
 func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6840,7 +6918,7 @@ func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertRequest.ProtoReflect.Descriptor instead.
 func (*SignCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{85}
+	return file_apipb_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SignCertRequest) GetName() string {
@@ -6876,7 +6954,7 @@ type SignCertResponse struct {
 
 func (x *SignCertResponse) Reset() {
 	*x = SignCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6888,7 +6966,7 @@ func (x *SignCertResponse) String() string {
 func (*SignCertResponse) ProtoMessage() {}
 
 func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6901,7 +6979,7 @@ func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertResponse.ProtoReflect.Descriptor instead.
 func (*SignCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{86}
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SignCertResponse) GetSigned() []string {
@@ -6928,7 +7006,7 @@ type RejectCertRequest struct {
 
 func (x *RejectCertRequest) Reset() {
 	*x = RejectCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6940,7 +7018,7 @@ func (x *RejectCertRequest) String() string {
 func (*RejectCertRequest) ProtoMessage() {}
 
 func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6953,7 +7031,7 @@ func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertRequest.ProtoReflect.Descriptor instead.
 func (*RejectCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RejectCertRequest) GetName() string {
@@ -6979,7 +7057,7 @@ type RejectCertResponse struct {
 
 func (x *RejectCertResponse) Reset() {
 	*x = RejectCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6991,7 +7069,7 @@ func (x *RejectCertResponse) String() string {
 func (*RejectCertResponse) ProtoMessage() {}
 
 func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7004,7 +7082,7 @@ func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertResponse.ProtoReflect.Descriptor instead.
 func (*RejectCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RejectCertResponse) GetRejected() []string {
@@ -7031,7 +7109,7 @@ type RevokeCertRequest struct {
 
 func (x *RevokeCertRequest) Reset() {
 	*x = RevokeCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7043,7 +7121,7 @@ func (x *RevokeCertRequest) String() string {
 func (*RevokeCertRequest) ProtoMessage() {}
 
 func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7056,7 +7134,7 @@ func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RevokeCertRequest) GetName() string {
@@ -7141,7 +7219,7 @@ type RevokeCertResponse struct {
 
 func (x *RevokeCertResponse) Reset() {
 	*x = RevokeCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7231,7 @@ func (x *RevokeCertResponse) String() string {
 func (*RevokeCertResponse) ProtoMessage() {}
 
 func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7244,7 @@ func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RevokeCertResponse) GetSerials() []string {
@@ -7336,7 +7414,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7348,7 +7426,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7361,7 +7439,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -7437,7 +7515,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7449,7 +7527,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7462,7 +7540,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -7500,7 +7578,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7590,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7603,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Token) GetId() string {
@@ -7627,7 +7705,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7639,7 +7717,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7652,7 +7730,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 type TokensResponse struct {
@@ -7667,7 +7745,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7679,7 +7757,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7692,7 +7770,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -7727,7 +7805,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7739,7 +7817,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7752,7 +7830,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Install) GetHosts() []string {
@@ -7778,7 +7856,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7790,7 +7868,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7803,7 +7881,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -7821,7 +7899,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7833,7 +7911,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7846,7 +7924,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 type AddOperatorRequest struct {
@@ -7859,7 +7937,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7871,7 +7949,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7884,7 +7962,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -7911,7 +7989,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7923,7 +8001,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7936,7 +8014,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -7961,7 +8039,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7973,7 +8051,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7986,7 +8064,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 type OperatorsResponse struct {
@@ -7998,7 +8076,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8010,7 +8088,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8023,7 +8101,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -8042,7 +8120,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8132,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8145,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -8086,7 +8164,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8098,7 +8176,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8111,7 +8189,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -8139,7 +8217,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8151,7 +8229,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8164,7 +8242,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -8248,7 +8326,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8338,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8351,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -8321,7 +8399,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8333,7 +8411,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8346,7 +8424,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -8371,7 +8449,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8383,7 +8461,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8396,7 +8474,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -8458,7 +8536,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8470,7 +8548,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8483,7 +8561,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -8507,7 +8585,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8519,7 +8597,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8532,7 +8610,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -8583,7 +8661,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8595,7 +8673,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8608,7 +8686,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111}
+	return file_apipb_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -8637,7 +8715,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8649,7 +8727,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8662,7 +8740,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{112}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -8709,7 +8787,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8721,7 +8799,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8734,7 +8812,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{113}
+	return file_apipb_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Search) GetMachine() string {
@@ -8788,7 +8866,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8800,7 +8878,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8813,7 +8891,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{114}
+	return file_apipb_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -8832,7 +8910,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8844,7 +8922,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8857,7 +8935,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{115}
+	return file_apipb_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -8883,7 +8961,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8895,7 +8973,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8908,7 +8986,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{116}
+	return file_apipb_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -8964,7 +9042,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[122]
+	mi := &file_apipb_api_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8976,7 +9054,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[122]
+	mi := &file_apipb_api_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8989,7 +9067,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -9290,7 +9368,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\x90\x06\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xbd\x06\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -9324,7 +9402,18 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04held\x18\x1a \x01(\tR\x04held\x12\x1f\n" +
 	"\vargs_digest\x18\x1b \x01(\fR\n" +
 	"argsDigest\x12-\n" +
-	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\"\xc1\x02\n" +
+	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\x12+\n" +
+	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xfa\x01\n" +
+	"\bJobNotes\x126\n" +
+	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +
+	"\bwarnings\x18\x02 \x03(\v2#.dominion.v1.JobNotes.WarningsEntryR\bwarnings\x1a8\n" +
+	"\n" +
+	"WaitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
+	"\rWarningsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x02\n" +
 	"\tCallEvent\x123\n" +
 	"\baccepted\x18\x01 \x01(\v2\x15.dominion.v1.AcceptedH\x00R\baccepted\x12-\n" +
 	"\x06output\x18\x02 \x01(\v2\x13.dominion.v1.OutputH\x00R\x06output\x124\n" +
@@ -9332,12 +9421,13 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bprogress\x18\x04 \x01(\v2\x15.dominion.v1.ProgressH\x00R\bprogress\x12-\n" +
 	"\x06closed\x18\x05 \x01(\v2\x13.dominion.v1.ClosedH\x00R\x06closed\x12-\n" +
 	"\x06recent\x18\x06 \x01(\v2\x13.dominion.v1.RecentH\x00R\x06recentB\a\n" +
-	"\x05event\"\x84\x01\n" +
+	"\x05event\"\xa0\x01\n" +
 	"\bAccepted\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12+\n" +
 	"\x06counts\x18\x02 \x01(\v2\x13.dominion.v1.CountsR\x06counts\x12!\n" +
 	"\fheartbeat_ms\x18\x03 \x01(\x04R\vheartbeatMs\x12\x16\n" +
-	"\x06recent\x18\x04 \x01(\bR\x06recent\"\x82\x01\n" +
+	"\x06recent\x18\x04 \x01(\bR\x06recent\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x82\x01\n" +
 	"\x06Recent\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x16\n" +
@@ -9357,12 +9447,14 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06output\x18\x05 \x01(\fR\x06output\x12\x10\n" +
 	"\x03cut\x18\x06 \x01(\x04R\x03cut\x12\x14\n" +
 	"\x05count\x18\a \x01(\x04R\x05count\x12\x17\n" +
-	"\atook_us\x18\b \x03(\x04R\x06tookUs\"\x9b\x01\n" +
+	"\atook_us\x18\b \x03(\x04R\x06tookUs\"\xc8\x01\n" +
 	"\bProgress\x12+\n" +
 	"\x06counts\x18\x01 \x01(\v2\x13.dominion.v1.CountsR\x06counts\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\tR\awaiting\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12.\n" +
-	"\arolling\x18\x04 \x01(\v2\x14.dominion.v1.RollingR\arolling\"M\n" +
+	"\arolling\x18\x04 \x01(\v2\x14.dominion.v1.RollingR\arolling\x12+\n" +
+	"\x05notes\x18\n" +
+	" \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"M\n" +
 	"\x06Closed\x12+\n" +
 	"\x06counts\x18\x01 \x01(\v2\x13.dominion.v1.CountsR\x06counts\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"!\n" +
@@ -9833,7 +9925,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -9872,106 +9964,109 @@ var file_apipb_api_proto_goTypes = []any{
 	(*JobsRequest)(nil),                  // 34: dominion.v1.JobsRequest
 	(*JobsResponse)(nil),                 // 35: dominion.v1.JobsResponse
 	(*Job)(nil),                          // 36: dominion.v1.Job
-	(*CallEvent)(nil),                    // 37: dominion.v1.CallEvent
-	(*Accepted)(nil),                     // 38: dominion.v1.Accepted
-	(*Recent)(nil),                       // 39: dominion.v1.Recent
-	(*Output)(nil),                       // 40: dominion.v1.Output
-	(*ResultGroup)(nil),                  // 41: dominion.v1.ResultGroup
-	(*Progress)(nil),                     // 42: dominion.v1.Progress
-	(*Closed)(nil),                       // 43: dominion.v1.Closed
-	(*CancelRequest)(nil),                // 44: dominion.v1.CancelRequest
-	(*CancelResponse)(nil),               // 45: dominion.v1.CancelResponse
-	(*Unreached)(nil),                    // 46: dominion.v1.Unreached
-	(*GroupsRequest)(nil),                // 47: dominion.v1.GroupsRequest
-	(*Group)(nil),                        // 48: dominion.v1.Group
-	(*GroupsResponse)(nil),               // 49: dominion.v1.GroupsResponse
-	(*GroupSource)(nil),                  // 50: dominion.v1.GroupSource
-	(*SetGroupRequest)(nil),              // 51: dominion.v1.SetGroupRequest
-	(*SetGroupResponse)(nil),             // 52: dominion.v1.SetGroupResponse
-	(*DeleteGroupRequest)(nil),           // 53: dominion.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 54: dominion.v1.DeleteGroupResponse
-	(*BuildMapRequest)(nil),              // 55: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 56: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 57: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 58: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 59: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 60: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 61: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 62: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 63: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 64: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 65: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 66: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 67: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 68: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 69: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 70: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 71: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 72: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 73: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 74: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 75: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 76: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 77: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 78: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 79: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 80: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 81: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 82: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 83: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 84: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 85: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 86: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 87: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 88: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 89: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 90: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 91: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 92: dominion.v1.RevokeCertResponse
-	(*CreateTokenRequest)(nil),           // 93: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 94: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 95: dominion.v1.Token
-	(*TokensRequest)(nil),                // 96: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 97: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 98: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 99: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 100: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 101: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 102: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 103: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 104: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 105: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 106: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 107: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 108: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 109: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 110: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 111: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 112: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 113: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 114: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 115: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 116: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 117: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 118: dominion.v1.RedactResponse
-	nil,                                  // 119: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 120: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 121: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 122: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 123: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 124: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 125: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 126: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 127: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 128: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 129: dominion.v1.SteerResponse
+	(*JobNotes)(nil),                     // 37: dominion.v1.JobNotes
+	(*CallEvent)(nil),                    // 38: dominion.v1.CallEvent
+	(*Accepted)(nil),                     // 39: dominion.v1.Accepted
+	(*Recent)(nil),                       // 40: dominion.v1.Recent
+	(*Output)(nil),                       // 41: dominion.v1.Output
+	(*ResultGroup)(nil),                  // 42: dominion.v1.ResultGroup
+	(*Progress)(nil),                     // 43: dominion.v1.Progress
+	(*Closed)(nil),                       // 44: dominion.v1.Closed
+	(*CancelRequest)(nil),                // 45: dominion.v1.CancelRequest
+	(*CancelResponse)(nil),               // 46: dominion.v1.CancelResponse
+	(*Unreached)(nil),                    // 47: dominion.v1.Unreached
+	(*GroupsRequest)(nil),                // 48: dominion.v1.GroupsRequest
+	(*Group)(nil),                        // 49: dominion.v1.Group
+	(*GroupsResponse)(nil),               // 50: dominion.v1.GroupsResponse
+	(*GroupSource)(nil),                  // 51: dominion.v1.GroupSource
+	(*SetGroupRequest)(nil),              // 52: dominion.v1.SetGroupRequest
+	(*SetGroupResponse)(nil),             // 53: dominion.v1.SetGroupResponse
+	(*DeleteGroupRequest)(nil),           // 54: dominion.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 55: dominion.v1.DeleteGroupResponse
+	(*BuildMapRequest)(nil),              // 56: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 57: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 58: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 59: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 60: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 61: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 62: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 63: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 64: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 65: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 66: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 67: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 68: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 69: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 70: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 71: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 72: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 73: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 74: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 75: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 76: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 77: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 78: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 79: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 80: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 81: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 82: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 83: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 84: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 85: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 86: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 87: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 88: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 89: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 90: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 91: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 92: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 93: dominion.v1.RevokeCertResponse
+	(*CreateTokenRequest)(nil),           // 94: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 95: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 96: dominion.v1.Token
+	(*TokensRequest)(nil),                // 97: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 98: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 99: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 100: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 101: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 102: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 103: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 104: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 105: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 106: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 107: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 108: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 109: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 110: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 111: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 112: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 113: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 114: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 115: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 116: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 117: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 118: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 119: dominion.v1.RedactResponse
+	nil,                                  // 120: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 121: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 122: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 123: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 124: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 125: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 126: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 127: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 128: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 129: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 130: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 131: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 132: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	125, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	128, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -9983,158 +10078,162 @@ var file_apipb_api_proto_depIdxs = []int32{
 	24,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
 	17,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
 	20,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	119, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	120, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
 	17,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
 	25,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
 	26,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
 	29,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
 	30,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
 	31,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	115, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	116, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	126, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	38,  // 27: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	40,  // 28: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	41,  // 29: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	42,  // 30: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	43,  // 31: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	39,  // 32: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
-	30,  // 33: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	30,  // 34: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	127, // 35: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	30,  // 36: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	46,  // 37: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
-	48,  // 38: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	50,  // 39: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 40: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	48,  // 41: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	59,  // 42: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	59,  // 43: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	60,  // 44: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	61,  // 45: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	60,  // 46: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	65,  // 47: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	66,  // 48: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	73,  // 49: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	74,  // 50: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	74,  // 51: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	85,  // 52: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	86,  // 53: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	95,  // 54: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	95,  // 55: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	46,  // 56: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	120, // 57: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	121, // 58: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	122, // 59: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	95,  // 60: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	123, // 61: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	95,  // 62: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	98,  // 63: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	95,  // 64: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	95,  // 65: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	86,  // 66: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	115, // 67: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	124, // 68: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 69: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 70: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 71: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 72: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 73: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 74: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 75: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 76: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 77: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	128, // 78: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 79: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 80: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	44,  // 81: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	47,  // 82: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	51,  // 83: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	53,  // 84: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	55,  // 85: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	57,  // 86: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	63,  // 87: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	71,  // 88: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	67,  // 89: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	68,  // 90: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	69,  // 91: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	70,  // 92: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	75,  // 93: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	75,  // 94: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	76,  // 95: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	77,  // 96: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	78,  // 97: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	80,  // 98: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	82,  // 99: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	83,  // 100: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	87,  // 101: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	89,  // 102: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	91,  // 103: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	93,  // 104: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	96,  // 105: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	99,  // 106: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	101, // 107: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	103, // 108: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	105, // 109: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	107, // 110: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	109, // 111: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	111, // 112: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	113, // 113: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	116, // 114: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	117, // 115: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 116: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 117: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 118: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 119: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 120: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 121: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 122: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	37,  // 123: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	37,  // 124: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	129, // 125: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	37,  // 126: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 127: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	45,  // 128: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	49,  // 129: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	52,  // 130: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	54,  // 131: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	56,  // 132: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	58,  // 133: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	64,  // 134: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	72,  // 135: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	62,  // 136: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	62,  // 137: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	62,  // 138: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	62,  // 139: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	62,  // 140: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	62,  // 141: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	62,  // 142: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	62,  // 143: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	79,  // 144: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	81,  // 145: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	62,  // 146: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	84,  // 147: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	88,  // 148: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	90,  // 149: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	92,  // 150: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	94,  // 151: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	97,  // 152: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	100, // 153: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	102, // 154: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	104, // 155: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	106, // 156: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	108, // 157: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	110, // 158: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	112, // 159: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	114, // 160: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	41,  // 161: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	118, // 162: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	116, // [116:163] is the sub-list for method output_type
-	69,  // [69:116] is the sub-list for method input_type
-	69,  // [69:69] is the sub-list for extension type_name
-	69,  // [69:69] is the sub-list for extension extendee
-	0,   // [0:69] is the sub-list for field type_name
+	129, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
+	121, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	122, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	39,  // 30: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	41,  // 31: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	42,  // 32: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	43,  // 33: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	44,  // 34: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	40,  // 35: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
+	30,  // 36: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	30,  // 37: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	130, // 38: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	37,  // 39: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
+	30,  // 40: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	47,  // 41: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
+	49,  // 42: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	51,  // 43: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	1,   // 44: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	49,  // 45: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	60,  // 46: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	60,  // 47: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	61,  // 48: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	62,  // 49: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	61,  // 50: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	66,  // 51: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	67,  // 52: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	74,  // 53: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	75,  // 54: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	75,  // 55: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	86,  // 56: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	87,  // 57: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	96,  // 58: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	96,  // 59: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	47,  // 60: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	123, // 61: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	124, // 62: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	125, // 63: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	96,  // 64: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	126, // 65: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	96,  // 66: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	99,  // 67: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	96,  // 68: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	96,  // 69: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	87,  // 70: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	116, // 71: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	127, // 72: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 73: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 74: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 75: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 76: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 77: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 78: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 79: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 80: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 81: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	131, // 82: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 83: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 84: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	45,  // 85: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	48,  // 86: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	52,  // 87: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	54,  // 88: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	56,  // 89: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	58,  // 90: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	64,  // 91: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	72,  // 92: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	68,  // 93: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	69,  // 94: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	70,  // 95: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	71,  // 96: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	76,  // 97: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	76,  // 98: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	77,  // 99: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	78,  // 100: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	79,  // 101: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	81,  // 102: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	83,  // 103: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	84,  // 104: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	88,  // 105: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	90,  // 106: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	92,  // 107: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	94,  // 108: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	97,  // 109: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	100, // 110: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	102, // 111: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	104, // 112: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	106, // 113: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	108, // 114: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	110, // 115: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	112, // 116: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	114, // 117: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	117, // 118: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	118, // 119: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 120: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 121: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 122: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 123: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 124: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 125: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 126: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 127: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 128: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	132, // 129: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 130: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 131: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 132: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 133: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	53,  // 134: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	55,  // 135: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	57,  // 136: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	59,  // 137: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	65,  // 138: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	73,  // 139: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	63,  // 140: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	63,  // 141: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	63,  // 142: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	63,  // 143: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	63,  // 144: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	63,  // 145: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	63,  // 146: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	63,  // 147: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	80,  // 148: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	82,  // 149: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	63,  // 150: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	85,  // 151: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	89,  // 152: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	91,  // 153: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	93,  // 154: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	95,  // 155: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	98,  // 156: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	101, // 157: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	103, // 158: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	105, // 159: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	107, // 160: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	109, // 161: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	111, // 162: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	113, // 163: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	115, // 164: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 165: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	119, // 166: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	120, // [120:167] is the sub-list for method output_type
+	73,  // [73:120] is the sub-list for method input_type
+	73,  // [73:73] is the sub-list for extension type_name
+	73,  // [73:73] is the sub-list for extension extendee
+	0,   // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -10145,7 +10244,7 @@ func file_apipb_api_proto_init() {
 	file_apipb_node_proto_init()
 	file_apipb_rollout_proto_init()
 	file_apipb_api_proto_msgTypes[5].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[35].OneofWrappers = []any{
+	file_apipb_api_proto_msgTypes[36].OneofWrappers = []any{
 		(*CallEvent_Accepted)(nil),
 		(*CallEvent_Output)(nil),
 		(*CallEvent_Results)(nil),
@@ -10153,15 +10252,15 @@ func file_apipb_api_proto_init() {
 		(*CallEvent_Closed)(nil),
 		(*CallEvent_Recent)(nil),
 	}
-	file_apipb_api_proto_msgTypes[67].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[73].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[68].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[74].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   123,
+			NumMessages:   126,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

@@ -34,6 +34,7 @@ const (
 	Ack_FINISHED          Ack_State = 4
 	Ack_ENDING            Ack_State = 5
 	Ack_BACKLOG           Ack_State = 6
+	Ack_WAITS             Ack_State = 7
 )
 
 // Enum value maps for Ack_State.
@@ -46,6 +47,7 @@ var (
 		4: "FINISHED",
 		5: "ENDING",
 		6: "BACKLOG",
+		7: "WAITS",
 	}
 	Ack_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
@@ -55,6 +57,7 @@ var (
 		"FINISHED":          4,
 		"ENDING":            5,
 		"BACKLOG":           6,
+		"WAITS":             7,
 	}
 )
 
@@ -1096,12 +1099,14 @@ func (x *Branch) GetBelow() []*Branch {
 // (from the minion).
 // ENDING says that the call's time is over, that it is being stopped, and that its result follows.
 // BACKLOG, from the overlord, names the orders that have waited for the peer. It replaces the last one.
+// WAITS, from the minion, says that the calls of jobs wait for something else than before, or no longer wait.
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         Ack_State              `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.fleet.v1.Ack_State" json:"state,omitempty"`
-	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`                            // with STORED, FINISHED and BACKLOG: job ids
-	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                     // with BACKLOG: an overlord further up may have more
-	JobsBelow     [][]byte               `protobuf:"bytes,4,rep,name=jobs_below,json=jobsBelow,proto3" json:"jobs_below,omitempty"` // with BACKLOG: the jobs that a sub-overlord is to pass on
+	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                                             // with STORED, FINISHED, BACKLOG and WAITS: job ids
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                                                                      // with BACKLOG: an overlord further up may have more
+	JobsBelow     [][]byte               `protobuf:"bytes,4,rep,name=jobs_below,json=jobsBelow,proto3" json:"jobs_below,omitempty"`                                                  // with BACKLOG: the jobs that a sub-overlord is to pass on
+	Waits         map[string]string      `protobuf:"bytes,5,rep,name=waits,proto3" json:"waits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // with WAITS of a delegation: the folded machines, by what they wait for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1160,6 +1165,13 @@ func (x *Ack) GetPartial() bool {
 func (x *Ack) GetJobsBelow() [][]byte {
 	if x != nil {
 		return x.JobsBelow
+	}
+	return nil
+}
+
+func (x *Ack) GetWaits() map[string]string {
+	if x != nil {
+		return x.Waits
 	}
 	return nil
 }
@@ -2203,13 +2215,18 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06Branch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\tR\bmachines\x12/\n" +
-	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xf4\x01\n" +
+	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xf2\x02\n" +
 	"\x03Ack\x122\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1c.dominion.fleet.v1.Ack.StateR\x05state\x12\x12\n" +
 	"\x04jobs\x18\x02 \x03(\fR\x04jobs\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x12\x1d\n" +
 	"\n" +
-	"jobs_below\x18\x04 \x03(\fR\tjobsBelow\"l\n" +
+	"jobs_below\x18\x04 \x03(\fR\tjobsBelow\x127\n" +
+	"\x05waits\x18\x05 \x03(\v2!.dominion.fleet.v1.Ack.WaitsEntryR\x05waits\x1a8\n" +
+	"\n" +
+	"WaitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bRECEIVED\x10\x01\x12\v\n" +
@@ -2219,7 +2236,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\bFINISHED\x10\x04\x12\n" +
 	"\n" +
 	"\x06ENDING\x10\x05\x12\v\n" +
-	"\aBACKLOG\x10\x06\"K\n" +
+	"\aBACKLOG\x10\x06\x12\t\n" +
+	"\x05WAITS\x10\a\"K\n" +
 	"\x04Open\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\x04R\x06callId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2303,7 +2321,7 @@ func file_fleetpb_fleet_proto_rawDescGZIP() []byte {
 }
 
 var file_fleetpb_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_fleetpb_fleet_proto_goTypes = []any{
 	(Ack_State)(0),         // 0: dominion.fleet.v1.Ack.State
 	(*Hello)(nil),          // 1: dominion.fleet.v1.Hello
@@ -2331,6 +2349,7 @@ var file_fleetpb_fleet_proto_goTypes = []any{
 	(*Recovery)(nil),       // 23: dominion.fleet.v1.Recovery
 	(*ClusterHeader)(nil),  // 24: dominion.fleet.v1.ClusterHeader
 	(*ClusterSigned)(nil),  // 25: dominion.fleet.v1.ClusterSigned
+	nil,                    // 26: dominion.fleet.v1.Ack.WaitsEntry
 }
 var file_fleetpb_fleet_proto_depIdxs = []int32{
 	3,  // 0: dominion.fleet.v1.Hello.log_head:type_name -> dominion.fleet.v1.LogHead
@@ -2339,12 +2358,13 @@ var file_fleetpb_fleet_proto_depIdxs = []int32{
 	8,  // 3: dominion.fleet.v1.Delegate.refused:type_name -> dominion.fleet.v1.Refusal
 	9,  // 4: dominion.fleet.v1.Branch.below:type_name -> dominion.fleet.v1.Branch
 	0,  // 5: dominion.fleet.v1.Ack.state:type_name -> dominion.fleet.v1.Ack.State
-	20, // 6: dominion.fleet.v1.RevocationList.entries:type_name -> dominion.fleet.v1.Revoked
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	26, // 6: dominion.fleet.v1.Ack.waits:type_name -> dominion.fleet.v1.Ack.WaitsEntry
+	20, // 7: dominion.fleet.v1.RevocationList.entries:type_name -> dominion.fleet.v1.Revoked
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_fleetpb_fleet_proto_init() }
@@ -2358,7 +2378,7 @@ func file_fleetpb_fleet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fleetpb_fleet_proto_rawDesc), len(file_fleetpb_fleet_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

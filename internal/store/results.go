@@ -171,6 +171,20 @@ func (r *Reader) CountResults(ctx context.Context, jobID call.JobID) (int, error
 	return int(n), err
 }
 
+// Warnings returns the successful groups of a job that have a detail. It reads only their machines and their detail.
+func (r *Reader) Warnings(ctx context.Context, jobID call.JobID) ([]job.Group, error) {
+	num, err := jobNumber(ctx, r, jobID)
+	if err != nil {
+		return nil, err
+	}
+	scanWarning := func(s scan.Row) (g job.Group, err error) {
+		err = s.Scan(&g.Folded, &g.Detail)
+		return g, err
+	}
+	const query = "SELECT names, detail FROM results WHERE id >= $1 AND id < $2 AND code = 0 AND detail <> ''"
+	return scan.All(ctx, r.q, scanWarning, query, num<<20, (num+1)<<20)
+}
+
 // StoredResult returns one group for the verification of the audit log. The error wraps audit.ErrNoResult
 // if the group is missing.
 func (r *Reader) StoredResult(ctx context.Context, jobID []byte, group uint64) (audit.StoredResult, error) {

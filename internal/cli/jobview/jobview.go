@@ -54,6 +54,7 @@ type View struct {
 	Folder     client.Folder
 	Results    order.Results
 	steps      stepProgress
+	notes      notes
 	recent     map[string]*document.Recent // It has the output of awaited machines, or is nil if none is wanted.
 	Seen       LiveBytes                   // It counts the bytes that Aside has shown.
 	rolling    *rollout.Progress           // It is the last state of a rollout that was shown.
@@ -170,6 +171,7 @@ func (v *View) event(job *client.Job, e client.Event) error {
 			v.Tell("the results are not on the overlord's disk yet: %s", e.Problem)
 		}
 		v.problem = e.Problem
+		v.tellWaits(e.Notes.GetWaits())
 		if v.question == nil {
 			v.Bar.Show(e.Counts, target.Readable(e.Waiting))
 		}
@@ -238,6 +240,7 @@ func (v *View) group(g *client.Group) error {
 	if v.Reshape != nil {
 		v.Reshape(g)
 	}
+	v.keepWarning(g)
 	if v.method == "agent.log" {
 		g.Output = withEntries(g.Output, v.App.Output == cli.OutText || v.App.CSV)
 	}
@@ -250,6 +253,9 @@ func (v *View) group(g *client.Group) error {
 		return v.App.Flush()
 	}
 	for doc := range v.Results.Split(g) {
+		if v.App.CSV {
+			doc.Warning = "" // Its column would move those of the result, and standard error has it too.
+		}
 		if v.App.Output == cli.OutJSON || v.Flags.byName() {
 			v.Results.Keep(doc)
 			continue
@@ -297,6 +303,7 @@ func (v *View) end(job *client.Job, why string, isOpen bool) error {
 			return err
 		}
 	}
+	v.tellWarnings()
 	if why != "" {
 		v.Tell("%s", why)
 	}

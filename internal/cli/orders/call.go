@@ -41,6 +41,7 @@ stopped; a second Ctrl-C exits at once. If the connection to the overlord
 breaks, the job continues and this command reconnects.
 
 -o jsonl prints {"machine", "status", "reason", "result"} for each machine.
+A successful result may also have "warning".
 -o json prints one document, {"job", "method", "counts", "results"}.
 For the statuses, see: dominion help statuses`
 

@@ -3,6 +3,8 @@ package orders
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -167,6 +169,12 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	add("machines", phrase.CountedNames(d.Machines))
 	add("unknown", phrase.CountedNames(d.Unknown))
 	add("waiting for", d.Waiting)
+	for _, text := range slices.Sorted(maps.Keys(d.WaitsFor)) {
+		add("turn", phrase.CountedNames(d.WaitsFor[text])+": waits for "+text)
+	}
+	for _, text := range slices.Sorted(maps.Keys(d.Warnings)) {
+		add("warning", phrase.CountedNames(d.Warnings[text])+": "+text)
+	}
 	add("ordered", phrase.StampOf(d.Created))
 	if d.Starts != nil {
 		add("starts", phrase.LocalStamp(*d.Starts))

@@ -21,6 +21,7 @@ const (
 // answer is a group of equal results, as a page shows it.
 type answer struct {
 	Status, Reason string
+	Warning        string
 	Names, First   string
 	Count          int
 	Machines       string // This address lists the machines. It is empty if it would be too long.
@@ -61,7 +62,8 @@ func describeAnswers(job call.JobID, method string, groups []client.Group, usual
 		a := answer{
 			Status: g.Status.String(), Reason: ui.Shorten(phrase.Reason(g.Code, g.Detail), 500), First: g.Names[0],
 			Names: ui.Shorten(target.Readable(folded), 300), Count: len(g.Names), Cut: g.Cut,
-			Output: link("/jobs/"+job.String()+"/output", "machine", g.Names[0]),
+			Output:  link("/jobs/"+job.String()+"/output", "machine", g.Names[0]),
+			Warning: ui.Shorten(phrase.Warning(g.Code, g.Detail), 500),
 		}
 		if a.Machines = "/machines/" + a.First; len(folded) > 500 {
 			a.Machines = ""

@@ -81,13 +81,17 @@ type JobDetail struct {
 	Held     string   `json:"held,omitempty"` // machines that get the order only at its start time
 
 	DuringMaintenance bool `json:"during_maintenance,omitempty"`
+
+	// WaitsFor and Warnings have the folded machines of each text.
+	WaitsFor map[string]string `json:"waits_for,omitempty"`
+	Warnings map[string]string `json:"warnings,omitempty"`
 }
 
 // JobDetailOf converts a job in full.
 func JobDetailOf(i *client.JobInfo) JobDetail {
 	d := JobDetail{
 		JobSummary: JobSummaryOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Held: i.Held, Stages: RolloutOf(i.Rollout),
-		DuringMaintenance: i.DuringMaintenance,
+		DuringMaintenance: i.DuringMaintenance, WaitsFor: i.Notes.GetWaits(), Warnings: i.Notes.GetWarnings(),
 	}
 	verb := "results"
 	switch {

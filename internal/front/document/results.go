@@ -22,11 +22,16 @@ type Result struct {
 	Via     string          `json:"via,omitempty"`  // of a ping: the path of the machine's overlord
 
 	Recent *Recent `json:"recent,omitempty"` // the last output of a command that is awaited
+
+	Warning string `json:"warning,omitempty"` // what a machine that answered has to add
 }
 
 // ResultOf converts one machine's result.
 func ResultOf(r call.Result, status call.Status) Result {
-	return Result{Machine: r.Machine, Status: status.String(), Reason: phrase.Reason(r.Code, r.Detail), Result: Raw(r.Output), Cut: r.Cut}
+	return Result{
+		Machine: r.Machine, Status: status.String(), Reason: phrase.Reason(r.Code, r.Detail), Result: Raw(r.Output),
+		Cut: r.Cut, Warning: phrase.Warning(r.Code, r.Detail),
+	}
 }
 
 // Counts is the JSON form of a job's counts. Targeted is the sum of the others.

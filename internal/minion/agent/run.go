@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"dominion/api/fleetpb"
@@ -46,7 +45,7 @@ type Work struct {
 	recent   [2]tail.Buffer // of a command's stdout and stderr
 
 	turn     turn.Call
-	waitsFor atomic.Pointer[string] // See setWaitsFor.
+	waitsFor waitNote // See setWaitsFor.
 
 	// workerPool.mu guards these until the call runs. See turns.go and latework.go.
 	place      backlog.Place

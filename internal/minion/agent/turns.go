@@ -134,6 +134,3 @@ func (w *Work) countWait(waited time.Duration) {
 		w.timeout = max(w.timeout-waited, 1)
 	}
 }
-
-// setWaitsFor notes for what the call waits, such as "job X of ann", or "" if it does not wait. It does not block.
-func (w *Work) setWaitsFor(text string) { w.waitsFor.Store(&text) }

@@ -230,7 +230,7 @@ func (w StreamOptions) quiet(r *Running) <-chan struct{} {
 func progress(r *Running, snap job.Snapshot) *apipb.CallEvent {
 	return &apipb.CallEvent{Event: &apipb.CallEvent_Progress{Progress: &apipb.Progress{
 		Counts: CountsPB(snap.Counts), Waiting: target.Fold(r.Run.Waiting(maxWaiting)), Problem: snap.Problem,
-		Rolling: rollingPB(snap.Rolling),
+		Rolling: rollingPB(snap.Rolling), Notes: newNotes(r.listWaits(), nil),
 	}}}
 }
 
@@ -360,6 +360,9 @@ func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsReques
 		out.Jobs[0].Groups = uint64(n)
 		if run := jm.Table.job(rows[0].ID); run != nil {
 			out.Jobs[0].Held = run.held()
+		}
+		if out.Jobs[0].Notes, err = jm.readNotes(ctx, rows[0]); err != nil {
+			return nil, err
 		}
 		if out.Jobs[0].Rollout, err = jm.rolloutPB(ctx, rows[0]); err != nil {
 			return nil, err

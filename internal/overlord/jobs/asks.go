@@ -200,6 +200,7 @@ func (a *question) answer(doc []byte, err error) job.Answer {
 		out.State = job.None
 	case err == nil && p.State == session.JobRunning:
 		out.State = job.Running
+		a.r.waits.set(a.machine, p.WaitsFor, nil)
 	case err == nil && p.State == session.JobFinished:
 		out.State = job.Finished
 		out.Result = a.r.explain(a.machine, call.Result{

@@ -64,6 +64,7 @@ type Running struct {
 	steering      sync.Mutex // held while an operator's pause or resume is stored
 	pauseUnstored bool       // the store has failed to take the pause; guarded by steering
 	unsent        unsent
+	waits         waitTable
 
 	unheard map[string]bool // machines that the job gave up on; owned by the goroutine of Run.Do
 }

@@ -280,6 +280,7 @@ func (c *hopCall) end() {
 	c.mu.Unlock()
 	c.session.Forget(c.id)
 	c.r.jm.Table.removeHop(c)
+	c.r.waits.forget(c)
 	select {
 	case st := <-c.events:
 		st.CloseWithReason("not awaited any more")

@@ -13,6 +13,10 @@ func (jm *Manager) Ack(s *session.Session, id uint64, a *fleetpb.Ack) {
 		jm.takeFinished(s, a.Jobs)
 		return
 	}
+	if a.State == fleetpb.Ack_WAITS {
+		jm.takeWaits(s, id, a)
+		return
+	}
 	if c := jm.Table.hop(id); c != nil && c.session == s && a.State == fleetpb.Ack_ENDING {
 		c.r.Run.Ending(c.hop)
 	}

@@ -26,11 +26,16 @@ type FakeMinion struct {
 	Session *session.Session
 	Life    time.Duration // of its certificate; zero: long enough
 	OnCall  func(s *session.Session, id uint64, c *fleetpb.Call)
+	Job     []byte // Job answers session.job, unless it is nil.
 	Over    chan error
 }
 
 // Call passes a call to OnCall, and answers the questions of the session itself.
 func (m *FakeMinion) Call(s *session.Session, id uint64, c *fleetpb.Call) {
+	if c.Method == session.MethodJob && m.Job != nil {
+		_ = s.Reply(id, &fleetpb.Result{Output: m.Job})
+		return
+	}
 	if strings.HasPrefix(c.Method, "session.") || m.OnCall == nil {
 		_ = s.Reply(id, &fleetpb.Result{Output: []byte("{}")})
 		return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -218,7 +219,10 @@ func otherID(order call.JobID, machines string) call.JobID {
 // answerParent sends a job's results to the parent until the job is closed. If they are few and arrive
 // without a wait, it returns them for the answer instead.
 func (l *Link) answerParent(ctx context.Context, d agent.Delegation, r *jobs.Running, j store.Job, live <-chan *apipb.Output, seen int) ([]byte, error) {
-	up := &resultSender{open: func() (*session.Stream, error) { return d.Session.Open(ctx, d.ID, jobs.StreamEvents) }}
+	up := &resultSender{
+		open: func() (*session.Stream, error) { return d.Session.Open(ctx, d.ID, jobs.StreamEvents) },
+		ack:  func(a *fleetpb.Ack) error { return d.Session.Ack(d.ID, a) },
+	}
 	var err error
 	if r == nil {
 		err = l.Jobs.SendStored(ctx, j.ID, seen, store.MaxGroups, up)
@@ -289,16 +293,24 @@ func (l *Link) sendOutput(ctx context.Context, d agent.Delegation, r *jobs.Runni
 // maxInlineEvents bounds the bytes of results that go inline with the answer.
 const maxInlineEvents = 128 << 10
 
-// resultSender sends result events to the parent and drops the others. It buffers them until the job goes idle
-// or they exceed maxInlineEvents.
+// resultSender sends results and waits to the parent, and drops other events. It buffers the results until the job
+// goes idle or they exceed maxInlineEvents.
 type resultSender struct {
 	open func() (*session.Stream, error)
 	st   *session.Stream // nil: not opened yet
 	held []byte
+
+	ack   func(*fleetpb.Ack) error
+	waits map[string]string // waits is what the parent was told last.
 }
 
 // Send buffers or sends an event of jobs.Stream.
 func (u *resultSender) Send(ev *apipb.CallEvent) error {
+	if p := ev.GetProgress(); p != nil && !maps.Equal(p.Notes.GetWaits(), u.waits) {
+		u.waits = p.Notes.GetWaits()
+		// A released parent would count an event against the order's machines, but it ignores an unknown ACK.
+		_ = u.ack(&fleetpb.Ack{State: fleetpb.Ack_WAITS, Waits: u.waits}) // The results must not depend on a note.
+	}
 	if ev.GetResults() == nil {
 		return nil
 	}

@@ -11,12 +11,14 @@ import (
 
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/process"
+	"dominion/internal/sys/turn"
 )
 
 // Script is a shell command that the agents of a [Bubble] play without a process, so that time can pass while it runs.
 // It records where it ran, and prints "done" at its end.
 type Script struct {
 	Line string // Line is the shell code for an order or a step. A real shell would fail with it.
+	Lock string // Lock names a thing whose lock the script takes before it runs. It may be empty.
 
 	released chan struct{}
 
@@ -81,6 +83,14 @@ func (d *hostedDaemon) Run(ctx context.Context, c process.Command) (*process.Res
 	}
 
 	s := d.host.bubble.findScript(c)
+	if s.Lock != "" {
+		unlock, err := turn.Lock(ctx, s.Lock)
+		if err != nil {
+			return nil, err
+		}
+		defer unlock()
+	}
+
 	s.addEntry(&s.runs, d.host)
 	select {
 	case <-s.released:

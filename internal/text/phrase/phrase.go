@@ -73,3 +73,11 @@ func Reason(code call.Code, detail string) string {
 	}
 	return word + ": " + detail
 }
+
+// Warning returns the detail of a successful result. That of any other result is in its Reason.
+func Warning(code call.Code, detail string) string {
+	if code != call.OK {
+		return ""
+	}
+	return detail
+}

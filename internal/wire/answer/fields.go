@@ -152,8 +152,13 @@ func declareFields() map[string]fields {
 			"comment":  text,
 			"held":     omittable(folded),
 		},
+		"JobNotes": {
+			"waits":    mapOf(text, folded),
+			"warnings": mapOf(text, folded),
+		},
 		"Accepted": {
-			"job": jobID,
+			"job":      jobID,
+			"warnings": text,
 		},
 		"Recent": {
 			"machines": folded,

@@ -81,6 +81,9 @@ type JobResult struct {
 	Detail string          `json:"detail,omitempty"`
 	TookUs uint64          `json:"took_us,omitempty"`
 	Output json.RawMessage `json:"output,omitempty"` // at most 1 MiB
+
+	// WaitsFor is what a running job waits for, such as "job ID of ann". It is empty if the job does not wait.
+	WaitsFor string `json:"waits_for,omitempty"`
 }
 
 // MethodGrant passes the request of a new overlord to the parent. The minion's side sends GrantArgs and

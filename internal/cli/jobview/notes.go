@@ -1,0 +1,46 @@
+package jobview
+
+import (
+	"maps"
+	"slices"
+
+	"dominion/client"
+	"dominion/internal/text/phrase"
+	"dominion/target"
+)
+
+// notes has what machines say about their calls, beside the output.
+type notes struct {
+	told     map[string]string // told has the last wait of each machine that was shown.
+	warnings client.Folder
+}
+
+// tellWaits prints each wait of a machine once.
+func (v *View) tellWaits(waits map[string]string) {
+	if v.notes.told == nil {
+		v.notes.told = make(map[string]string)
+	}
+	for _, text := range slices.Sorted(maps.Keys(waits)) {
+		names, _ := target.Unfold(waits[text]) // The client has validated them.
+		names = slices.DeleteFunc(names, func(name string) bool { return v.notes.told[name] == text })
+		for _, name := range names {
+			v.notes.told[name] = text
+		}
+		if len(names) > 0 && !v.App.Quiet {
+			v.Tell("%s: waits for %s", phrase.ReadableNames(names), text)
+		}
+	}
+}
+
+// keepWarning folds equal warnings, even if the outputs differ.
+func (v *View) keepWarning(g *client.Group) {
+	if text := phrase.Warning(g.Code, g.Detail); text != "" {
+		v.notes.warnings.Add(&client.Group{Names: g.Names, Detail: text})
+	}
+}
+
+func (v *View) tellWarnings() {
+	for _, g := range v.notes.warnings.Groups() {
+		v.Tell("warning: %s: %s", phrase.ReadableNames(g.Names), g.Detail)
+	}
+}
