@@ -16,6 +16,7 @@ import (
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
+	"dominion/internal/front/ui"
 	"dominion/rollout"
 )
 
@@ -233,7 +234,8 @@ func (a *app) jobResumeCmd() *cobra.Command {
 	cmd := a.steerCmd(&cobra.Command{
 		Use: "resume ID", Short: "Continue a paused rollout, or confirm its next stage",
 		Long: `Resume continues a rollout that was paused, or that waits for confirmation of
-its next stage (--confirm).`,
+its next stage (--confirm). If the rollout is a copy, the command warns of newer
+copies that the remaining stages may overwrite.`,
 		Example: `  # Continue a rollout
   dominion job resume 0c52a1
   # Confirm stage 2, and no other
@@ -241,6 +243,9 @@ its next stage (--confirm).`,
 	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
 		if stage < 0 {
 			return rollout.Progress{}, cli.Usagef("--stage %d: give the number of a stage", stage)
+		}
+		for _, warning := range order.WarnOfNewerCopies(ctx, conn, job) {
+			a.Note("dominion job resume: warning: %s", ui.EscapeLine(warning))
 		}
 		return conn.ResumeJob(ctx, job.ID, stage)
 	})

@@ -44,10 +44,16 @@ func (c *Console) resumeJob(ctx context.Context, r *request) (outcome, error) {
 		return outcome{}, call.Errorf(call.Invalid, "give the number of the next stage")
 	}
 	info, q, err := c.confirmSteering(ctx, r, "resume", "--stage", strconv.Itoa(stage))
-	if err == nil {
-		_, err = c.conn.ResumeJob(ctx, info.ID, stage)
+	if err != nil {
+		return outcome{}, err
 	}
-	return q.report("The job goes on with stage %d.", stage), err
+
+	out := q.report("The job goes on with stage %d.", stage)
+	for _, warning := range order.WarnOfNewerCopies(ctx, c.conn, &info) {
+		out.result.Text += " Warning: " + warning + "."
+	}
+	_, err = c.conn.ResumeJob(ctx, info.ID, stage)
+	return out, err
 }
 
 func (c *Console) cancelJob(ctx context.Context, r *request) (outcome, error) {

@@ -72,6 +72,7 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 		open.Release() // Table counts the order from now on
 	}
 	accepted := &apipb.Accepted{Job: p.ID.String(), Counts: CountsPB(run.Run.Watch(0).Counts)}
+	accepted.Warnings = jm.warnOfOlderRollouts(ctx, p)
 	var watcher eventSender = out
 	if p.Stream && !stream.Opens(p.Order.Method) { // The bytes of a terminal or tunnel take another way.
 		watcher, done = jm.watchLive(run, out)

@@ -1,5 +1,11 @@
 package callargs
 
+import (
+	"path"
+
+	"dominion/internal/sys/turn"
+)
+
 // MethodPut is the full name of the method that writes files.
 const MethodPut = "copy.put"
 
@@ -23,4 +29,13 @@ type PutIn struct {
 
 	Delete bool     `json:"delete,omitempty" doc:"once everything is copied, delete the files at the destination that are not in the manifest; the caller also needs the right to call file.remove"`
 	Spare  []string `json:"spare,omitempty" doc:"patterns of paths that delete leaves alone, as for rsync --exclude" max:"1000"`
+}
+
+// Conflicts reports whether it matters which of two copies comes last.
+func (in PutIn) Conflicts(other PutIn) bool {
+	a, b := path.Clean(in.Path), path.Clean(other.Path)
+	if in.DryRun || other.DryRun || a == b && in.Manifest == other.Manifest {
+		return false
+	}
+	return turn.IsWithin(a, b) || turn.IsWithin(b, a)
 }
