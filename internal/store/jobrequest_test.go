@@ -28,7 +28,7 @@ func TestDelegatedRepeatsNoColumnAndNoSecret(t *testing.T) {
 	}
 	spec := job.Spec{
 		Signed: call.Signed{Order: order.Marshal(), Signature: []byte("signature"), Cert: []byte("cert")},
-		Salt:   salt, Args: args, Target: "m*", Comment: "ticket 1", Timeout: time.Minute, Stream: true, Wait: true,
+		Salt:   salt, Args: args, Target: "m*", Comment: "ticket 1", Timeout: time.Minute, Stream: true,
 	}
 	reach, via := &fleetpb.Branch{Name: "here", Machines: "m1"}, []string{"top"}
 	for name, tt := range map[string]struct {
@@ -36,7 +36,8 @@ func TestDelegatedRepeatsNoColumnAndNoSecret(t *testing.T) {
 		machines string
 		want     *fleetpb.Delegate
 	}{
-		"direct": {job.Whom{Names: names}, "m[1,2]", nil},
+		"direct":  {job.Whom{Names: names}, "m[1,2]", nil},
+		"waiting": {job.Whom{Names: names}, "m[1,2]", &fleetpb.Delegate{AcceptedUs: now.UnixMicro()}},
 		"by the map": {
 			job.Whom{Names: names, Reach: reach},
 			"m[1,2]",
@@ -48,7 +49,8 @@ func TestDelegatedRepeatsNoColumnAndNoSecret(t *testing.T) {
 			&fleetpb.Delegate{Names: "m[1,2]", Reach: reach, NominalMs: 60_000, Via: via},
 		},
 	} {
-		p, err := job.NewPlan(job.Request{Spec: spec, Whom: tt.whom})
+		spec.Wait = name == "waiting"
+		p, err := job.NewPlan(job.Request{Spec: spec, Whom: tt.whom, Created: now})
 		if err != nil {
 			t.Fatal(err)
 		}

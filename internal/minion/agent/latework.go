@@ -15,25 +15,24 @@ import (
 const (
 	sourceStart = "(start)" // After a start, an overlord gets the time to cancel the orders that are overdue.
 	sourceSlots = "(slots)"
+	sourceStall = "(stall)"
 )
 
 // turnLook is the pause between two looks at the calls that wait for their turn, since time alone may free them.
 const turnLook = 250 * time.Millisecond
 
 // setDue gives a place to an order that waits for machines or has a time. acceptedUs is the overlord's hint, or zero.
-// now is the overlord's time.
-func (w *Work) setDue(acceptedUs int64, now time.Time) {
+func (w *Work) setDue(acceptedUs int64) {
 	o, p := w.verdict.order, &w.place
 	p.Accepted, p.Signed = time.UnixMicro(acceptedUs), o.NotBefore
 	if p.Due = p.Accepted; o.Timed() {
 		p.Due = o.NotBefore
 	}
-	w.markIfLate(now)
 }
 
 // markIfLate covers the delays of which no notice tells: a stalled connection, a paused machine, a clock that was set.
-func (w *Work) markIfLate(now time.Time) {
-	if now.Sub(w.place.Due) > backlog.LateAfter {
+func (w *Work) markIfLate(delay time.Duration) {
+	if delay > backlog.LateAfter {
 		w.place.Role = backlog.Late
 	}
 }
@@ -60,11 +59,15 @@ func (a *Agent) ExpectSlots(jobs []call.JobID) {
 func (c *workerPool) expect(source string, n *backlog.Notice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.expectLocked(source, n)
+	c.dispatchLocked()
+}
+
+func (c *workerPool) expectLocked(source string, n *backlog.Notice) {
 	if c.notices == nil {
 		c.notices = make(map[string]*backlog.Notice)
 	}
 	c.notices[source] = n
-	c.dispatchLocked()
 }
 
 // noteArrival takes a job off the notices, whether its call was accepted or not.
@@ -82,17 +85,22 @@ func (c *workerPool) placeLocked(ctx context.Context, w *Work) {
 	c.arrivals++
 	p := &w.place
 	w.ctx, p.Arrival = ctx, c.arrivals
-	if p.Due.IsZero() || p.Role == backlog.Late {
+	if p.Due.IsZero() {
 		return
 	}
 
-	if c.readStateLocked(time.Now()).Front != nil || len(c.notices) > 0 {
-		p.Role = backlog.Joined
-	}
+	now := time.Now()
+	hasBacklog := c.readStateLocked(now).Front != nil || len(c.notices) > 0
 	for _, n := range c.notices {
 		if n.Names(p.Job.ID) {
 			p.Role = backlog.Late
+			return
 		}
+	}
+	if p.Role == backlog.Late {
+		c.expectLocked(sourceStall, backlog.NewStallNotice(now))
+	} else if hasBacklog {
+		p.Role = backlog.Joined
 	}
 }
 

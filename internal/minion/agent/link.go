@@ -255,7 +255,12 @@ func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 		timeout: d.timeout, hint: c.Files,
 	}
 	if c.AcceptedUs != 0 {
-		w.setDue(c.AcceptedUs, now.Add(-l.view(now).skew))
+		w.setDue(c.AcceptedUs)
+		sent := w.place.Accepted
+		if c.Stream { // An overlord holds such an order until its time.
+			sent = w.place.Due
+		}
+		w.markIfLate(now.Sub(sent) - l.view(now).skew)
 	}
 	l.remember(w)
 	if err := a.submit(l.ctx, w); err != nil { // the queue is full of late work, or sessions raced for the last slot

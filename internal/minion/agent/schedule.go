@@ -61,7 +61,7 @@ func timedFile(job call.JobID) statefile.File[[]byte] { return dirTimed.In(job.S
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*Work, error) {
 	states := s.agent.states.of(module.Change)
 	w := &Work{overlord: overlord, timed: true, verdict: d, states: states, args: c.Args, timeout: d.timeout}
-	w.setDue(c.AcceptedUs, time.Time{})
+	w.setDue(c.AcceptedUs)
 	return w, states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
 }
 
@@ -175,7 +175,7 @@ func (s *schedule) startDue(ctx context.Context) (pause time.Duration, isIdle bo
 	byTime := func(a, b *Work) int { return backlog.Compare(&a.place, &b.place) }
 	for _, w := range slices.SortedFunc(maps.Values(s.waiting), byTime) {
 		o := w.verdict.order
-		w.markIfLate(now)
+		w.markIfLate(now.Sub(o.NotBefore))
 		switch {
 		case o.Early(now):
 			pause = min(pause, o.NotBefore.Sub(now))

@@ -42,7 +42,7 @@ func (a *Agent) StartSteps(ctx context.Context, w *Work, due, expiry time.Time, 
 	w.states = slotStates{finish}
 	w.timeout, w.verdict.order.Expiry = w.verdict.steps.Timeout, expiry
 	w.place.Due, w.place.Signed = due, due
-	w.markIfLate(a.now())
+	w.markIfLate(a.now().Sub(due))
 	return a.submit(ctx, w)
 }
 

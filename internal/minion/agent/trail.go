@@ -20,7 +20,6 @@ import (
 	"dominion/internal/sys/fileop"
 	"dominion/internal/trust/roster"
 	"dominion/internal/trust/seal"
-	"dominion/internal/work/backlog"
 	"dominion/internal/work/steps"
 	"dominion/module"
 )
@@ -57,7 +56,6 @@ type StepOrder struct {
 	Timeout  time.Duration `json:"timeout_ns"`
 	Slot     *SlotRun      `json:"slot,omitempty"`
 	Evidence []byte        `json:"evidence,omitempty"`
-	IsLate   bool          `json:"late,omitempty"` // IsLate lets the list keep the turn of late work.
 }
 
 func (s *schedule) newTrail(job string) *trail {
@@ -76,7 +74,7 @@ func (s *schedule) beginTrail(w *Work) (*trail, error) {
 		err = errors.Join(fileop.SyncDir(t.root.Open, dirSteps.Name), t.write(StepOrder{
 			Order: d.order, Operator: d.operator, Cert: d.cert.Raw, Comment: d.comment, Salt: d.salt,
 			Args: d.steps.call.Args, Overlord: w.overlord, Began: d.steps.began, Timeout: w.timeout, Slot: d.steps.slot,
-			Evidence: d.claim.Keep(), IsLate: w.place.IsInBacklog(),
+			Evidence: d.claim.Keep(),
 		}))
 	}
 	if err != nil {
@@ -228,10 +226,9 @@ func (a *Agent) resumeTrail(ctx context.Context, t *trail) error {
 		a.StopSteps(w, call.Errorf(call.Unknown, "the machine went down, and lost the latest records of its "+
 			"progress"), false)
 	}
-	if h.IsLate {
-		w.place.Role, w.place.Front = backlog.Late, time.Now().Add(-max(a.now().Sub(h.Began), 0))
+	if a.describeTurn(w) == kindChange {
+		w.place.Resume(time.Now())
 	}
-	a.describeTurn(w)
 	a.workers.resume(ctx, w)
 	return nil
 }

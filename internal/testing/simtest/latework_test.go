@@ -72,12 +72,29 @@ func TestOrdersThatAStalledConnectionDelayedRunInTheirOrder(t *testing.T) {
 		s.Await(1)
 		s.write("log", "")
 		heal := agent.Host.Cut(memnet.Silence)
+		last := s.root.giveWaiting("steps --at +12s " + s.writeSlowList("timed", 1) + " m01")
 		s.root.giveWaiting("steps " + s.writeSlowList("old", 3) + " m01")
-		last := s.root.giveWaiting("steps " + s.writeSlowList("new", 1) + " m01")
-		s.bubble.Pass(5 * time.Second)
+		s.root.giveWaiting("steps " + s.writeSlowList("new", 1) + " m01")
+		s.bubble.Pass(10 * time.Second)
 		heal()
 		s.root.do("job watch " + last)
-		s.wantFile("log", "old.new.")
+		s.wantFile("log", "old.new.timed.")
+	})
+}
+
+func TestInterruptedListFinishesBeforeTheOrdersThatWaitedMeanwhile(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		agent := s.minion("m01")
+		s.Await(1)
+		s.write("log", "")
+		s.root.giveWaiting("steps " + s.writeSlowList("begun", 2) + " m01")
+		agent.stop()
+		s.wantFile("log", "begun")
+		last := s.root.giveWaiting("steps " + s.writeSlowList("new", 1) + " m01")
+		s.minion("m01")
+		s.root.do("job watch " + last)
+		s.wantFile("log", "begun.new.")
 	})
 }
 

@@ -137,6 +137,7 @@ func (f *shuffle) playRound(o outage) {
 			f.restartOverlord()
 		}
 	}
+	f.bubble.Pass(beat) // An order that is held up for only a moment does not count as late.
 	end()
 	if o.stopsAgent && f.rand.IntN(2) == 0 {
 		f.bubble.Pass(time.Duration(f.rand.IntN(18_000)) * time.Millisecond)

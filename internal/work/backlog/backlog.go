@@ -6,6 +6,7 @@ package backlog
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"dominion/internal/sys/turn"
@@ -14,7 +15,7 @@ import (
 const (
 	// FrontTime is how long late work delays others once it has reached the front, running or not.
 	FrontTime = 10 * time.Minute
-	// LateAfter is how long after its due time a call may reach the agent without being late.
+	// LateAfter is the longest delay that does not make a call late.
 	LateAfter = 5 * time.Second
 
 	maxPatience = 30 * time.Second
@@ -51,6 +52,10 @@ type Place struct {
 
 // IsInBacklog reports whether the call is a part of the backlog.
 func (p *Place) IsInBacklog() bool { return p.Role >= Joined }
+
+// Resume puts a list that goes on after a restart at the front. It is older than all that has waited for the machine
+// meanwhile. New changes do not wait for it, as before the restart.
+func (p *Place) Resume(now time.Time) { p.Role, p.Front, p.Arrival = Joined, now, math.MaxUint64 }
 
 // hasOverstayed reports whether the call has stopped delaying others.
 func (p *Place) hasOverstayed(now time.Time) bool {

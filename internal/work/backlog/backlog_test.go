@@ -65,6 +65,8 @@ func TestDecideBoundsEveryDelay(t *testing.T) {
 	expired.Until, unstarted.Front = now, minute(50)
 	joinedBefore, joinedAfter := waited("bob", 2, 2), waited("bob", 2, 2)
 	joinedBefore.Role, joinedBefore.Arrival, joinedAfter.Role, joinedAfter.Arrival = Joined, 4, Joined, 6
+	resumed := &Place{IsRunning: true}
+	resumed.Resume(now)
 	change := &Place{Role: Yielding, Arrival: 5, Until: now.Add(time.Second)}
 	impatient := &Place{Role: Yielding, Arrival: 5, Until: now}
 	of := func(backlog ...*Place) State { return State{Backlog: backlog} }
@@ -82,6 +84,8 @@ func TestDecideBoundsEveryDelay(t *testing.T) {
 		{"behind stuck work", next, of(stuck, next), Verdict{Overtakes: name(stuck)}},
 		{"behind work that never starts", next, of(unstarted, next), Verdict{Overtakes: name(unstarted)}},
 		{"that work itself", unstarted, of(unstarted, running), Verdict{}},
+		{"behind a resumed list", next, of(next, resumed), Verdict{WaitsFor: name(resumed)}},
+		{"change beside a resumed list", change, of(resumed), Verdict{}},
 		{"held front", next, State{Backlog: []*Place{next}, Hold: hold}, Verdict{WaitsFor: hold}},
 		{"expired behind another", expired, of(running, expired), Verdict{WaitsFor: name(running), IsExpired: true}},
 		{"expired at the front", expired, of(expired), Verdict{}},

@@ -26,6 +26,11 @@ func NewNotice(jobs []call.JobID, isPartial bool, now time.Time) *Notice {
 	return n
 }
 
+// NewStallNotice is for a late call that nobody has announced. Others may have been held up with it, and follow at once.
+func NewStallNotice(now time.Time) *Notice {
+	return &Notice{isPartial: true, until: now.Add(time.Second)}
+}
+
 // IsOpen reports whether work may still come.
 func (n *Notice) IsOpen(now time.Time) bool {
 	return (n.isPartial || n.HasJobs()) && now.Before(n.until)

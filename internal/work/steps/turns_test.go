@@ -1,9 +1,10 @@
-package steps
+package steps_test
 
 import (
 	"slices"
 	"testing"
 
+	"dominion/internal/work/steps"
 	"dominion/module"
 )
 
@@ -13,12 +14,12 @@ func TestListsShareATurnIfTheyCleanUpAlikeOrBothReboot(t *testing.T) {
 		undrain = `{"call":"command.run","with":{"argv":["undrain"],"user":"web"},"always":true}`
 		reboot  = `{"call":"reboot.now","with":{"wait":true}}`
 	)
-	listTurns := func(steps string) []string {
-		list, err := Parse([]byte(`{"steps":[` + steps + `]}`))
+	listTurns := func(text string) []string {
+		list, err := steps.Parse([]byte(`{"steps":[` + text + `]}`))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return NewPlan(list, func(string) []module.Schema { return nil }).ListTurns()
+		return steps.NewPlan(list, func(string) []module.Schema { return nil }).ListTurns()
 	}
 
 	for _, c := range []struct {
