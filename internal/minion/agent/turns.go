@@ -21,7 +21,7 @@ type workKind int
 const (
 	kindRead    workKind = iota // A read or a dry run waits for nothing.
 	kindUrgent                  // A terminal, a tunnel, a cancellation or the agent's upkeep never waits for late work.
-	kindCommand                 // A command or a script waits only as a part of the late work.
+	kindCommand                 // A command, a script or a fetch waits only as a part of the late work.
 	kindChange
 )
 
@@ -31,6 +31,8 @@ func classifyCall(method string, effect module.Effect, args []byte) workKind {
 		IsDryRun bool `json:"dry_run"`
 	}
 	switch {
+	case method == "copy.get": // A later order may delete the files that an operator wants to save first.
+		return kindCommand
 	case effect == module.Read, json.Unmarshal(args, &fields) == nil && fields.IsDryRun:
 		return kindRead
 	case stream.Opens(method), method == "reboot.cancel", strings.HasPrefix(method, "agent."):

@@ -28,7 +28,7 @@ func (jm *Manager) sendBacklog(sessions []*session.Session, isPartial, isUpdate 
 	now := time.Now()
 	due := slices.DeleteFunc(jm.Table.All(), func(r *Running) bool {
 		p := r.Run.Plan
-		return !p.Wait || p.Read || p.Order.Early(now) || r.Run.Cancelled()
+		return !p.Wait || p.Order.Early(now) || r.Run.Cancelled()
 	})
 
 	for _, s := range sessions {

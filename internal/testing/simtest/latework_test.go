@@ -209,3 +209,20 @@ func TestListsWithAnEqualCleanupTakeTurns(t *testing.T) {
 		s.root.do("job watch " + waiting)
 	})
 }
+
+func TestLateFetchKeepsItsPlace(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		s.away("m01")
+		log := s.write("log", "")
+		s.root.giveWaiting("steps " + s.writeSlowList("dump", 2) + " m01")
+		fetch := s.root.start("fetch m01:" + log + " saved --wait-for 1h")
+		s.bubble.Pass(time.Second)
+		removal := s.root.giveWaiting("call m01 file.remove " + log + " --yes-count 1")
+		s.minion("m01")
+		fetch.exits(0)
+		s.root.do("job watch " + removal)
+		s.wantFile("saved/m01/log", "dump.")
+		s.wantFile("log", "")
+	})
+}
