@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -178,7 +179,8 @@ func (c *workerPool) concludeWaitLocked(w *Work, v backlog.Verdict, now time.Tim
 		return
 	case v.Overtakes != "" && !w.waitsSince.IsZero():
 		w.note = "it ran without waiting any longer for " + v.Overtakes
-	case p.Role == backlog.Late && backlog.IsNewer(&c.newest, p):
+		p.Due = cmp.Or(p.Due, now) // So the late work that it has overtaken names it.
+	case p.IsInBacklog() && backlog.IsNewer(&c.newest, p):
 		w.note = "it ran after " + c.newest.Job.String() + ", which became due later"
 	}
 	if w.Slot() == nil && p.Due.After(c.newest.Due) { // A frequent schedule would put a note on all late work.

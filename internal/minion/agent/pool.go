@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -109,7 +110,9 @@ func (c *workerPool) startLocked(w *Work) {
 	// A call outlives the session that brought it.
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(w.ctx))
 	c.active[w], w.cancel, w.place.IsRunning = struct{}{}, cancel, true
-	w.turn.IsLate = w.place.IsInBacklog()
+	if w.place.IsInBacklog() {
+		w.turn.LateSince = cmp.Or(w.waitsSince, time.Now())
+	}
 	ctx = c.turns.Enter(ctx, &w.turn)
 	go func() {
 		c.do(ctx, w)

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
@@ -56,12 +57,13 @@ func (w *Work) classify() workKind {
 
 // submit gives a call to the worker pool.
 func (a *Agent) submit(ctx context.Context, w *Work) error {
-	kind, p := a.describeTurn(w), &w.place
+	kind, p, o := a.describeTurn(w), &w.place, w.verdict.order
+	p.Signed, p.Issued = cmp.Or(p.Signed, o.NotBefore), o.IssuedAt
 	switch {
 	case kind < kindCommand:
 		p.Role, p.Due = backlog.Free, time.Time{}
 	case !p.Due.IsZero():
-		p.Issued, p.Until = w.verdict.order.IssuedAt, time.Now().Add(w.verdict.order.Expiry.Sub(a.now()))
+		p.Until = time.Now().Add(o.Expiry.Sub(a.now()))
 	case kind == kindChange:
 		p.Role, p.Until = backlog.Yielding, time.Now().Add(backlog.Patience(w.timeout))
 	}

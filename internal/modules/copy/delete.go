@@ -72,7 +72,8 @@ func (p *putter) checkHistory() (end func(), _ error) {
 	}
 	defer top.Close()
 	return prune.CheckHistory(p.ctx, prune.Copy{
-		Job: p.env.Job, Path: top.Path(), Deletes: p.in.Delete, Spare: p.in.Spare, IsLate: turn.IsLate(p.ctx),
+		Job: p.env.Job, Path: top.Path(), Deletes: p.in.Delete, Spare: p.in.Spare,
+		LateSince: turn.FindCall(p.ctx).LateSince,
 	})
 }
 

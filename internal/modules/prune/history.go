@@ -1,6 +1,7 @@
 package prune
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -12,11 +13,14 @@ import (
 	"dominion/internal/text/filepattern"
 )
 
-// historyLife is how long a History remembers a copy after its end. An order that comes even later, as with --at, is
-// meant to follow.
-const historyLife = time.Minute
+const (
+	// historyLife is how long a copy guards its files after its end. An order that comes even later, as with --at, is
+	// meant to follow.
+	historyLife = time.Minute
+	maxHistory  = 1000
+)
 
-// History has the copies that have just finished on a machine. The zero value is ready.
+// History has the latest copies that have finished on a machine. The zero value is ready.
 type History struct {
 	mu     sync.Mutex
 	copies []Copy
@@ -28,14 +32,20 @@ type Copy struct {
 	Path    string // Path has no links.
 	Deletes bool
 	Spare   []string
-	IsLate  bool
+	// LateSince is turn.Call.LateSince.
+	LateSince time.Time
 
 	endedAt time.Time
 }
 
-// wouldUndo reports whether c must not run after another copy. The agent has put late work in its true order.
-func (c Copy) wouldUndo(other Copy) bool {
-	isOlder := other.Job.Time().After(c.Job.Time()) && (!c.IsLate || !other.IsLate)
+// wouldUndo reports whether c must not run after another copy. The agent has put late work in its true order, but
+// a new copy may have overtaken it at any time while it waited.
+func (c Copy) wouldUndo(other Copy, now time.Time) bool {
+	if cmp.Or(c.LateSince, now).Sub(other.endedAt) > historyLife {
+		return false
+	}
+
+	isOlder := other.Job.Time().After(c.Job.Time()) && (c.LateSince.IsZero() || other.LateSince.IsZero())
 	return isOlder && (c.Deletes || other.Deletes) && (c.includes(other.Path) || other.includes(c.Path))
 }
 
@@ -64,8 +74,8 @@ func CheckHistory(ctx context.Context, c Copy) (end func(), _ error) {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.copies = slices.DeleteFunc(h.copies, func(other Copy) bool { return time.Since(other.endedAt) > historyLife })
-	if i := slices.IndexFunc(h.copies, c.wouldUndo); i >= 0 {
+	now := time.Now()
+	if i := slices.IndexFunc(h.copies, func(other Copy) bool { return c.wouldUndo(other, now) }); i >= 0 {
 		return nil, call.Errorf(call.Failed, "the newer job %s has just copied to %s, so this copy has changed "+
 			"nothing; repeat it if you still want it", h.copies[i].Job, printable(h.copies[i].Path))
 	}
@@ -74,6 +84,6 @@ func CheckHistory(ctx context.Context, c Copy) (end func(), _ error) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		c.endedAt = time.Now()
-		h.copies = append(h.copies, c)
+		h.copies = append(h.copies[max(len(h.copies)-maxHistory, 0):], c)
 	}, nil
 }

@@ -9,8 +9,9 @@ import (
 )
 
 func TestOnlyAnOlderCopyThatMeetsADeletionUndoesAnother(t *testing.T) {
+	now := time.Now()
 	deployment := Copy{Path: "/a/site", Deletes: true, Spare: []string{"/.env", "uploads/"}}
-	lateDeployment := Copy{Path: "/a/site", Deletes: true, IsLate: true}
+	lateDeployment := Copy{Path: "/a/site", Deletes: true, LateSince: now}
 	for name, tt := range map[string]struct {
 		one, other Copy
 		want       bool
@@ -29,10 +30,11 @@ func TestOnlyAnOlderCopyThatMeetsADeletionUndoesAnother(t *testing.T) {
 		for _, pair := range [][2]Copy{{tt.one, tt.other}, {tt.other, tt.one}} {
 			older, newer := pair[0], pair[1]
 			older.Job, newer.Job = call.NewJobID(time.Now()), call.NewJobID(time.Now().Add(time.Second))
-			if got := older.wouldUndo(newer); got != tt.want {
+			older.endedAt, newer.endedAt = now, now
+			if got := older.wouldUndo(newer, now); got != tt.want {
 				t.Errorf("%s: %+v.wouldUndo(%+v) = %t; want %t", name, older, newer, got, tt.want)
 			}
-			if newer.wouldUndo(older) {
+			if newer.wouldUndo(older, now) {
 				t.Errorf("%s: the newer copy would undo the older one", name)
 			}
 		}

@@ -162,11 +162,3 @@ func TestCauseNamesTheBlockerOnlyForTheStepThatWaited(t *testing.T) {
 		t.Errorf("Cause of a step that has not waited = %v; want %v", err, own)
 	}
 }
-
-func TestIsLateReadsTheCallOfAContext(t *testing.T) {
-	var table Table
-	late, timely := table.Enter(t.Context(), &Call{IsLate: true}), table.Enter(t.Context(), new(Call))
-	if !IsLate(late) || IsLate(timely) || IsLate(t.Context()) {
-		t.Errorf("IsLate = %t, %t, %t; want only the first", IsLate(late), IsLate(timely), IsLate(t.Context()))
-	}
-}

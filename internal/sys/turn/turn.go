@@ -30,8 +30,8 @@ type Call struct {
 	Job
 	// IsRead marks a read or a dry run, which takes no lock and waits for none.
 	IsRead bool
-	// IsLate marks late work, which the agent has already put in order.
-	IsLate bool
+	// LateSince is when late work, which the agent has put in order, joined the backlog. It is zero for other calls.
+	LateSince time.Time
 	// IsUrgent marks a terminal, a tunnel or the agent's upkeep, for which no reboot waits.
 	IsUrgent bool
 	// MayLock marks a call that will probably ask for a lock as soon as it begins. Later calls let it ask first.
@@ -65,12 +65,6 @@ type Table struct {
 }
 
 type callKey struct{}
-
-// IsLate reports whether ctx belongs to late work.
-func IsLate(ctx context.Context) bool {
-	c, ok := ctx.Value(callKey{}).(*Call)
-	return ok && c.IsLate
-}
 
 // Enter adds a call behind all others, and returns the context for its method. The caller calls Leave after it.
 func (t *Table) Enter(ctx context.Context, c *Call) context.Context {

@@ -226,3 +226,27 @@ func TestLateFetchKeepsItsPlace(t *testing.T) {
 		s.wantFile("log", "")
 	})
 }
+
+func TestOvertakenWorkNamesTheNewerChangeAndDeletesNothingOfIt(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		s.away("m01")
+		s.makeDir("v1")
+		s.makeDir("v2")
+		s.write("v1/old", "1")
+		s.write("v2/new", "2")
+		slow, flags := s.heldLedger("slow"), " m01:"+s.path("site")+" --delete --yes-count 1"
+		s.root.giveWaiting("run m01 --timeout 1h --shell", "--", slow.Line)
+		older := s.root.giveWaiting("copy v1" + flags)
+		write := s.root.giveWaiting("call m01 file.write " + s.path("conf") + " old")
+		s.minion("m01")
+		s.Await(1)
+
+		s.root.do("copy v2" + flags).tells("without waiting any longer")
+		s.bubble.Pass(3 * time.Minute)
+		slow.Release()
+		s.root.ends(3, "job watch -o json "+older).prints("the newer job")
+		s.root.do("job watch "+write).tells("it ran after job", "which became due later")
+		s.wantFile("site/new", "2")
+	})
+}
