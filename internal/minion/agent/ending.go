@@ -97,9 +97,7 @@ func (a *Agent) turnAway(w *Work, why error) {
 		return
 	}
 	if w.link == nil { // A schedule has started it.
-		if errors.Is(why, errShuttingDown) {
-			w.states.Withdraw(w.verdict.order.Job)
-		} else {
+		if !errors.Is(why, errShuttingDown) { // Otherwise the next process finds the slot unused.
 			a.finish(w, Failure(why))
 		}
 		return

@@ -33,13 +33,15 @@ func (s *SlotRun) dropSameOutput(r *fleetpb.Result) {
 	s.Output = sum[:]
 }
 
-// Finisher keeps the result of a list that the machine has started by itself. An error is only logged. The result is
-// nil if the agent stops before the list has had its turn, so that the next process should start it.
+// Finisher keeps the result of a list that the machine has started by itself. An error is only logged.
 type Finisher func(r *fleetpb.Result) error
 
-// StartSteps runs a list of NewStepWork that has a slot, unless it has to wait beyond expiry.
-func (a *Agent) StartSteps(ctx context.Context, w *Work, due, expiry time.Time, finish Finisher) error {
-	w.states = slotStates{finish}
+// StartSteps runs a list of NewStepWork that has a slot, unless it has to wait beyond expiry. useSlot is called when
+// its turn has come, and its error keeps the list from starting. If the agent stops first, neither function is called.
+func (a *Agent) StartSteps(
+	ctx context.Context, w *Work, due, expiry time.Time, useSlot func() error, finish Finisher,
+) error {
+	w.states = slotStates{useSlot, finish}
 	w.timeout, w.verdict.order.Expiry = w.verdict.steps.Timeout, expiry
 	w.place.Due, w.place.Signed = due, due
 	w.markIfLate(a.now().Sub(due))
@@ -53,7 +55,7 @@ func (a *Agent) findFinisher(w *Work) bool {
 			continue
 		}
 		if finish := part.ResumeSteps(w); finish != nil {
-			w.states = slotStates{finish}
+			w.states = slotStates{finish: finish}
 			return true
 		}
 	}
@@ -70,13 +72,16 @@ func (w *Work) Slot() *SlotRun {
 
 // slotStates stands in for the journal. That one refuses orders that are older than the jobs that it has forgotten, so
 // a run by a clock that was ahead would block them.
-type slotStates struct{ finish Finisher }
+type slotStates struct {
+	useSlot func() error // useSlot is nil for a list that an earlier process has started.
+	finish  Finisher
+}
 
-// Start implements workStates. The slot is used up already.
-func (slotStates) Start(call.JobID) error { return nil }
+// Start implements workStates.
+func (s slotStates) Start(call.JobID) error { return s.useSlot() }
 
 // Withdraw implements workStates.
-func (s slotStates) Withdraw(call.JobID) { _ = s.finish(nil) } // After an error the run counts as missed.
+func (slotStates) Withdraw(call.JobID) {}
 
 // Finish implements workStates.
 func (s slotStates) Finish(_ call.JobID, r *fleetpb.Result) error { return s.finish(r) }

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/minion/rules"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/wallclock"
+	"dominion/internal/work/backlog"
 	"dominion/internal/work/schedules"
 )
 
@@ -50,8 +51,9 @@ func (t *timetable) announceMissedLocked() {
 	now := t.agent.Now()
 	for _, h := range t.saved.Held {
 		delay := h.doc.DelayOf(t.agent.Name())
-		slot := h.doc.Latest(h.Last, now.Add(-delay))
-		if !slot.IsZero() && (t.settled.IsZero() || slot.Add(delay).Before(t.settled)) {
+		slot := h.doc.Latest(latestOf(h.Last, h.queued), now.Add(-delay))
+		onTimeSince := latestOf(t.settled, now.Add(-backlog.LateAfter))
+		if !slot.IsZero() && (t.settled.IsZero() || slot.Add(delay).Before(onTimeSince)) {
 			missed = append(missed, h.doc.JobOf(slot))
 		}
 	}
@@ -94,7 +96,9 @@ func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
 			pause, awaited = min(pause, settleLook), append(awaited, h.doc.JobOf(slot))
 		default:
 			pause = 0
+			h.queued = slot
 			if err := t.startLocked(ctx, h, slot, now); err != nil {
+				h.Last = slot
 				t.agent.Log().Warn("scheduled run not started", "name", h.doc.Name, "error", err)
 				if call.CodeOf(err) == call.Failed { // For that code, audit verify wants a record on this machine.
 					err = call.Errorf(call.Expired, "%s", call.DetailOf(err))
@@ -110,11 +114,12 @@ func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
 // findDue returns the slot to start next, and when. Of missed slots only the last one runs, and it keeps its delay,
 // since a whole rack may return at once.
 func (h *heldSchedule) findDue(now, ready time.Time, delay time.Duration) (slot, due time.Time) {
-	if h.Last.After(now.Add(wallclock.Jump)) { // A clock that was ahead must not block the slots until then.
-		h.Last = now
+	last := latestOf(h.Last, h.queued)
+	if last.After(now.Add(wallclock.Jump)) { // A clock that was ahead must not block the slots until then.
+		last, h.Last, h.queued = now, now, now
 	}
-	if slot = h.doc.Latest(h.Last, now.Add(-delay)); slot.IsZero() {
-		slot = h.doc.Next(latestOf(h.Last, now.Add(-delay)))
+	if slot = h.doc.Latest(last, now.Add(-delay)); slot.IsZero() {
+		slot = h.doc.Next(latestOf(last, now.Add(-delay)))
 	}
 	if due = slot.Add(delay); due.Before(ready.Add(-time.Minute)) {
 		return slot, ready.Add(delay)
@@ -122,10 +127,9 @@ func (h *heldSchedule) findDue(now, ready time.Time, delay time.Duration) (slot,
 	return slot, due
 }
 
-// startLocked uses a slot up, also if it cannot run.
+// startLocked gives the run of a slot to the agent, where it may wait for its turn.
 func (t *timetable) startLocked(ctx context.Context, h *heldSchedule, slot, now time.Time) error {
 	a, due := t.agent, slot.Add(h.doc.DelayOf(t.agent.Name()))
-	h.Last = slot
 	w, err := t.prepareLocked(h, slot)
 	switch late := h.checkDue(due, now); {
 	case !h.Lease.Covers(now):
@@ -144,14 +148,30 @@ func (t *timetable) startLocked(ctx context.Context, h *heldSchedule, slot, now 
 	}
 
 	w.Slot().Began = now.UnixNano()
-	if err := t.saveLocked(); err != nil {
-		return call.Errorf(call.Failed, "keep the run on the agent's disk: %v; no step has run", fileop.Cause(err))
-	}
 	expiry := now.Add(time.Hour)
 	if h.doc.Within > 0 {
 		expiry = due.Add(h.doc.Within)
 	}
-	return a.StartSteps(ctx, w, due, expiry, t.newFinisher(w))
+	return a.StartSteps(ctx, w, due, expiry, func() error { return t.useSlot(w.Slot()) }, t.newFinisher(w))
+}
+
+// useSlot makes sure that no later process starts a slot, whichever version of its schedule that has. It also keeps
+// the digest of the last output.
+func (t *timetable) useSlot(slot *agent.SlotRun) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, h := range t.saved.Held {
+		if id == slot.Schedule {
+			h.Output = slot.Output
+		}
+		if h.doc.Name == slot.Name && h.doc.Overlord == slot.Owner {
+			h.Last = latestOf(h.Last, slot.Slot)
+		}
+	}
+	if err := t.saveLocked(); err != nil {
+		return call.Errorf(call.Failed, "keep the run on the agent's disk: %v; no step has run", fileop.Cause(err))
+	}
+	return nil
 }
 
 // adopt takes over the run of an earlier process, unless it has a result.
@@ -178,19 +198,7 @@ func (t *timetable) describeRun(slot *agent.SlotRun) schedules.Run {
 func (t *timetable) newFinisher(w *agent.Work) agent.Finisher {
 	slot := w.Slot()
 	return func(r *fleetpb.Result) error {
-		if r != nil {
-			t.runs.addResult(w.Overlord(), w.Order().Job, t.describeRun(slot), r)
-		}
-
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		switch h := t.saved.Held[slot.Schedule]; {
-		case h == nil:
-		case r != nil:
-			h.Output = slot.Output
-		case h.Last.Equal(slot.Slot): // The slot is unused again.
-			h.Last = slot.Slot.Add(-time.Millisecond)
-		}
-		return t.saveLocked()
+		t.runs.addResult(w.Overlord(), w.Order().Job, t.describeRun(slot), r)
+		return t.useSlot(slot) // It may have been refused before its turn.
 	}
 }

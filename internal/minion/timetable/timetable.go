@@ -90,7 +90,9 @@ type heldSchedule struct {
 	// SignedLease proves to a restored overlord that it had admitted the schedule.
 	SignedLease []byte `json:"signed_lease,omitempty"`
 
-	doc    *schedules.Opened
+	doc *schedules.Opened
+	// queued is the latest slot that this process has given to the agent. It becomes Last when its turn comes.
+	queued time.Time
 	excuse string // The overlord was told this reason why it cannot run.
 	// awaitsSuccessor says that it is withdrawn, and stays only so that a new version can inherit its last slot.
 	awaitsSuccessor bool
@@ -325,6 +327,7 @@ func (t *timetable) addLocked(via string, doc *schedules.Opened, signed schedule
 			return errors.New("this machine has a newer version of it")
 		}
 		h.Last, h.RestUntil = old.Last, old.RestUntil // The last slot may still be due, if the new version has it.
+		h.queued = old.queued
 		t.dropLocked(id, "it was replaced")
 	}
 	text, err := json.Marshal(signed)

@@ -250,3 +250,26 @@ func TestOvertakenWorkNamesTheNewerChangeAndDeletesNothingOfIt(t *testing.T) {
 		s.wantFile("site/new", "2")
 	})
 }
+
+func TestWaitingScheduledRunSurvivesACrash(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		agent, stop, start := s.minion("m01"), s.heldLedger("stop"), s.ledger("start")
+		s.Await(1)
+		s.root.do("schedule set stop m01 --shell --cron", "1 12 * * *", "--zone", "UTC", "--", stop.Line)
+		s.root.do("schedule set start m01 --shell --cron", "2 12 * * *", "--zone", "UTC", "--", start.Line)
+		s.bubble.Pass(time.Second)
+		agent.stop()
+		s.bubble.Pass(2*time.Minute + 10*time.Second)
+		agent = s.minion("m01")
+		s.Until("the first run has begun", func() bool { return len(stop.Runs()) == 1 })
+		s.bubble.Pass(5 * time.Second)
+		start.once(0)
+
+		agent.Kill()
+		s.minion("m01")
+		s.root.sees("schedule show start", "1 ok")
+		stop.once(1)
+		start.once(1)
+	})
+}
