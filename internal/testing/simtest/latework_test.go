@@ -222,7 +222,7 @@ func TestLateFetchKeepsItsPlace(t *testing.T) {
 		s.minion("m01")
 		fetch.exits(0)
 		s.root.do("job watch " + removal)
-		s.wantFile("saved/m01/log", "dump.")
+		s.wantFile("saved/m01"+log, "dump.")
 		s.wantFile("log", "")
 	})
 }
@@ -235,7 +235,7 @@ func TestOvertakenWorkNamesTheNewerChangeAndDeletesNothingOfIt(t *testing.T) {
 		s.makeDir("v2")
 		s.write("v1/old", "1")
 		s.write("v2/new", "2")
-		slow, flags := s.heldLedger("slow"), " m01:"+s.path("site")+" --delete --yes-count 1"
+		slow, flags := s.heldLedger("slow"), " m01:"+s.path("site")+" --delete --force --yes-count 1"
 		s.root.giveWaiting("run m01 --timeout 1h --shell", "--", slow.Line)
 		older := s.root.giveWaiting("copy v1" + flags)
 		write := s.root.giveWaiting("call m01 file.write " + s.path("conf") + " old")

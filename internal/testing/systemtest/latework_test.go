@@ -50,7 +50,7 @@ func (w *lateWork) giveReleases() {
 		for i := range map[string]int{"v1": 200, "v2": 20}[version] {
 			w.s.write(fmt.Sprintf("%s/%d", version, i), version)
 		}
-		w.give(fmt.Sprintf("copy %s %s:%s/site --delete --yes-count 1", source, w.machine, w.dir))
+		w.give(fmt.Sprintf("copy %s %s:%s/site --delete --force --yes-count 1", source, w.machine, w.dir))
 	}
 	w.give("run "+w.machine+" --shell", "--", "cd "+w.dir+"; cat site/* >loaded")
 }
