@@ -194,6 +194,9 @@ func (g *grove) goroutines(t *testing.T) {
 			t.Errorf("%s tells no goroutines: %.300q", h.name, dump)
 		}
 		for _, one := range strings.Split(dump, "\n\n") {
+			if strings.Contains(one, "(*Stalls).Watch(") { // It belongs to the overlord, not to an order.
+				continue
+			}
 			for _, word := range []string{"dominion/internal/work/job.", "(*hopCall)", "(*eventReader)", "(*running)", "answerParent", "serveDelegation", "sendOutput"} {
 				if strings.Contains(one, word) {
 					t.Errorf("%s: a goroutine is left of an order: %.1500s", h.name, one)
