@@ -174,6 +174,7 @@ func TestFleetLateWorkAndListsKeepTheirTurnsAcrossAReboot(t *testing.T) {
 	s := startRebootSite(t)
 	s.box.Do("systemctl", "stop", "boot-minion.service")
 	s.await(0)
+	s.root.do("map build")
 	w := s.newLateWork("m01")
 	w.give("run m01 --shell", "--", "sleep 1; touch /run/reboot-required; echo install >>/srv/ledger")
 	w.give("call m01 reboot.now if_wanted=true wait=true --yes-count 1")
