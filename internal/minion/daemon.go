@@ -180,6 +180,7 @@ func (d *daemon) openAgent() error {
 	}
 
 	d.openSite()
+	d.copies.KeepIn(d.dir, d.log)
 	d.track = track.New(d.dir)
 	d.recordings = terminal.NewRecordings(d.dir, d.cfg.terminal.settings(), d.cfg.Now, d.log)
 

@@ -12,6 +12,7 @@ import (
 	"dominion/internal/minion/timetable"
 	"dominion/internal/minion/upgrader"
 	"dominion/internal/minion/witness"
+	"dominion/internal/modules/prune"
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
 	"dominion/internal/sys/process"
@@ -56,7 +57,8 @@ var filePolicy = statefile.Declare[policy.Policy]("policy.yaml", statefile.DoNot
 // listFiles returns the declarations of everything in the state directory.
 func listFiles() []statefile.Entry {
 	files := []statefile.Entry{
-		filePolicy.Entry, fileLock.Entry, track.FileState.Entry, terminal.DirRecordings, process.FileRunning.Entry,
+		filePolicy.Entry, fileLock.Entry, track.FileState.Entry, terminal.DirRecordings, prune.FileHistory.Entry,
+		process.FileRunning.Entry,
 	}
 	for _, part := range new(daemon).listParts() {
 		files = append(files, part.Files...)

@@ -1,11 +1,13 @@
 package prune
 
 import (
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/trust/pki"
 )
 
 func TestOnlyAnOlderCopyThatMeetsADeletionUndoesAnother(t *testing.T) {
@@ -30,7 +32,7 @@ func TestOnlyAnOlderCopyThatMeetsADeletionUndoesAnother(t *testing.T) {
 		for _, pair := range [][2]Copy{{tt.one, tt.other}, {tt.other, tt.one}} {
 			older, newer := pair[0], pair[1]
 			older.Job, newer.Job = call.NewJobID(time.Now()), call.NewJobID(time.Now().Add(time.Second))
-			older.endedAt, newer.endedAt = now, now
+			older.EndedAt, newer.EndedAt = now, now
 			if got := older.wouldUndo(newer, now); got != tt.want {
 				t.Errorf("%s: %+v.wouldUndo(%+v) = %t; want %t", name, older, newer, got, tt.want)
 			}
@@ -60,4 +62,35 @@ func TestOlderCopyIsRefusedForAMinuteAfterANewerOneEnds(t *testing.T) {
 			t.Errorf("much later, as with --at, the older gets %v", err)
 		}
 	})
+}
+
+func TestOlderCopyIsRefusedAfterARestart(t *testing.T) {
+	for _, finishes := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			dir, err := pki.OpenDir(t.TempDir() + "/state")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer dir.Close()
+			checkAfterRestart := func(ordered time.Time) (func(), error) {
+				history := new(History)
+				history.KeepIn(dir, slog.New(slog.DiscardHandler))
+				ctx := WithHistory(t.Context(), history)
+				return CheckHistory(ctx, Copy{Job: call.NewJobID(ordered), Path: "/a", Deletes: true})
+			}
+
+			older := time.Now()
+			end, _ := checkAfterRestart(older.Add(time.Second))
+			if finishes {
+				end()
+			}
+			if _, err := checkAfterRestart(older); err == nil {
+				t.Errorf("the older copy runs; the newer one had finished: %t", finishes)
+			}
+			time.Sleep(2 * historyLife)
+			if _, err := checkAfterRestart(older); finishes && err != nil {
+				t.Errorf("much later, as with --at, the older gets %v", err)
+			}
+		})
+	}
 }
