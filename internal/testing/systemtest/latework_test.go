@@ -112,7 +112,7 @@ func TestFleetLateWorkRunsInItsOrder(t *testing.T) {
 	s.root.do("audit verify --fleet")
 }
 
-// Late work runs once whichever side is the newest release. It is in order only if none on its way is.
+// With a released program on its way, late work runs in any order, as it did. But it still runs, and only once.
 func TestFleetLateWorkRunsInAMixedFleet(t *testing.T) {
 	t.Parallel()
 	today, released := program.Today(t), program.NewestByDay(t, program.Release040)
