@@ -201,7 +201,7 @@ func applyOptions(name string, opt Options) *Agent {
 		opt:        session.Options{Credit: opt.Credit, Heartbeat: opt.Heartbeat, Stats: opt.Stats, Log: opt.Log},
 		own:        recorder{log: opt.Own, carried: opt.CarriedLog},
 		streams:    streams{max: opt.MaxStreams, certificate: opt.StreamCertificate},
-		features:   []string{session.FeatureStrings, session.FeatureRoster, session.FeatureCleanup, session.FeatureBacklog},
+		features:   []string{session.FeatureStrings, session.FeatureRoster, session.FeatureCleanup},
 		status:     opt.Status,
 		onList:     opt.OnRevocations,
 		host:       opt.Host,
@@ -210,6 +210,7 @@ func applyOptions(name string, opt Options) *Agent {
 		drainLimit: CancelTime,
 		draining:   make(chan struct{}),
 	}
+	a.addFeatures(session.FeatureBacklog)
 	a.reports.offer = NewStateReport(session.MethodOffer, a.sendOffer)
 	a.reports.refusal = NewStateReport(session.MethodRefused, a.sendRefusal)
 	a.reports.roster = NewStateReport(session.MethodRoster, a.sendRoster)

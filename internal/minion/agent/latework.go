@@ -2,7 +2,6 @@ package agent
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -82,10 +81,10 @@ func (c *workerPool) noteArrival(job call.JobID) {
 }
 
 // placeLocked decides whether a new call with a due time is a part of the backlog.
-func (c *workerPool) placeLocked(ctx context.Context, w *Work) {
+func (c *workerPool) placeLocked(w *Work) {
 	c.arrivals++
 	p := &w.place
-	w.ctx, p.Arrival = ctx, c.arrivals
+	p.Arrival = c.arrivals
 	if p.Due.IsZero() {
 		return
 	}
@@ -145,7 +144,7 @@ func (c *workerPool) dispatchLocked() {
 		case c.mayStart(w.verdict.operator):
 			c.dequeueLocked(w)
 			c.concludeWaitLocked(w, v, now)
-			c.startLocked(w)
+			w.start()
 			continue
 		}
 		isAnyWaiting = isAnyWaiting || w.place.Role != backlog.Free

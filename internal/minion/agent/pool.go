@@ -43,7 +43,8 @@ func (c *workerPool) add(ctx context.Context, w *Work) error {
 	}
 
 	errFull := c.checkQueueLocked(w.verdict.operator)
-	c.placeLocked(ctx, w)
+	w.start = func() { c.startLocked(ctx, w) }
+	c.placeLocked(w)
 	c.waiting = append(c.waiting, w)
 	c.dispatchLocked()
 	if errFull != nil && c.dequeueLocked(w) { // A worker is free, but the call has to wait for its turn.
@@ -56,8 +57,7 @@ func (c *workerPool) add(ctx context.Context, w *Work) error {
 func (c *workerPool) resume(ctx context.Context, w *Work) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w.ctx = ctx
-	c.startLocked(w)
+	c.startLocked(ctx, w)
 }
 
 // room returns the error that add would return for another call of an operator.
@@ -103,12 +103,12 @@ func hasPlace(taken iter.Seq[*Work], n, most int, operator string) bool {
 // shareOf returns how many of most slots one operator may take.
 func shareOf(most int) int { return most - most/8 }
 
-func (c *workerPool) startLocked(w *Work) {
+func (c *workerPool) startLocked(ctx context.Context, w *Work) {
 	if c.active == nil {
 		c.active = make(map[*Work]struct{})
 	}
 	// A call outlives the session that brought it.
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(w.ctx))
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	c.active[w], w.cancel, w.place.IsRunning = struct{}{}, cancel, true
 	if w.place.IsInBacklog() {
 		w.turn.LateSince = cmp.Or(w.waitsSince, time.Now())

@@ -53,7 +53,7 @@ type Work struct {
 	note       string    // note is the detail of a successful result.
 	expired    error     // expired is set if the call has waited in vain.
 
-	ctx     context.Context         //nolint:containedctx // It has the values for the method, which may start much later.
+	start   func()                  // start is called with workerPool.mu held, when the call leaves the queue.
 	cancel  context.CancelCauseFunc // set when it runs
 	started bool                    // its method has begun; guarded by workerPool.mu
 }

@@ -51,7 +51,9 @@ func TestFindBlockerKeepsChangesToOneThingApart(t *testing.T) {
 }
 
 func enterCall(ctx context.Context, table *Table, operator string) (context.Context, *Call) {
-	c := &Call{Job: Job{Operator: operator}, MayLock: true, OnWait: func(string) {}, MayGoOn: func() error { return nil }}
+	c := &Call{
+		Job: Job{Operator: operator}, MayLock: true, OnWait: func(string) {}, MayGoOn: func() error { return nil },
+	}
 	return table.Enter(ctx, c), c
 }
 

@@ -137,7 +137,8 @@ func TestLateWorkDelaysOthersOnlyWithinItsBounds(t *testing.T) {
 		s.root.do("run m01 --shell --", s.ledger("look").Line).within(0).neverTells("it ran")
 		s.root.do("job cancel " + cancelled).within(0)
 		s.root.do("operator remove bob")
-		for flags, want := range map[string]time.Duration{"": 30 * time.Second, "--timeout 10s": 4500 * time.Millisecond} {
+		patience := map[string]time.Duration{"": 30 * time.Second, "--timeout 10s": 4500 * time.Millisecond}
+		for flags, want := range patience {
 			c := s.root.do(write + flags + " -o json").within(want).prints("without waiting any longer for " + blocker)
 			if c.took < want-time.Second {
 				t.Errorf("a new change has waited for %s; want %s: %s", c.took, want, c)

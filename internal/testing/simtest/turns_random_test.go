@@ -61,7 +61,8 @@ func TestChangesTakeTurnsWhateverGoesDown(t *testing.T) {
 			f.playRound(outages[round%len(outages)])
 		}
 		s.Until("every job is closed", func() bool {
-			return s.root.do("job list --open -o jsonl").word() == "" && f.low.root.do("job list --open -o jsonl").word() == ""
+			const list = "job list --open -o jsonl"
+			return s.root.do(list).word() == "" && f.low.root.do(list).word() == ""
 		})
 	})
 }
@@ -88,8 +89,12 @@ func (f *shuffle) startAgent(name string) {
 	f.agents[name] = home.minion(name)
 }
 
-func (f *shuffle) awaitAll() {
-	f.bubble.Within(3*time.Minute, "all are connected", func() bool { return f.Connected() == 6 && f.low.Connected() == 2 })
+func (f *shuffle) awaitAll() { f.awaitSessions(6, 2) }
+
+func (f *shuffle) awaitSessions(top, low int) {
+	f.bubble.Within(3*time.Minute, "the machines are connected", func() bool {
+		return f.Connected() == top && f.low.Connected() == low
+	})
 }
 
 // outage takes a machine out of reach, and returns the function that brings it back.
@@ -166,7 +171,7 @@ func (f *shuffle) restartOverlord() {
 	target := []*site{f.site, f.low}[f.rand.IntN(2)]
 	[]func(){target.Down, target.Kill}[f.rand.IntN(2)]()
 	target.Up()
-	f.bubble.Within(3*time.Minute, "all are back", func() bool { return f.Connected() == top && f.low.Connected() == low })
+	f.awaitSessions(top, low)
 }
 
 func (f *shuffle) pickOperator() *user { return f.operators[f.rand.IntN(len(f.operators))] }
@@ -206,8 +211,8 @@ func (f *shuffle) describeOrder(choice int, machine, dir, flags string) []string
 	case 2:
 		return append(words("run %s --shell", machine), "--", script)
 	case 3, 4:
-		const format = "- {call: file.append, with: {path: %s, content: %s}}\n- {call: test.sleep, with: {seconds: 2}}\n" +
-			"- run: '%s'\n"
+		const format = "- {call: file.append, with: {path: %s, content: %s}}\n" +
+			"- {call: test.sleep, with: {seconds: 2}}\n- run: '%s'\n"
 		return words("steps %s %s", f.write("list.yaml", fmt.Sprintf(format, log, text, script)), machine)
 	}
 	return words("copy %s %s:%s", f.write("conf", text), machine, conf)

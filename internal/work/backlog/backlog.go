@@ -153,8 +153,8 @@ func Decide(p *Place, s State, now time.Time) Verdict {
 	return Verdict{Overtakes: overstayed}
 }
 
-// mustFollow reports whether p waits for another call, which is in the backlog. A new change does not wait for work that
-// joins after it, since that is newer still.
+// mustFollow reports whether p waits for another call, which is in the backlog. A new change does not wait for work
+// that joins after it, since that is newer still.
 func mustFollow(p, other, front *Place, now time.Time) bool {
 	if p.Role == Yielding {
 		return other.Role == Late || other.Arrival < p.Arrival

@@ -26,7 +26,7 @@ func NewNotice(jobs []call.JobID, isPartial bool, now time.Time) *Notice {
 	return n
 }
 
-// NewStallNotice is for a late call that nobody has announced. Others may have been held up with it, and follow at once.
+// NewStallNotice is for a late call that nobody has announced. Others that were held up with it follow at once.
 func NewStallNotice(now time.Time) *Notice {
 	return &Notice{isPartial: true, until: now.Add(time.Second)}
 }
