@@ -95,7 +95,6 @@ func runOnce(ctx context.Context, cfg Config, log *slog.Logger) error {
 	process.HideDescriptors()
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	//nolint:contextcheck // a call that an earlier process left is ended for its sake, not for ctx's
 	d, err := openDaemon(launch{cfg: s, started: cfg, log: log, stop: stop})
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func enrolling(
 	if err != nil {
 		return fmt.Errorf("configuration: %w", err)
 	}
-	d, err := openDaemon(launch{cfg: s, log: log}) //nolint:contextcheck // as in Run
+	d, err := openDaemon(launch{cfg: s, log: log})
 	if err != nil {
 		return err
 	}

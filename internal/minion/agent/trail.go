@@ -186,7 +186,6 @@ func (a *Agent) resumeSteps(ctx context.Context) {
 		}
 		resumed[name] = true
 	}
-	//nolint:contextcheck // No list is among the calls that it resumes.
 	a.recordLost(func(method string) bool { return method == steps.Method })
 }
 

@@ -112,7 +112,7 @@ func (l *Link) tellJoining(p enrol.Progress, said string) string {
 // both adopt the newer of their two revocation lists.
 func (l *Link) StartAgent(ctx context.Context, fromParent ...session.Route) error {
 	p := l.Parent
-	agent, err := minion.NewEmbedded(minion.Embed{ //nolint:contextcheck // a call that an earlier process left is ended for its sake, not for ctx's
+	agent, err := minion.NewEmbedded(minion.Embed{
 		Name: l.Config.Name, State: filepath.Join(l.Dir.Path(), statedir.Agent), Parent: p.Name, Addresses: strings.Split(p.Address, ","), Trust: l.Trust, Key: l.Keys.Sub.TLS,
 		Certificate: l.Keys.Server.Load, OnRevocations: l.onParentList,
 		Host: parentHandler{l, fromParent}, Fleet: parentHandler{l: l},
