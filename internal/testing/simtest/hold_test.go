@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/testing/fleettest/memnet"
 )
@@ -52,6 +53,10 @@ func TestBrakesPassASubOverlordOnHold(t *testing.T) {
 		revert := low.snapshotOverlord()
 		lost := s.beginHeldSteps("low-1", "--delegate")
 		s.root.do("maintenance --delegate low-2 --for 1h --reason disk") // Only this refusal gives the snapshot away.
+
+		// The machine's result can reach the top before the sub-overlord has recorded the refusal.
+		low.root.sees("audit list --action parent.refusal", "parent.refusal")
+		s.bubble.Pass(time.Second)
 
 		// The top must not give the order again before the sub-overlord has noticed its snapshot.
 		address := s.machine("low").GetAddress()
