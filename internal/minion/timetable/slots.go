@@ -168,8 +168,8 @@ func (t *timetable) useSlot(slot *agent.SlotRun) error {
 			h.Last = latestOf(h.Last, slot.Slot)
 		}
 	}
-	if err := t.saveLocked(); err != nil {
-		return call.Errorf(call.Failed, "keep the run on the agent's disk: %v; no step has run", fileop.Cause(err))
+	if err := t.saveLocked(); err != nil { // With this code, the run counts as missed.
+		return call.Errorf(call.Expired, "keep the run on the agent's disk: %v; no step has run", fileop.Cause(err))
 	}
 	return nil
 }
