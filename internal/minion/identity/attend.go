@@ -3,11 +3,9 @@ package identity
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"time"
 
 	"dominion/internal/sys/retry"
-	"dominion/internal/wire/session"
 )
 
 // quietLook is the time between checks for pending calls, before a session is replaced after a renewal.
@@ -56,7 +54,7 @@ func (k *Keeper) serveAcrossRenewals(accept, work context.Context, addr, overlor
 				again.Reset(quietLook)
 				continue
 			}
-			next, err := k.successor(accept, addr, overlord)
+			next, err := k.dialActive(accept, addr, overlord)
 			if err != nil {
 				k.log.Debug("session with the fresh certificate not begun yet", "address", addr, "error", err)
 				again.Reset(backoff.Next())
@@ -75,17 +73,4 @@ func (k *Keeper) busy(overlord string) bool {
 	}
 	ours, theirs := l.Session().Pending()
 	return ours+theirs > 0
-}
-
-// successor dials the connection for a session that replaces the current one.
-func (k *Keeper) successor(ctx context.Context, addr, overlord string) (*tls.Conn, error) {
-	conn, err := session.DialWith(ctx, k.cfg.Dialer, addr, session.ParkTLS(k.tlsOptionsFor(overlord), false))
-	if err != nil {
-		return nil, err
-	}
-	if session.Parked(conn) {
-		conn.Close()
-		return nil, errors.New("the overlord stands by")
-	}
-	return conn, nil
 }

@@ -45,19 +45,51 @@ func TestSessionBeginsWhenAStandbyTakesOver(t *testing.T) {
 	s := newStation(t).enrolled()
 	o := NewOverlord(t, s.f)
 	addr, ctx := standby(t, o, true), t.Context()
-	for name, connect := range map[string]func() bool{
-		"connect": func() bool { opened, _ := s.connect(ctx, ctx, addr, "dc1"); return opened },
-		"park":    func() bool { return s.park(ctx, ctx, addr, "dc1") },
-	} {
-		served := make(chan bool, 1)
-		go func() { served <- connect() }()
-		p := o.Peer()
-		WantCode(t, p.Do(s.f.Call(t, Draft{Method: "test.ping"})), call.OK)
-		if p.Session.Close(call.Unavailable, "restart"); !<-served {
-			t.Errorf("%s reports no session", name)
-		}
+	Piped(t, s.agent, NewOverlord(t, s.f))
+	served := make(chan bool, 1)
+	go func() { served <- s.park(ctx, ctx, addr, "dc1") }()
+	p := o.Peer()
+	WantCode(t, p.Do(s.f.Call(t, Draft{Method: "test.ping"})), call.OK)
+	p.Session.Close(call.Unavailable, "restart")
+	if !<-served {
+		t.Error("park reports no session")
 	}
 	s.book.Want(t, `msg="session ended" address=`, 1)
+}
+
+func TestMachineWithoutASessionDoesNotWaitAtAStandby(t *testing.T) {
+	t.Parallel()
+	s := newStation(t).enrolled()
+	ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
+	defer stop()
+	_, err := s.connect(ctx, ctx, standby(t, NewOverlord(t, s.f), true), "dc1")
+	WantError(t, err, "stands by")
+}
+
+func TestMachineStaysParkedOnlyWhileItHasASession(t *testing.T) {
+	t.Parallel()
+	underFakeTime(t, func(t *testing.T, s *station) {
+		near, far := net.Pipe() // The standby at the far end never takes over.
+		defer far.Close()
+		o, left := NewOverlord(t, s.f), make(chan error, 1)
+		p := Piped(t, s.agent, o)
+		go func() { left <- s.awaitTakeover(t.Context(), tls.Server(near, session.ServerTLS(o.TLS())), "dc1") }()
+		Pass(time.Second)
+
+		p.Session.Close(call.Unavailable, "restart")
+		Pass(takeoverTime / 2)
+		p = Piped(t, s.agent, o)
+		Pass(takeoverTime)
+		if len(left) > 0 {
+			t.Fatal("it has left the standby, although it has a session again")
+		}
+
+		p.Session.Close(call.Unavailable, "stop")
+		Pass(takeoverTime + time.Second)
+		if len(left) == 0 {
+			t.Error("it stays at the standby without a session")
+		}
+	})
 }
 
 func TestHostThatDoesNotTakeOverGivesNoSession(t *testing.T) {
@@ -67,7 +99,7 @@ func TestHostThatDoesNotTakeOverGivesNoSession(t *testing.T) {
 	for addr, says := range map[string]string{leaves: "stands by", s.addr: "connect to "} {
 		_, err := s.connect(ctx, ctx, addr, "dc1")
 		WantError(t, err, says)
-		_, err = s.successor(ctx, addr, "dc1")
+		_, err = s.dialActive(ctx, addr, "dc1")
 		WantError(t, err, says)
 		if s.park(ctx, ctx, addr, "dc1") {
 			t.Errorf("%s: the machine has parked", says)

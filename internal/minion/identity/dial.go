@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"time"
 
+	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/wire/dial"
 	"dominion/internal/wire/session"
@@ -84,7 +86,7 @@ func (k *Keeper) hold(accept, work context.Context, addr, overlord string, t *tr
 	if opened {
 		k.restartBackoff(t)
 		t.said = ""
-	} else {
+	} else if !k.agent.Connected(overlord) {
 		t.said = k.logRetry(accept, "no session", addr, err, t.said)
 		if k.loan.OnRefused != nil && dial.Alert(err) != nil {
 			k.loan.OnRefused()
@@ -138,20 +140,20 @@ func (s *Store) logRetry(ctx context.Context, what, addr string, err error, said
 	return err.Error()
 }
 
-// connect dials an overlord and serves its sessions until none is left. It waits for a standby host to
-// become active.
+// connect dials an overlord and serves its sessions until none is left.
 func (k *Keeper) connect(accept, work context.Context, addr, overlord string) (opened bool, err error) {
 	renewed := k.renewed(overlord) // before the handshake, so that no renewal is missed
-	conn, err := session.DialWith(accept, k.cfg.Dialer, addr, session.ParkTLS(k.tlsOptionsFor(overlord), false))
+	conn, err := k.dialActive(accept, addr, overlord)
 	if err != nil {
 		return false, err
 	}
-	if session.Parked(conn) {
-		if err := session.Await(accept, conn); err != nil {
-			return false, err
-		}
-	}
 	return k.serveAcrossRenewals(accept, work, addr, overlord, renewed, conn)
+}
+
+// dialActive dials the connection for a session. It never waits at a standby host: behind a balancer or a DNS name, the
+// next attempt at the same address may reach the active one.
+func (k *Keeper) dialActive(ctx context.Context, addr, overlord string) (*tls.Conn, error) {
+	return session.DialWith(ctx, k.cfg.Dialer, addr, session.ParkTLS(k.tlsOptionsFor(overlord), false))
 }
 
 // tlsOptionsFor returns the TLS options for a connection to an overlord.
@@ -174,21 +176,45 @@ func (k *Keeper) tlsOptionsFor(overlord string) session.TLSOptions {
 const parkAgain = 10 * time.Second
 
 // park keeps a connection to a standby host while another host has the session. When the standby takes
-// over, the session starts on this connection at once. park returns false if the host is not a standby, or
-// goes away.
+// over, the session starts on this connection at once. park returns false if the host is not a standby,
+// goes away, or does not take over after the session has ended.
 func (k *Keeper) park(accept, work context.Context, addr, overlord string) bool {
 	renewed := k.renewed(overlord)
 	conn, err := session.DialWith(accept, k.cfg.Dialer, addr, session.ParkTLS(k.tlsOptionsFor(overlord), true))
 	if err != nil {
 		return false
 	}
-	if err := session.Await(accept, conn); err != nil {
+	if err := k.awaitTakeover(accept, conn, overlord); err != nil {
 		return false
 	}
 	if _, err := k.serveAcrossRenewals(accept, work, addr, overlord, renewed, conn); err != nil && accept.Err() == nil {
 		k.log.Debug("session ended", "address", addr, "error", err)
 	}
 	return true
+}
+
+// takeoverTime is how long a machine stays parked without a session. A takeover needs up to 11 s.
+const takeoverTime = 15 * time.Second
+
+// awaitTakeover waits until the host of a parked connection is active. It gives up once the machine has lacked a
+// session for takeoverTime, because another host may be active at the same address by then.
+func (k *Keeper) awaitTakeover(ctx context.Context, conn *tls.Conn, overlord string) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, leave := context.WithCancel(ctx)
+	defer leave()
+
+	watching.Go(func() {
+		defer leave()
+		for done := k.agent.Done(overlord); done != nil && ctx.Err() == nil; done = k.agent.Done(overlord) {
+			select {
+			case <-done:
+				_ = await.Sleep(ctx, takeoverTime) // The loop checks ctx.
+			case <-ctx.Done():
+			}
+		}
+	})
+	return session.Await(ctx, conn)
 }
 
 // hosts returns the number of configured addresses that are known to belong to an overlord.

@@ -35,6 +35,12 @@ const (
 	activeTime = 2 * time.Second        // to find an active host, once a standby has answered
 )
 
+// activeTries is how often Active dials an address that leads to a standby host.
+const activeTries = 4
+
+// ErrStandby is the error of Active if it has reached only standby hosts.
+var ErrStandby = errors.New("this host of the overlord stands by")
+
 // Dialer connects to an overlord. The zero value is ready, and safe for concurrent use.
 type Dialer struct {
 	// Proxy carries every connection, unless it is zero.
@@ -91,15 +97,28 @@ func standsBy(conn *tls.Conn) bool {
 	return protocol == ALPNStandby || strings.HasPrefix(protocol, ALPNPark)
 }
 
+// Active is TLS for a client that needs the active host; cfg must offer a standby's protocol. It dials again after a
+// standby host has answered, because a balancer may take its hosts in turn.
+func (d Dialer) Active(ctx context.Context, addr string, cfg *tls.Config) (*tls.Conn, error) {
+	began := time.Now()
+	for try := 0; try < activeTries && time.Since(began) < activeTime; try++ {
+		conn, err := d.TLS(ctx, addr, cfg)
+		if err != nil || !standsBy(conn) {
+			return conn, err
+		}
+		conn.Close()
+	}
+	return nil, ErrStandby
+}
+
 // HTTP is TLS for a connection that speaks one of the given versions of HTTP, named as in ALPN.
 func (d Dialer) HTTP(ctx context.Context, addr string, cfg *tls.Config, versions ...string) (*tls.Conn, error) {
 	cfg = cfg.Clone()
 	cfg.NextProtos = slices.Concat(versions, []string{ALPNStandby})
-	conn, err := d.TLS(ctx, addr, cfg)
-	if err != nil || !standsBy(conn) {
+	conn, err := d.Active(ctx, addr, cfg)
+	if !errors.Is(err, ErrStandby) {
 		return conn, err
 	}
-	conn.Close()
 	cfg.NextProtos = versions // No host is active. A standby explains that in its answer to the request.
 	return d.TLS(ctx, addr, cfg)
 }

@@ -137,6 +137,30 @@ const (
 	basicLogin = "Basic YW5uOnMzY3JldA=="
 )
 
+func TestActiveHostIsFoundBehindABalancerThatTakesTurns(t *testing.T) {
+	for turns, want := range map[string]error{"1 1 1 2": nil, "1 1 1 1": ErrStandby} {
+		synctest.Test(t, func(t *testing.T) {
+			w, next := newWorld(t, "standby active", ""), strings.Fields(turns)
+			d := Dialer{network: newWorld(t, "balancer", "").network("")}
+			d.network.dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
+				host := next[0]
+				next = next[1:]
+				return w.dial(ctx, network, "192.0.2."+host+":443")
+			}
+
+			cfg := clientTLS()
+			cfg.NextProtos = []string{"active", ALPNStandby}
+			conn, err := d.Active(t.Context(), "top.test:443", cfg)
+			if err == nil {
+				conn.Close()
+			}
+			if !errors.Is(err, want) || len(next) > 0 {
+				t.Errorf("turns %s: %v, with %d turns left; want %v", turns, err, len(next), want)
+			}
+		})
+	}
+}
+
 func TestEachRouteGetsItsTurn(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {

@@ -129,16 +129,22 @@ func Dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.Conn, error) 
 }
 
 // DialWith connects to addr and completes the handshake. cfg comes from ClientTLS. The result is ready for New.
+// If cfg asks for a session, reaching a standby host is an error.
 func DialWith(ctx context.Context, d dial.Dialer, addr string, cfg *tls.Config) (*tls.Conn, error) {
 	type dialled struct {
 		conn *tls.Conn
 		err  error
 	}
 	d.Wrap = func(tcp net.Conn) net.Conn { return Wrap(tcp, true) }
+	connect := d.TLS
+	if slices.Contains(cfg.NextProtos, ALPN) {
+		connect = d.Active
+	}
+
 	// Use another goroutine to keep the caller's stack small: it reads the session afterwards.
 	result := make(chan dialled, 1)
 	go func() {
-		c, err := d.TLS(ctx, addr, cfg)
+		c, err := connect(ctx, addr, cfg)
 		result <- dialled{c, err}
 	}()
 	r := <-result
