@@ -149,7 +149,9 @@ func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absen
 		}
 		a := absenceOf(name, *m)
 		a.lasted = min(now.Sub(m.Since), now.Sub(w.began))
-		if m.Since.After(now) { // stored by a clock that was ahead
+		// A time in the future was stored by a clock that was ahead. The clock is read again, because a session may
+		// have ended since now.
+		if m.Since.After(time.Now()) {
 			a.lasted = now.Sub(w.began)
 		}
 		out = append(out, a)

@@ -62,6 +62,21 @@ func TestPlannedRestartIsNoAbsence(t *testing.T) {
 	}
 }
 
+func TestSessionThatEndsDuringALookIsNoAbsenceYet(t *testing.T) {
+	p, looked := New(coretest.Open(t), nil, nil, new(jobs.Manager)), time.Now().Add(-4*time.Second)
+	p.began = looked.Add(-time.Hour)
+	p.Fleet.Load([]string{"just-left", "wrong-clock"}, nil)
+	p.Fleet.Restore([]store.Minion{
+		{Name: "just-left", LastSeen: looked.Add(3 * time.Second), Away: "no heartbeat"},
+		{Name: "wrong-clock", LastSeen: looked.Add(24 * time.Hour), Away: "agent stopped"},
+	}, 0, nil)
+
+	got := awayEvents(p.withoutEvent(nil, looked), looked, 5*time.Minute)
+	if len(got) != 1 || got[0].Machine != "wrong-clock" || got[0].Machines != "" {
+		t.Errorf("events: %+v; want one, only about wrong-clock", got)
+	}
+}
+
 func TestAwayEventsOfManyNames(t *testing.T) {
 	all, named := make([]absence, 5000), 0
 	for i := range all {
