@@ -134,7 +134,7 @@ type Conn struct {
 }
 
 // Dial finds the overlord and prepares a connection. With an operator's context, it renews the certificate
-// once two thirds of its life are over, now and until Close. Unless a renewal is due, Dial sends nothing,
+// once a sixth of its life is over, now and until Close. Unless a renewal is due, Dial sends nothing,
 // so only the first request shows whether the overlord answers.
 func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 	c, err := open(e, sockets.From(ctx))

@@ -103,6 +103,8 @@ func TestRenewal(t *testing.T) {
 		warns   bool
 	}{
 		{"young", day, true, 0, call.OK, false},
+		{"a week old", 7 * day, true, 1, call.OK, false},
+		{"a week old, root key away", 7 * day, false, 0, call.OK, false},
 		{"two thirds over", 25 * day, true, 1, call.OK, false},
 		{"two thirds over, root key away", 25 * day, false, 0, call.OK, true},
 		{"expired", 40 * day, true, 0, call.Denied, false},

@@ -24,6 +24,7 @@ import (
 const (
 	renewLook  = time.Hour        // between checks of the certificate on an idle connection
 	renewAgain = 10 * time.Minute // before a failed renewal is retried
+	earlyWait  = 4 * time.Second  // for a renewal that is not due yet, which must not hold up a command for long
 
 	lockTries, lockWait = 50, 100 * time.Millisecond // for another process that writes the context
 )
@@ -65,21 +66,22 @@ func (c *Conn) startRenewalChecks(ctx context.Context) {
 // renewalKey marks the context of the request that renews a certificate.
 type renewalKey struct{}
 
-// renewIfDue renews the certificate once two thirds of its life are over. While the certificate is valid, a
-// failed renewal only sets a warning.
+// renewIfDue renews the certificate once it is renewable. While the certificate is valid, a failed renewal only sets a
+// warning, and does so only once the certificate is due.
 func (c *Conn) renewIfDue(ctx context.Context) error {
-	if c.context == nil || ctx.Value(renewalKey{}) != nil || !pki.Due(c.context.certificate().Leaf, c.renewal.clock()) {
+	if c.context == nil || ctx.Value(renewalKey{}) != nil ||
+		!pki.IsRenewable(c.context.certificate().Leaf, c.renewal.clock()) {
 		return nil
 	}
 	r := &c.renewal
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.clock()
-	if pki.Due(c.context.certificate().Leaf, now) {
+	if pki.IsRenewable(c.context.certificate().Leaf, now) {
 		c.reload() // another process may have renewed it, or logged in again
 	}
 	leaf := c.context.certificate().Leaf
-	if !pki.Due(leaf, now) {
+	if !pki.IsRenewable(leaf, now) {
 		c.warning.Store("")
 		return nil
 	}
@@ -97,7 +99,13 @@ func (c *Conn) renewIfDue(ctx context.Context) error {
 	if since := now.Sub(r.tried); since >= 0 && since < renewAgain {
 		return nil
 	}
-	err := c.renewNow(context.WithValue(ctx, renewalKey{}, true))
+	if !pki.Due(leaf, now) {
+		r.tried = now
+		_ = c.renewNow(ctx, earlyWait) // A later command tries again.
+		return nil
+	}
+
+	err := c.renewNow(ctx, dialWait)
 	switch {
 	case err == nil:
 		c.warning.Store("")
@@ -134,7 +142,7 @@ func fresher(cert, than *x509.Certificate, now time.Time) bool {
 }
 
 // renewNow gets a new certificate for the current key.
-func (c *Conn) renewNow(ctx context.Context) error {
+func (c *Conn) renewNow(ctx context.Context, limit time.Duration) error {
 	cert := c.context.certificate()
 	key, ok := cert.PrivateKey.(crypto.Signer)
 	if !ok {
@@ -144,7 +152,8 @@ func (c *Conn) renewNow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, dialWait, fmt.Errorf("no answer within %s", dialWait))
+	ctx = context.WithValue(ctx, renewalKey{}, true)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %s", limit))
 	defer cancel()
 	at := c
 	if c.context.home != c.context.Overlord { // a sub-overlord cannot renew certificates
@@ -169,6 +178,9 @@ func (c *Conn) renewNow(ctx context.Context) error {
 	if leaf, now := chain[0], c.renewal.clock(); pki.Due(leaf, now) {
 		return fmt.Errorf("the certificate that the overlord gives is valid from %s until %s, and this computer's clock shows %s; is a clock wrong?",
 			leaf.NotBefore.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+	}
+	if chain[0].Equal(cert.Leaf) { // The overlord finds it too young.
+		return nil
 	}
 	if err := c.context.set(c.trust, key, chain); err != nil {
 		return err

@@ -127,6 +127,19 @@ func TestRenewalWhileConnected(t *testing.T) {
 	}
 }
 
+func TestLoginInDailyUseSurvivesAHoliday(t *testing.T) {
+	a := newAged(t)
+	conn := a.dial()
+	for workdays := range 21 {
+		for range workdays {
+			a.pass(day)
+			a.ask(conn)
+		}
+		a.pass(24 * day) // Three weeks reach from a Friday to a Monday.
+		a.ask(conn)
+	}
+}
+
 // With nothing but a stream the certificate is looked at, too.
 func TestRenewalBesideAStream(t *testing.T) {
 	a := newAged(t)
@@ -138,11 +151,11 @@ func TestRenewalBesideAStream(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.pass(9 * day)
-	a.ask(conn)
 	if a.renewed != 3 {
 		t.Errorf("renewed %d times; want 3", a.renewed)
 	}
+	a.pass(9 * day)
+	a.ask(conn)
 }
 
 // Of several processes with one context one renews the certificate, and the others take it.

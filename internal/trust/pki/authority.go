@@ -256,6 +256,14 @@ func Due(cert *x509.Certificate, now time.Time) bool {
 	return now.Before(cert.NotBefore) || !now.Before(RenewAt(cert))
 }
 
+// IsRenewable reports whether a certificate may be renewed. An operator's may be long before it is due, after a sixth
+// of its life: only commands renew it, and a person on holiday gives none.
+func IsRenewable(cert *x509.Certificate, now time.Time) bool {
+	from := cert.NotBefore.Add(Backdate)
+	id, _ := IdentityOf(cert) // A certificate without an identity is no operator's.
+	return Due(cert, now) || id.Role == Operator && now.Sub(from) >= cert.NotAfter.Sub(from)/6
+}
+
 func create(t, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, t, parent, pub, key)
 	if err != nil {

@@ -21,7 +21,7 @@ type Peer struct {
 
 // Renew returns a fresh certificate for a peer that showed a valid one. The identity stays the same; the
 // key may change. The caller has verified peer's chain and that the session is peer's. If the key's newest
-// certificate is not due, Renew returns that one. Codes: Invalid, Denied, Revoked, Busy, Unavailable.
+// certificate is too young, Renew returns that one. Codes: Invalid, Denied, Revoked, Busy, Unavailable.
 func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][]byte, err error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil {
@@ -123,7 +123,7 @@ func SignRenewal(root *pki.Authority, revoked *pki.RevocationList, cert, csr []b
 	return fresh.Raw, nil
 }
 
-// renew returns the key's existing certificate if it is not due, and otherwise calls grant.
+// renew returns the key's existing certificate if it is too young, and otherwise calls grant.
 func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, error)) (Cert, error) {
 	now := r.cfg.Now()
 	signed, err := tx.Revocations()
@@ -182,7 +182,7 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 			continue
 		}
 		leaf, err := x509.ParseCertificate(c.DER)
-		if err == nil && !pki.Due(leaf, now) {
+		if err == nil && !pki.IsRenewable(leaf, now) {
 			return c, nil
 		}
 	}

@@ -37,6 +37,21 @@ func (w *world) logIn(name string) *computer {
 	return c
 }
 
+func TestLoginIsRenewedOnceItIsFiveDaysOld(t *testing.T) {
+	w := newWorld(t, nil)
+	c := w.logIn("alice")
+	for day := 1; day <= 5; day++ {
+		w.pass(24*time.Hour + time.Second)
+		chain, err := c.renew(c.chain)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if isNew := !bytes.Equal(chain[0], c.chain[0]); isNew != (day == 5) {
+			t.Errorf("day %d: a new certificate: %t", day, isNew)
+		}
+	}
+}
+
 // Whoever has many computers keeps all of them: each is renewed for years, and a further
 // one can log in.
 func TestRenewManyKeys(t *testing.T) {
