@@ -208,6 +208,9 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 		return nil
 	})
 	err := g.Wait()
+	if errors.Is(err, hosts.ErrCutOff) {
+		o.alerts.SendLastAlert(ctx, err)
+	}
 	o.Background.Wait()
 	return err
 }

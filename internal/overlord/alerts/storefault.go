@@ -3,6 +3,7 @@ package alerts
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"dominion/internal/machine/event"
@@ -16,6 +17,8 @@ const (
 	storeEvent = "overlord-store"
 	faultAfter = 15 * time.Second // A standby host has taken over by then.
 	faultOver  = time.Minute      // A full disk takes a small write now and then.
+
+	lastAlertTime = 20 * time.Second // A host cannot stand by again until it has exited.
 )
 
 // storeFault follows the store's problem over time.
@@ -41,9 +44,43 @@ func (f *storeFault) observe(problem string, now time.Time) (a notify.Alert, due
 	if f.told || now.Sub(f.first) < faultAfter {
 		return a, false
 	}
-	f.told, a.Level, a.Since = true, event.Critical, f.first.UTC()
-	a.Text = truncate.Line("other alerts may be missing: "+problem, event.MaxText)
-	return a, true
+	f.told = true
+	return newFaultAlert(problem, f.first, now), true
+}
+
+func newFaultAlert(problem string, since, now time.Time) notify.Alert {
+	return notify.Alert{
+		Name: storeEvent, Level: event.Critical, Time: now.UTC(), Since: since.UTC(), Received: now.UTC(),
+		Text: truncate.Line("other alerts may be missing: "+problem, event.MaxText),
+	}
+}
+
+// SendLastAlert tells every destination that this host stops because it has lost its store. No other host can do that,
+// if the store is down for all. It returns when all have accepted the alert, or after lastAlertTime.
+func (s *Service) SendLastAlert(ctx context.Context, why error) {
+	ctx, stop := context.WithTimeout(ctx, lastAlertTime)
+	defer stop()
+	a := newFaultAlert(why.Error(), time.Now(), time.Now())
+	a.Machine = s.Config.Name
+
+	var senders sync.WaitGroup
+	s.mu.Lock()
+	for _, d := range s.usable {
+		for _, q := range d.queues() {
+			senders.Go(func() { s.repeatUntilSent(ctx, newLane(q, d), a) })
+		}
+	}
+	s.mu.Unlock()
+	senders.Wait()
+}
+
+func (s *Service) repeatUntilSent(ctx context.Context, l *lane, a notify.Alert) {
+	for {
+		f, _ := s.attempt(ctx, l, l.to, []notify.Alert{a})
+		if f == nil || await.Sleep(ctx, max(firstPause, f.RetryAfter)) != nil {
+			return
+		}
+	}
 }
 
 func (s *Service) watchStore(ctx context.Context) {

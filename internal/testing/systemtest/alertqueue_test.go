@@ -140,6 +140,25 @@ func TestFleetAlertsOnAFullDisk(t *testing.T) {
 	s.root.do("hook remove slack")
 }
 
+func TestFleetHostsThatLoseTheirDatabasePageSomebody(t *testing.T) {
+	t.Parallel()
+	web, down := newBrokenWeb(t)
+	p := newPair(t, program.Today(t), 1)
+	first := p.hosts[0]
+	first.root.do("hook add slack --stored " + web.URL)
+
+	p.server.Stop("immediate")
+	first.overlord.awaitSaid("alert not delivered")
+	down.Store(false)
+	if code := first.overlord.code(); code != 1 || !web.Has("critical: overlord: overlord-store") {
+		t.Fatalf("the active host exits with %d, and the chat has %q", code, web.Posts())
+	}
+
+	p.server.Start()
+	p.connected()
+	p.alice.do("run m01 -- true")
+}
+
 func TestFleetAlertsOutlastATakeover(t *testing.T) {
 	t.Parallel()
 	web, down := newBrokenWeb(t)

@@ -23,6 +23,7 @@ import (
 type pair struct {
 	t       *testing.T
 	hosts   [2]*site
+	server  *pgtest.Server
 	active  int
 	alice   *user // somewhere else
 	names   []string
@@ -31,10 +32,12 @@ type pair struct {
 
 func newPair(t *testing.T, binary string, minions int, env ...string) *pair {
 	t.Helper()
-	url := pgtest.New(t).Database()
+	server := pgtest.New(t)
+	url := server.Database()
 	a, b := newSite(t, binary, env...), newSite(t, binary, env...)
 	a.up("--store", url, "--autosign", "m*")
 	p := &pair{t: t, hosts: [2]*site{a, b}, restart: [2][]string{{"--store", url, "--autosign", "m*"}, {"--store", url, "--autosign", "m*"}}}
+	p.server = server
 	token := a.write("token", a.root.run("token", "create", "--role", "overlord", "--name", "overlord").exits(0).out.String())
 	b.launch(append(slices.Clone(p.restart[1]), "--join", a.address, "--pin", a.pin, "--token-file", token)...)
 	b.overlord.awaitSaid("standing by")
