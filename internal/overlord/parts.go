@@ -106,8 +106,8 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.jobs.OnStart = o.streams.NoteStart
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
-	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events)
 	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
+	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events, o.hosts.ListForNode)
 	o.certs = certs.New(co, certs.Parts{
 		Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,

@@ -47,7 +47,7 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	server, _ := s.cfg.At(reached(r))
-	joining := wire.Joining{Token: token, Pin: s.cfg.Pin, Overlords: []string{server}, Name: name}
+	joining := wire.Joining{Token: token, Pin: s.cfg.Pin, Overlords: s.cfg.Overlords(server), Name: name}
 	if s.cfg.Roster != nil {
 		joining.Roster = s.cfg.Roster()
 	}

@@ -194,7 +194,9 @@ func newBench(t testing.TB, change func(*Config)) *bench {
 		Token: func(_ context.Context, node string) (string, string, error) { return "token of " + node, "id", nil },
 		IPXE:  func(b BootScript) []byte { return []byte(fmt.Sprint(b)) },
 		At:    func(netip.Addr) (string, string) { return "server", "boot" },
-		Now:   func() time.Time { return b.now },
+
+		Overlords: func(server string) []string { return []string{server} },
+		Now:       func() time.Time { return b.now },
 	}
 	var err error
 	if cfg.Sealer, err = seal.NewKey([]byte("test")); err != nil {

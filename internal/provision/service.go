@@ -65,6 +65,8 @@ type Config struct {
 	// given address.
 	At  func(reached netip.Addr) (server, boot string)
 	Pin string // of the fleet's root
+	// Overlords returns the addresses for the agent of a node that has reached this host at server.
+	Overlords func(server string) []string
 	// Roster returns the digest of the fleet's roster, or "". It may be nil.
 	Roster func() string
 	// Sealer encrypts the passwords of BMCs.

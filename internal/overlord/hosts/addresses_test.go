@@ -26,3 +26,25 @@ func TestHostsRememberEachOther(t *testing.T) {
 		t.Errorf("with a file that cannot be written the hosts are %q; want three, and a warning", got)
 	}
 }
+
+func TestNodeGetsEveryWayToItsOverlord(t *testing.T) {
+	t.Parallel()
+	const reached, shared = "192.0.2.1:7", "postgres://db/dominion"
+	for name, c := range map[string]struct {
+		store, address, heard string
+		want                  []string
+	}{
+		"one host":                {"", "dc1", "", []string{reached}},
+		"a standby":               {shared, "", "dc2:7", []string{reached, "dc2:7"}},
+		"hosts behind a balancer": {shared, "front:443", "front:443", []string{reached, "front:443"}},
+		"the configured address":  {shared, reached, "dc2:7", []string{reached, "dc2:7"}},
+	} {
+		h := freshHost(t)
+		h.Config.Store, h.Config.Address = c.store, c.address
+		h.Addresses = openAddressBook(h.Host, memoryListener(nil))
+		h.Addresses.learn(http.Header{headerHosts: {c.heard}})
+		if got := h.ListForNode(reached); !slices.Equal(got, c.want) {
+			t.Errorf("%s: ListForNode(%s) = %q; want %q", name, reached, got, c.want)
+		}
+	}
+}

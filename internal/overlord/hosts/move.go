@@ -89,6 +89,16 @@ func (hs *Host) listForInstall(own string) []string {
 	return all
 }
 
+// ListForNode returns the addresses for the agent of a node that has reached this host by an IP address. Hosts that
+// share a store may also share one configured address: a balancer, or a DNS name of all.
+func (hs *Host) ListForNode(reached string) []string {
+	all, own := hs.listForInstall(reached), hs.Addresses.own()
+	if hs.Config.Store != "" && hs.Config.Address != "" && !slices.Contains(all, own) {
+		all = append(all, own)
+	}
+	return all[:min(len(all), maxHosts)]
+}
+
 // ListHosts returns the addresses of this overlord's hosts, or nil if it knows of no other.
 func (hs *Host) ListHosts() []string {
 	if all := hs.move.record.Load().dropReplaced(hs.Addresses.all(hs.Addresses.own())); len(all) > 1 {

@@ -35,13 +35,17 @@ type Service struct {
 	jobs    *jobs.Manager
 	events  *events.Keeper
 
+	listAddresses func(reached string) []string // listAddresses is provision.Config.Overlords.
+
 	prov        *provisioning       // nil: provisioning is off
 	fileLookups limit.Slots[string] // of sub-overlords
 }
 
 // New returns a Service. Open prepares it.
-func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager, ek *events.Keeper) *Service {
-	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm, events: ek}
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager, ek *events.Keeper,
+	listAddresses func(reached string) []string,
+) *Service {
+	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm, events: ek, listAddresses: listAddresses}
 	co.Metrics.MustRegister(collector{ns})
 	return ns
 }

@@ -88,7 +88,7 @@ func (ns *Service) Open() error {
 		Above: above,
 		Store: provStore{ns}, Scripts: scripts, Statedir: c.Statedir, States: c.States, Approve: approve, Names: c.Pattern(),
 		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: ipxe(c.KernelArgs), At: p.at, Pin: ns.Keys.Pin(), Legacy: legacy, Log: ns.Log,
-		Sealer: ns.Storage.DB.SealKey(), Roster: ns.findRosterDigest,
+		Sealer: ns.Storage.DB.SealKey(), Roster: ns.findRosterDigest, Overlords: ns.listAddresses,
 	})
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ func newIdleScene(t *testing.T) *scene {
 	}
 	ac := access.New(co, catalogue)
 	tr, f := targets.New(co, ac), files.New(co, ac)
-	ns := New(co, ac, tr, f, jobs.New(co, ac, catalogue, tr, nil, f), events.New(co, tr))
+	ns := New(co, ac, tr, f, jobs.New(co, ac, catalogue, tr, nil, f), events.New(co, tr), strings.Fields)
 	t.Cleanup(func() {
 		co.Background.Wait()
 		ns.Close()

@@ -1,6 +1,7 @@
 package provisiond
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/minion"
 	"dominion/internal/overlord/settings"
@@ -33,7 +35,12 @@ func TestOverlord(t *testing.T) {
 	put("nodescripts/init/all/10-a", "#!/bin/sh\necho 'cp \"$DOMINION_JOIN\" $DIR/join; cd $DIR; getfile vnfs/x/rootfs || exit 8'\n", 0o755)
 	put("nodescripts/ready/all/10-a", "#!/bin/sh\necho 'cd $DIR; rm -f rootfs; getfile vnfs/x/rootfs ../secret'\necho 'echo \"status $?\"; exit 5'\n", 0o755)
 	put("vnfs/x/rootfs", strings.Repeat("content ", 100_000), 0o644)
-	f := fleettest.Start(t, settings.Config{Provision: settings.ProvisionConfig{
+	const standby = "127.0.0.2:1"
+	top, known := t.TempDir(), `{"`+standby+`": "`+time.Now().Format(time.RFC3339)+`"}`
+	if err := errors.Join(os.Chmod(top, 0o700), os.WriteFile(top+"/hosts", []byte(known), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	f := fleettest.Start(t, settings.Config{State: top, Provision: settings.ProvisionConfig{
 		Enabled: true, Statedir: files, Listen: "127.0.0.1:0", Approve: settings.ApproveRules{{MAC: "52:54:*"}}, Names: "n#",
 	}})
 	boot, err := os.ReadFile(filepath.Join(f.State, "boot_address"))
@@ -61,7 +68,7 @@ func TestOverlord(t *testing.T) {
 		name, v, _ := strings.Cut(strings.TrimSpace(line), "=")
 		join[name] = v
 	}
-	if join["DOMINION_NAME"] != "n0" || join["DOMINION_PIN"] != f.Pin || join["DOMINION_OVERLORDS"] != f.Address {
+	if join["DOMINION_NAME"] != "n0" || join["DOMINION_PIN"] != f.Pin || join["DOMINION_OVERLORDS"] != f.Address+","+standby {
 		t.Fatalf("the join file says %v", join)
 	}
 	state := f.Enrol(join["DOMINION_NAME"], minion.Config{Token: join["DOMINION_TOKEN"]}).State
