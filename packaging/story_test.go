@@ -451,7 +451,8 @@ func largerFleets() []page {
 			"frontend":            {by: "TestFleetThroughBalancer"},
 			"req.ssl_sni -m":      {by: "TestFleetReleasedThroughBalancer"},
 			"proxy_protocol_from": {by: "TestFleetThroughBalancer"},
-			"option httpchk":      {by: "TestFleetBalancerFindsTheActiveHost"},
+			"option httpchk":      {by: "TestFleetFindsItsWayBackInEachTopology"},
+			"HostSNI":             {by: "TestFleetFindsItsWayBackInEachTopology"},
 		},
 	}, {
 		path: "docs/start/container.md",

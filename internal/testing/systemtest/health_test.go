@@ -8,15 +8,12 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest/freeport"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -129,36 +126,4 @@ func TestFleetStandbyAndOutageAreAliveButNotReady(t *testing.T) {
 
 	first.overlord.stop()
 	second.awaitReadiness(answerOK)
-}
-
-// HAProxy runs with the backend of the manual.
-func TestFleetBalancerFindsTheActiveHost(t *testing.T) {
-	t.Parallel()
-	night.Only(t)
-	needPrograms(t, "/usr/sbin/haproxy")
-	p := newPair(t, program.Today(t), 0)
-	first, second := p.hosts[0], p.hosts[1]
-
-	page, err := os.ReadFile("../../../docs/operate/networks.md")
-	noError(t, err)
-	backend := regexp.MustCompile("backend dominion\n +option httpchk[^`]*").Find(page)
-	addresses := strings.NewReplacer("192.0.2.1:51235", first.address, "192.0.2.2:51235", second.address)
-	front := freeport.Address(t, "tcp")
-	config := "defaults\n mode tcp\n timeout connect 60s\n timeout client 60s\n timeout server 60s\n" +
-		"frontend all\n bind " + front + "\n default_backend dominion\n" + addresses.Replace(string(backend))
-	balancer := first.process("haproxy", "/usr/sbin/haproxy", "-db", "-f", first.write("haproxy.cfg", config))
-	isActiveReached := func() bool {
-		for range 4 { // The balancer takes its hosts in turn.
-			if got, _ := getAnonymously(t, front, "/readyz", false); got != answerOK {
-				return false
-			}
-		}
-		return true
-	}
-
-	balancer.awaitSaid("dominion/dc2 is DOWN")
-	first.until("the balancer leads to the first host", isActiveReached)
-	first.overlord.stop()
-	balancer.awaitSaid("dominion/dc2 is UP")
-	first.until("the balancer leads to the second host", isActiveReached)
 }

@@ -36,7 +36,7 @@ var isExemptFromRace = matchAny(
 // for each core. They begin first, so that no core waits for them at the end.
 var isHeavy = matchAny(
 	`^packaging/`, ` TestBoot`, ` TestFleetDemo`, `^internal/front/console/`, `^internal/testing/fleettest/survive`,
-	`/systemtest/(years|waiting|tree|evil|random|wrongclock|ephemeralmonth)`, ` TestFleetAssistantsAnswers`,
+	`/systemtest/(years|waiting|tree|evil|random|wrongclock|ephemeralmonth|topologies)`, ` TestFleetAssistantsAnswers`,
 )
 
 // nightParts divides all tests among the parts of make night. A test belongs to the first part that matches it.
@@ -56,6 +56,7 @@ var nightParts = []struct {
 	{"patching", matchAny(`/systemtest/(patch|reboot|ansible)`, `^internal/deploy/install/`)},
 	{"time", matchAny(`/systemtest/(years|ends|time|wrongclock|schedules|operators|renewal|issuing)`)},
 	{"transfers", matchAny(`/systemtest/(copy|files|longlink|backup|recover|tunnel|terminal|longwork|evil|faults)`)},
+	{"topologies", matchAny(`/systemtest/(topologies|networks|hosts|health)`)},
 	{"thief", matchAny(`/systemtest/(thief|roster|approval)`)},
 	{"fleets", matchAny(`/systemtest/`)},
 	{"modules", matchAny(`^internal/(modules|func|provision)/`)},
