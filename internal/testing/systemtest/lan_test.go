@@ -62,7 +62,7 @@ func (n lan) plugHost(number int) {
 }
 
 func (n lan) unplugHost(number int) {
-	noError(n.t, n.runScript("ip link set port%d nomaster", number))
+	noError(n.t, n.runScript("ip link set port%d down", number))
 }
 
 // dropPorts makes the hub lose each TCP packet from or to one of the ports, until repair is called.
