@@ -110,7 +110,7 @@ func openLocalFile(path string) (out localFile, err error) {
 		return out, &sourceError{err}
 	}
 	out.Closer, out.mtime = f, info.ModTime().UnixNano()
-	if out.Buffered { // Machines treat a file with the same size and time as unchanged.
+	if out.Buffered { // Agents up to 0.4.0 treat a file with the same size and time as unchanged.
 		out.mtime = time.Now().UnixNano()
 	}
 	return out, nil

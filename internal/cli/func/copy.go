@@ -30,7 +30,7 @@ func (l *funcLine) copyfileCmd() *cobra.Command {
 		Use: "copyfile -f FILE --remotepath PATH", Short: "Copy a file to machines",
 		Long: `Copyfile writes FILE to PATH on all machines, with its permissions and owner. It
 reports only failures, on standard error. A machine is skipped if its file has
-the same size and modification time; with --force, the content is compared too.`,
+the same content.`,
 		Example: `  # Copy a file to the web servers
   func 'web*' copyfile -f nginx.conf --remotepath /etc/nginx/nginx.conf`,
 		Args: cli.Args(0, 0, "options only"),
@@ -76,7 +76,7 @@ the same size and modification time; with --force, the content is compared too.`
 	fl := cmd.Flags()
 	fl.StringVarP(&file, "file", "f", "", "the `FILE` to copy")
 	fl.StringVar(&remote, "remotepath", "", "its `PATH` on the machines")
-	fl.BoolVar(&force, "force", false, "also compare the content")
+	fl.BoolVar(&force, "force", false, "make agents up to 0.4.0 compare by content too")
 	fl.BoolP("verbose", "v", false, "accepted")
 	l.mayDelegate(cmd)
 	return cmd

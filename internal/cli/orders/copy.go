@@ -36,9 +36,8 @@ there. On a machine, the file appears under its final name only after its
 SHA-256 has been verified. An interrupted copy resumes where it stopped, also
 when you repeat the command.
 
-A file is skipped if the machine already has it with the same size and
-modification time, or with the same content. Modification times, holes in sparse
-files and symbolic links are preserved.
+A file is skipped if the machine already has it with the same content.
+Modification times, holes in sparse files and symbolic links are preserved.
 
 An existing file or directory keeps its mode and owner. A new one gets the
 source's mode, without setuid and setgid, and belongs to the agent's user.
@@ -73,8 +72,8 @@ func (a *app) copyCmd() *cobra.Command {
   dominion copy motd '*:/etc/motd' --dry-run
   # Set mode and owner
   dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
-  # Copy a directory, and compare by content
-  dominion copy site 'web[01-20]:/srv/www/site' --checksum
+  # Copy a directory
+  dominion copy site 'web[01-20]:/srv/www/site'
   # See what a deployment would delete
   dominion copy site '@web:/srv/site' --delete --exclude-files /logs --dry-run
   # Deploy a directory, and keep the machines' logs

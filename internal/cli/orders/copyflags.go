@@ -23,7 +23,7 @@ type copyFlags struct {
 
 func (f *copyFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.checksum, "checksum", false, "compare files by content, not by size and time")
+	fl.BoolVar(&f.checksum, "checksum", false, "make agents up to 0.4.0 compare by content too")
 	fl.BoolVar(&f.diff, "diff", false, "copy, and show the changes in the same form as --dry-run")
 	fl.StringVar(&f.mode, "mode", "",
 		"set this `MODE` on all files, such as 0644; the word source copies the modes of the source files")

@@ -88,7 +88,6 @@ func (p *putter) deleteAfterCopy(top *place.Place) error {
 		}
 		d.isCleared = true
 		p.have, p.walked = 0, 0
-		p.in.Checksum = false // The first pass has compared the files that exist now.
 		if err := p.put(); err != nil {
 			return err
 		}

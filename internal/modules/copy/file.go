@@ -71,24 +71,16 @@ func (p *putter) recordWritten(c change) {
 	p.out.Bytes += c.entry.Size
 }
 
-// same reports whether a file already has the wanted content.
+// same reports whether a file already has the wanted content. An equal time proves nothing: reproducible builds give
+// every version the same one.
 func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, error) {
-	if isSame, isKnown := p.sameByStat(info, e); isKnown {
-		return isSame, nil
+	if info.Size() != e.Size {
+		return false, nil
 	}
 	if isSame, isKnown := p.ahead.recallComparison(e, info); isKnown {
 		return isSame, nil
 	}
 	return p.sameByContent(at, e)
-}
-
-// sameByStat is same without reading the file. Without a checksum, an equal size and mtime are enough.
-func (p *putter) sameByStat(info fs.FileInfo, e *blob.Entry) (isSame, isKnown bool) {
-	if info.Size() != e.Size {
-		return false, true
-	}
-	isSame = !p.in.Checksum && info.ModTime().UnixNano() == e.Mtime
-	return isSame, isSame
 }
 
 func (p *putter) sameByContent(at *place.Place, e *blob.Entry) (bool, error) {
@@ -125,8 +117,8 @@ func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
 
 // fixMetadata sets the mode, owner and mtime of a file whose content is right. It returns false if the file must
 // be rewritten instead, which happens in two cases in an untrusted directory. A file with other hard links
-// may be someone else's. A file that would gain setuid or setgid rights may have been planted, with the
-// same size and mtime or just after its content was read.
+// may be someone else's. A file that would gain setuid or setgid rights may have been planted just
+// after its content was read.
 func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 	f, info, err := at.File(os.O_RDONLY)
 	if err != nil {

@@ -147,8 +147,8 @@ func (p *putter) differs(at *place.Place, e *blob.Entry) bool {
 	if !info.Mode().IsRegular() {
 		return false
 	}
-	if isSame, isKnown := p.sameByStat(info, e); isKnown {
-		return !isSame
+	if info.Size() != e.Size {
+		return true
 	}
 
 	isSame, err := p.sameByContent(at, e)

@@ -104,7 +104,6 @@ func TestFileThatChangesAfterTheForecastIsWritten(t *testing.T) {
 	t.Parallel()
 	s := newMixedTree(t)
 	s.copyTogether(nil, bundle.MaxMoreBytes)
-	s.in.Checksum = true
 	first, last := filepath.Join(s.in.Path, "d00/a"), filepath.Join(s.in.Path, "d11/z")
 	if err := os.Truncate(first, 0); err != nil {
 		t.Fatal(err)

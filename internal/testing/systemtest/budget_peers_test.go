@@ -155,10 +155,8 @@ func compareWithRsync(t *testing.T, files int) {
 	took = p.compare(comparison{rounds: 3, ways: []string{
 		"dominion copy treeROUND m01:TO",
 		warmRsync + "-ac treeROUND/ m01:TO",
-		"dominion copy --checksum treeROUND m01:$PWD/toROUND.0",
 	}})
 	budget.Peers.Compare(t, "the same with nothing changed", took[0], "`rsync -ac`", took[1], 2)
-	budget.Peers.Compare(t, "that with `--checksum`", took[2], "`rsync -ac`", took[1], budget.NoGoal)
 
 	took = p.compare(comparison{rounds: 3, check: "diff -r treeROUND TO.back/m01$PWD/treeROUND", ways: []string{
 		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",

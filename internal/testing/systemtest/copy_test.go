@@ -240,8 +240,7 @@ func TestFleetCopyAndFetch(t *testing.T) {
 	if err := os.Chtimes(odd, info.ModTime(), info.ModTime()); err != nil {
 		t.Fatal(err)
 	}
-	s.root.run("copy", src, "*:"+r.name+"/tree").exits(0).prints("m[01-03] (3)", "changed: false")
-	s.root.run("copy", src, "*:"+r.name+"/tree", "--checksum").exits(0).prints("m[01,03] (2)", "m02:", "changed: true")
+	s.root.run("copy", src, "*:"+r.name+"/tree").exits(0).prints("m[01,03] (2)", "m02:", "changed: true")
 	if got := listing(t, filepath.Join(r.of("m02"), "tree")); got != want {
 		t.Errorf("m02 has\n%swant\n%s", got, want)
 	}

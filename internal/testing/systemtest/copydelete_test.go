@@ -28,7 +28,7 @@ func plantRandomTree(t *testing.T, r *rand.Rand, dir string, depth int) {
 		switch at, kind := filepath.Join(dir, name), r.IntN(16); {
 		case kind < 4:
 			noError(t, os.WriteFile(at, fmt.Append(nil, r.Uint64()), 0o644))
-			stamp := time.Unix(r.Int64N(1<<30), 0) // Both programs skip a file with the same size and time.
+			stamp := time.Unix(r.Int64N(1<<30), 0) // rsync skips a file with the same size and time.
 			noError(t, os.Chtimes(at, stamp, stamp))
 		case kind < 7 && depth > 0:
 			plantRandomTree(t, r, at, depth-1)
