@@ -155,7 +155,7 @@ screenshots: setup bin/dominion
 
 # internal/testing/repotest/runner/plan.go divides the tests among these parts.
 NIGHT_TESTS = libraries commands overlord modules fleets thief transfers time patching upgrades random waiting \
-  topologies ephemeral boot distributions packages manual
+  topologies contract ephemeral boot distributions packages manual
 NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 
 ## night: all tests at full size, in parts of at most 25 minutes; make night-PART runs one, make night-parts lists them

@@ -37,6 +37,7 @@ var isExemptFromRace = matchAny(
 var isHeavy = matchAny(
 	`^packaging/`, ` TestBoot`, ` TestFleetDemo`, `^internal/front/console/`, `^internal/testing/fleettest/survive`,
 	`/systemtest/(years|waiting|tree|evil|random|wrongclock|ephemeralmonth|topologies)`, ` TestFleetAssistantsAnswers`,
+	`/contracttest/`,
 )
 
 // nightParts divides all tests among the parts of make night. A test belongs to the first part that matches it.
@@ -59,6 +60,7 @@ var nightParts = []struct {
 	{"topologies", matchAny(`/systemtest/(topologies|networks|hosts|health)`)},
 	{"thief", matchAny(`/systemtest/(thief|roster|approval)`)},
 	{"fleets", matchAny(`/systemtest/`)},
+	{"contract", matchAny(`/contracttest/`)},
 	{"modules", matchAny(`^internal/(modules|func|provision)/`)},
 	{"overlord", matchAny(`^internal/overlord/`)},
 	{"commands", matchAny(`^cmd/`, `^client/`, `^internal/(cli|front/console)/`)},
