@@ -57,6 +57,7 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 		}
 	}
 
+	before := u.text("ActiveState") + u.invocation()
 	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
 	if out.Changed && !in.DryRun {
 		later := restartsAgent && u.leaveNote(env)
@@ -66,18 +67,14 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 			return Acted{}, module.ErrLater
 		}
 	}
-	before := u.text("ActiveState") + string(get[[]byte](u.props, "InvocationID"))
 	if ctx.Err() == nil {
 		if again := u.refresh(ctx); again != nil && err == nil {
 			err = again
 		}
 	}
-	if err == nil && out.Changed && !in.DryRun && a.method != stop.method && u.text("ActiveState") == "failed" {
-		err = u.failed(ctx, a, "failed") // a simple service's job is done as soon as it has started
-	}
 	out.Active, out.Sub = u.text("ActiveState"), u.text("SubState")
 	if err != nil {
-		out.Changed = before != out.Active+string(get[[]byte](u.props, "InvocationID"))
+		out.Changed = before != out.Active+u.invocation()
 	}
 	if p, e := u.service(ctx); e == nil {
 		if r := get[string](p, "Result"); r != "success" {
@@ -132,7 +129,7 @@ func (u *unit) allows(a action, dry bool) error {
 	return nil
 }
 
-// act queues a systemd job and waits for it to finish.
+// act queues a systemd job, waits for it to finish, and checks the outcome.
 func (u *unit) act(ctx context.Context, a action) error {
 	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !isPeerToPeerError(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
@@ -143,6 +140,9 @@ func (u *unit) act(ctx context.Context, a action) error {
 	if err := u.ask(ctx, u.root, manager+"Subscribe", nil); err != nil && !isPeerToPeerError(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
+	// Without a reference, systemd may forget why an inactive unit did not start. Only a bus can hold one.
+	_ = u.ask(ctx, u.object, dest+".Unit.Ref", nil)
+
 	endsAgent := (a.method == stop.method || a.method == restart.method) && u.runsAgent(ctx)
 	var job dbus.ObjectPath
 	// "replace" cancels a conflicting queued job, as systemctl does.
@@ -152,15 +152,21 @@ func (u *unit) act(ctx context.Context, a action) error {
 	if endsAgent {
 		return nil // the job waits for the agent to exit, and the agent waits for this call
 	}
-	result, err := await(ctx, signals, job)
+	result, err := awaitJob(ctx, signals, job)
 	if err != nil {
 		return fmt.Errorf("%s %s, which systemd continues: %w", a.verb, u.name, err)
 	}
-	switch result {
-	case "done", "skipped": // skipped: the job does not apply to the unit's state
-		return nil
+	if result != "done" && result != "skipped" { // skipped: the job does not apply to the unit's state
+		return u.failed(ctx, a, result)
 	}
-	return u.failed(ctx, a, result)
+
+	if err := u.refresh(ctx); err != nil {
+		return err
+	}
+	if a.method == stop.method {
+		return u.confirmStopped(ctx)
+	}
+	return u.confirmRunning(ctx, a)
 }
 
 // isPeerToPeerError reports whether an error only means that the peer is systemd itself. Without a bus there are no
@@ -171,8 +177,8 @@ func isPeerToPeerError(err error) bool {
 		e.Name == "org.freedesktop.systemd1.AlreadySubscribed" || e.Name == "org.freedesktop.DBus.Error.UnknownInterface")
 }
 
-// await returns the result of a job.
-func await(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectPath) (string, error) {
+// awaitJob returns the result of a job.
+func awaitJob(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectPath) (string, error) {
 	for {
 		select {
 		case sig, ok := <-signals:

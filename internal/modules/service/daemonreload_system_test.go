@@ -16,7 +16,7 @@ func TestFleetEditedUnits(t *testing.T) {
 		box.EachDebian(t, func(_ *testing.T, b *box.Box) { b.DoTest("TestFleetEditedUnits") })
 		return
 	}
-	do := at(t, here)
+	do := at(t, machine{bus: here.bus, systemd: here.systemd})
 	// step runs a script, then a method, and checks whether systemd read its files again.
 	step := func(script, method, name string, reloads bool) {
 		t.Helper()

@@ -3,8 +3,12 @@ package service
 import (
 	"context"
 	"fmt"
+	"os"
+	"slices"
+	"strings"
 
 	"dominion/call"
+	"dominion/internal/sys/process"
 )
 
 // link is one change in the reply of EnableUnitFiles and DisableUnitFiles.
@@ -34,7 +38,7 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 	if out.Enabled, err = u.fileState(ctx); err != nil {
 		return Enabled{}, err
 	}
-	todo, err := u.toEnable(out.Enabled, on)
+	applies, err := u.canSetEnabled(out.Enabled, on)
 	if err != nil {
 		return out, err
 	}
@@ -44,29 +48,38 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 			return out, err
 		}
 	}
-	if !in.DryRun {
-		if todo {
-			if out.Links, err = u.setEnabled(ctx, on, out.Enabled == "enabled-runtime"); err != nil {
-				return out, err
-			}
-			todo = len(out.Links) > 0
-		}
-		if run {
-			err = u.act(ctx, act)
+
+	if in.DryRun {
+		out.Changed = run || applies && u.predictLinks(ctx, out.Enabled, on)
+		out.Active = u.text("ActiveState")
+		return out, nil
+	}
+
+	if applies {
+		if err := u.setEnabled(ctx, on, &out); err != nil {
+			return out, err
 		}
 	}
-	out.Changed = todo || run
+	if run {
+		out.Changed = true
+		err = u.act(ctx, act)
+	}
 	if e := u.refresh(ctx); e == nil {
 		out.Active = u.text("ActiveState")
-	}
-	if state, e := u.fileState(ctx); e == nil {
-		out.Enabled = state
 	}
 	return out, err
 }
 
 // fileState queries the state of the unit's file. The unit's own property is stale until a reload.
 func (u *unit) fileState(ctx context.Context) (string, error) {
+	if u.isInitScript() {
+		state, err := u.runSystemctl(ctx, "is-enabled")
+		if state != "" { // For "disabled", the exit status is 1.
+			return state, nil
+		}
+		return "", err
+	}
+
 	var state string
 	if err := u.ask(ctx, u.root, manager+"GetUnitFileState", []any{&state}, u.name); err != nil {
 		return "", fmt.Errorf("file of %s: %w", u.name, err)
@@ -74,15 +87,26 @@ func (u *unit) fileState(ctx context.Context) (string, error) {
 	return state, nil
 }
 
-// toEnable reports whether a unit file in this state needs a change (systemctl(1), is-enabled). It returns
-// an error if the change is impossible.
-func (u *unit) toEnable(state string, on bool) (bool, error) {
+// isInitScript reports whether systemd has generated the unit from an init script. Only systemctl can enable those.
+func (u *unit) isInitScript() bool { return strings.Contains(u.text("SourcePath"), "/init.d/") }
+
+func (u *unit) runSystemctl(ctx context.Context, verb string) (string, error) {
+	program, err := process.Find("systemctl")
+	if err != nil {
+		return "", err
+	}
+	out, err := process.Output(ctx, nil, program, verb, "--", u.name)
+	return strings.TrimSpace(string(out)), err
+}
+
+// canSetEnabled reports whether systemd should be asked to enable or disable a unit file in this state
+// (systemctl(1), is-enabled). It returns an error if the change is impossible.
+func (u *unit) canSetEnabled(state string, on bool) (bool, error) {
 	switch state {
-	case "enabled", "enabled-runtime", "linked", "linked-runtime", "disabled", "indirect", "alias":
-		if !on {
-			return state == "enabled" || state == "enabled-runtime", nil
-		}
-		return state != "enabled", nil
+	case "enabled", "enabled-runtime", "disabled", "indirect", "alias":
+		return true, nil
+	case "linked", "linked-runtime": // Disabling would remove the link to the unit's file.
+		return on, nil
 	case "static":
 		return false, call.Errorf(call.Failed, "%s is static: its file has no [Install] section", u.name)
 	case "masked", "masked-runtime":
@@ -91,30 +115,88 @@ func (u *unit) toEnable(state string, on bool) (bool, error) {
 		}
 		return false, call.Errorf(call.Failed, "%s is masked", u.name)
 	case "generated":
-		return false, call.Errorf(call.Failed, "%s is generated from an init script or a table such as fstab; change it there", u.name)
+		return false, call.Errorf(call.Failed,
+			"%s is generated from another file, such as fstab; change it there", u.name)
 	}
 	return false, call.Errorf(call.Failed, "%s is %s, and neither enabled nor disabled", u.name, state)
 }
 
-func (u *unit) setEnabled(ctx context.Context, on, runtime bool) ([]string, error) {
-	var links []link
-	var err error
+// needsLinks reports whether the state of a unit file contradicts the request.
+func needsLinks(state string, on bool) bool {
 	if on {
-		var carries bool
-		err = u.ask(ctx, u.root, manager+"EnableUnitFiles", []any{&carries, &links}, []string{u.name}, false, false)
-	} else {
-		err = u.ask(ctx, u.root, manager+"DisableUnitFiles", []any{&links}, []string{u.name}, runtime)
+		return slices.Contains([]string{"disabled", "enabled-runtime", "linked", "linked-runtime"}, state)
 	}
+	return strings.HasPrefix(state, "enabled")
+}
+
+// predictLinks reports whether setEnabled would change anything. systemd has no dry run for that.
+func (u *unit) predictLinks(ctx context.Context, state string, on bool) bool {
+	for _, name := range u.readSetting("Also") {
+		other := unit{systemd: u.systemd, name: name}
+		if state, err := other.fileState(ctx); err == nil && needsLinks(state, on) {
+			return true
+		}
+	}
+	for _, target := range u.readSetting("WantedBy") {
+		if _, err := os.Lstat("/etc/systemd/system/" + target + ".wants/" + u.name); on && err != nil {
+			return true
+		}
+	}
+	return needsLinks(state, on)
+}
+
+// readSetting returns the words of a key in the unit's file. The bus does not show the section [Install].
+func (u *unit) readSetting(key string) (words []string) {
+	text, _ := os.ReadFile(u.text("FragmentPath")) // Without the file, the prediction rests on the state.
+	for line := range strings.Lines(string(text)) {
+		if name, value, _ := strings.Cut(line, "="); strings.TrimSpace(name) == key {
+			words = append(words, strings.Fields(value)...)
+		}
+	}
+	return words
+}
+
+// setEnabled enables or disables the unit, and records the outcome. The state of its file does not tell whether
+// that is needed: it says nothing of the units in Also=, and one link of several makes it "enabled".
+func (u *unit) setEnabled(ctx context.Context, on bool, out *Enabled) error {
 	verb := map[bool]string{true: "enable", false: "disable"}[on]
+	var links, runtimeLinks []link
+	var err error
+	switch {
+	case u.isInitScript():
+		out.Changed = needsLinks(out.Enabled, on)
+		if out.Changed {
+			_, err = u.runSystemctl(ctx, verb)
+		}
+	case on:
+		err = u.ask(ctx, u.root, manager+"EnableUnitFiles", []any{new(bool), &links}, []string{u.name}, false, false)
+	default:
+		err = u.ask(ctx, u.root, manager+"DisableUnitFiles", []any{&links}, []string{u.name}, false)
+		if state, _ := u.fileState(ctx); err == nil && state == "enabled-runtime" {
+			err = u.ask(ctx, u.root, manager+"DisableUnitFiles", []any{&runtimeLinks}, []string{u.name}, true)
+		}
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w", verb, u.name, err)
+		return fmt.Errorf("%s %s: %w", verb, u.name, err)
 	}
-	names := make([]string, 0, len(links))
-	for _, l := range links {
-		names = append(names, l.File)
+
+	for _, l := range append(links, runtimeLinks...) {
+		if l.Type == "symlink" || l.Type == "unlink" { // The other types are remarks.
+			out.Changed, out.Links = true, append(out.Links, l.File)
+		}
 	}
-	if err := u.daemonReload(ctx); err != nil {
-		return names, fmt.Errorf("%s %s: it is done, but systemd did not reload its files: %w", verb, u.name, err)
+	if out.Changed {
+		if err := u.daemonReload(ctx); err != nil {
+			return fmt.Errorf("%s %s: it is done, but systemd did not reload its files: %w", verb, u.name, err)
+		}
 	}
-	return names, nil
+
+	out.Enabled, err = u.fileState(ctx)
+	if err != nil && !on && out.Changed { // A linked unit has lost its file.
+		out.Enabled, err = "disabled", nil
+	}
+	if needsLinks(out.Enabled, on) {
+		return call.Errorf(call.Failed, "%s %s: it is still %s", verb, u.name, out.Enabled)
+	}
+	return err
 }

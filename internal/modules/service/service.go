@@ -1,5 +1,5 @@
-// Package service lists, starts, stops and enables systemd units. It uses D-Bus, not systemctl. A method
-// that starts or stops a unit waits for systemd's job to finish.
+// Package service lists, starts, stops and enables systemd units. It uses D-Bus, and systemctl only for init scripts.
+// A method that starts or stops a unit waits for systemd's job to finish.
 package service
 
 import (
@@ -13,7 +13,8 @@ import (
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
 	Doc: "Manages systemd units. A name without a suffix means a service: sshd is sshd.service. Each method waits " +
-		"until systemd has finished the operation. If the call times out first, systemd still continues the " +
+		"until systemd has finished the operation, and then checks the outcome. " +
+		"If the call times out first, systemd still continues the " +
 		"operation. If unit files, drop-ins or fstab have changed, the methods start, restart, reload and enable " +
 		"run daemon-reload first. You can also restart or stop the agent's own unit. After a restart, the new " +
 		"agent process sends the answer. For a stop, the agent answers as soon as systemd has begun to stop it. " +

@@ -71,7 +71,8 @@ type args map[string]any
 func TestFleetService(t *testing.T) {
 	b := box.New(t, units)
 	t.Run("bus", func(t *testing.T) {
-		everything(t, machine{b.Run + "/dbus/system_bus_socket", "/nosuch"}, b.Files, func() { b.Do("systemctl", "reset-failed") })
+		m := machine{bus: b.Run + "/dbus/system_bus_socket"}
+		everything(t, m, b.Files, func() { b.Do("systemctl", "reset-failed") })
 	})
 	t.Run("direct", func(t *testing.T) {
 		if err := os.Remove(b.Files + "/reloaded"); err != nil {
@@ -86,7 +87,7 @@ func TestFleetInBox(t *testing.T) {
 	if !box.Inside() {
 		return // it runs as a part of TestFleetService
 	}
-	everything(t, machine{"/nosuch", here.systemd}, "/srv", func() {
+	everything(t, machine{bus: "/nosuch", systemd: here.systemd}, "/srv", func() {
 		if out, err := exec.Command("systemctl", "reset-failed").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
@@ -223,7 +224,7 @@ func timesOut(t *testing.T, m machine) {
 func TestFleetServiceGone(t *testing.T) {
 	b := box.New(t, units)
 	ended := make(chan error, 1)
-	m := machine{b.Run + "/dbus/system_bus_socket", "/nosuch"}
+	m := machine{bus: b.Run + "/dbus/system_bus_socket"}
 	go func() {
 		_, err := m.start(t.Context(), nil, ActIn{Which: Which{"endless"}})
 		ended <- err

@@ -30,9 +30,11 @@ const (
 // machine locates systemd. Tests use their own.
 type machine struct {
 	bus, systemd string // sockets
+	// settleTime is how long a unit must keep its new state.
+	settleTime time.Duration
 }
 
-var here = machine{bus: bus.Socket, systemd: bus.Systemd}
+var here = machine{bus: bus.Socket, systemd: bus.Systemd, settleTime: 2 * time.Second}
 
 // missing implements Module.Missing. It checks the same directory as sd_booted(3).
 func (m machine) missing() string {
@@ -44,8 +46,9 @@ func (m machine) missing() string {
 
 // systemd is a connection to the service manager.
 type systemd struct {
-	conn *dbus.Conn
-	root dbus.BusObject
+	conn       *dbus.Conn
+	root       dbus.BusObject
+	settleTime time.Duration
 }
 
 // dial connects through the system bus, which any user may use. Without a bus it falls back to systemd's
@@ -61,7 +64,7 @@ func (m machine) dial(ctx context.Context) (*systemd, error) {
 	case err != nil:
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
-	s := &systemd{conn: conn, root: conn.Object(dest, "/org/freedesktop/systemd1")}
+	s := &systemd{conn: conn, root: conn.Object(dest, "/org/freedesktop/systemd1"), settleTime: m.settleTime}
 	var version dbus.Variant
 	if err := s.ask(ctx, s.root, "org.freedesktop.DBus.Properties.Get", []any{&version}, dest+".Manager", "Version"); err != nil {
 		conn.Close()
