@@ -8,6 +8,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -126,6 +128,8 @@ type mountIn struct {
 type Changed struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
 	How     string `json:"how,omitempty" doc:"kernel if the agent uses the system call directly, or else the program that it runs"`
+
+	Unchecked string `json:"unchecked,omitempty" doc:"only in mount.mount, if the file system was already mounted: options that the mount table does not confirm"`
 }
 
 func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Changed, error) {
@@ -143,32 +147,72 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 	if err != nil {
 		return Changed{}, err
 	}
-	if err := checkExisting(p, there, in, o); err != nil || there != nil && o.flags&unix.MS_REMOUNT == 0 {
-		return Changed{}, err
+
+	remounts := o.flags&unix.MS_REMOUNT != 0
+	switch {
+	case there == nil && remounts:
+		return Changed{}, call.Errorf(call.Failed, "nothing is mounted on %s", point)
+	case remounts:
+		keepRestrictions(there, &in, &o)
+	case there != nil:
+		return checkExisting(ctx, p, there, in, o)
+	case !o.mkdir:
+		if _, err := p.Lstat(); err != nil {
+			return Changed{}, err
+		}
 	}
+
 	program, err := helper(in, o)
 	if err != nil {
 		return Changed{}, err
 	}
-	out := Changed{Changed: true, How: "kernel"}
-	if program != "" {
-		out.How = program
-	}
+	out := Changed{Changed: true, How: cmp.Or(program, "kernel")}
 	if in.DryRun {
+		if remounts {
+			unchecked, conflict := compareOptions(there, o)
+			out.Changed = conflict != nil || unchecked != ""
+		}
 		return out, nil
 	}
+
 	if program != "" {
-		err := byProgram(ctx, env, p, point, program, in)
-		return Changed{Changed: err == nil, How: program}, err
+		err = byProgram(ctx, env, p, point, program, in)
+	} else {
+		err = byKernel(p, in, o)
 	}
-	if err := byKernel(p, in, o); err != nil {
-		return Changed{}, err
+	if err != nil {
+		return Changed{How: program}, err
 	}
-	if there != nil { // a remount: the mount table shows whether anything changed
-		now, err := present(p.Path())
-		return Changed{Changed: err != nil || now == nil || now.Options != there.Options || now.Super != there.Super, How: out.How}, err
+	return confirmMount(point, there, in, o, out)
+}
+
+// keepRestrictions adds the flags that a remount would drop although the options do not ask for that.
+func keepRestrictions(there *mountinfo.Mount, in *mountIn, o *options) {
+	for _, word := range splitOptions(there.Options) {
+		if kept := flags[word].set & restrictions &^ o.decided; kept != 0 {
+			in.Options = word + "," + in.Options
+			o.flags |= kept
+		}
 	}
-	return out, nil
+}
+
+// confirmMount completes the answer from the mount table. before is nil unless this was a remount.
+func confirmMount(point string, before *mountinfo.Mount, in mountIn, o options, out Changed) (Changed, error) {
+	now, err := present(point)
+	switch {
+	case err != nil:
+	case now == nil && slices.Contains(o.data, "bg"): // mount.nfs keeps trying.
+	case now == nil:
+		out.Changed = false
+		err = call.Errorf(call.Failed,
+			"nothing was mounted on %s; with nofail, the program mount ignores that %s is missing", point, in.Source)
+	case before != nil: // A remount silently ignores some options.
+		out.Changed = *now != *before
+		out.Unchecked, err = compareOptions(now, o)
+	case !hasFlags(now, o): // The program mount falls back to ro.
+		err = call.Errorf(call.Failed, "%s is now mounted, but with the options %s", point, now.Options)
+	}
+	return out, err
 }
 
 // prepare corrects the input's spelling, completes it from fstab, and parses its options.
@@ -183,12 +227,20 @@ func (s machine) prepare(in *mountIn) (options, error) {
 	if o := parseOptions(in.Options); o.flags&unix.MS_BIND != 0 && len(o.data) > 0 {
 		return o, call.Errorf(call.Invalid, "option %.60q cannot be combined with bind", masked(o.data[0]))
 	}
+	isComplete := in.Source == "" || slices.Contains(splitOptions(in.Options), "defaults")
 	if in.Source == "" {
 		if err := s.complete(in); err != nil {
 			return options{}, err
 		}
 	}
-	return parseOptions(in.Options), nil
+
+	o := parseOptions(in.Options)
+	if o.flags&unix.MS_BIND != 0 {
+		o.data = nil
+	} else if isComplete {
+		o.decided |= restrictions
+	}
+	return o, nil
 }
 
 // findPoint finds a mount point. With mkdir, directories on the way may be missing: p is then the first of
@@ -204,35 +256,54 @@ func findPoint(name string, mkdir bool) (p *place.Place, below string, err error
 	}
 }
 
-// present returns the top mount on a directory, or nil.
+// present returns the mount that is visible on a directory, or nil. A later mount on a directory above hides it.
 func present(point string) (*mountinfo.Mount, error) {
 	mounts, err := mountinfo.Read()
-	if err != nil {
-		return nil, err
-	}
-	for _, m := range slices.Backward(mounts) {
-		if m.Point == point {
-			return &m, nil
+	slices.SortStableFunc(mounts, func(a, b mountinfo.Mount) int { return len(a.Point) - len(b.Point) })
+
+	var top *mountinfo.Mount
+	for _, m := range mounts {
+		// This skips the root directory, unless it is the point. A chroot need not have a mount there.
+		isOnPath := strings.HasPrefix(point+"/", m.Point+"/")
+		if isOnPath && (top == nil || m.Parent == top.ID) {
+			top = &m
 		}
 	}
-	return nil, nil
+	if top == nil || top.Point != point {
+		return nil, err
+	}
+	return top, nil
 }
 
-// checkExisting refuses to mount over a different mount, and to remount if nothing is mounted.
-func checkExisting(p *place.Place, there *mountinfo.Mount, in mountIn, o options) error {
-	again := o.flags&unix.MS_REMOUNT != 0
+// checkExisting returns a conflict unless the mount that is there is the requested one.
+func checkExisting(
+	ctx context.Context, p *place.Place, there *mountinfo.Mount, in mountIn, o options,
+) (Changed, error) {
 	switch {
-	case again && there == nil:
-		return call.Errorf(call.Failed, "nothing is mounted on %s", p.Path())
-	case again || there == nil:
-		return nil
 	case o.flags&unix.MS_BIND != 0:
-		return checkBindMount(p, in)
-	case !sameSource(there.Source, in.Source) && !isTagSource(in.Source) && !isLoopOf(there.Source, in.Source),
+		if err := checkBindMount(p, in); err != nil {
+			return Changed{}, err
+		}
+	case !sameSource(there.Source, in.Source) && !hasTag(ctx, there, in.Source) && !isLoopOf(there.Source, in.Source),
 		in.Type != "" && in.Type != "auto" && !slices.Contains(strings.Split(in.Type, ","), there.Type):
-		return call.Errorf(call.Conflict, "%s (%s) is mounted on %s", there.Source, there.Type, p.Path())
+		return Changed{}, call.Errorf(call.Conflict, "%s (%s) is mounted on %s", there.Source, there.Type, p.Path())
 	}
-	return nil
+
+	unchecked, err := compareOptions(there, o)
+	if err != nil {
+		return Changed{}, call.Errorf(call.Conflict, "%s; add the option remount, or unmount it", call.DetailOf(err))
+	}
+	return Changed{Unchecked: unchecked}, nil
+}
+
+// hasTag reports whether source is a tag of the mounted device. findmnt also knows that without udev's links.
+func hasTag(ctx context.Context, m *mountinfo.Mount, source string) bool {
+	program, err := process.Find("findmnt")
+	if err != nil || !isTagSource(source) {
+		return false
+	}
+	ids, _ := process.Output(ctx, nil, program, "-nro", "ID", "--source", source) // It fails if it finds nothing.
+	return slices.Contains(strings.Fields(string(ids)), strconv.Itoa(m.ID))
 }
 
 // checkBindMount returns an error unless the directory is already a bind mount of in.Source.
@@ -310,17 +381,7 @@ func byProgram(ctx context.Context, env *module.Env, p *place.Place, point, prog
 	}
 	c := process.Tool(env, program, append(args, "--", in.Source, point)...)
 	c.Env = process.Environment(secret...)
-	if _, err := process.System.Output(ctx, c); err != nil {
-		return err
-	}
-	words := splitOptions(in.Options)
-	if !slices.Contains(words, "nofail") || slices.Contains(words, "bg") { // with bg, mount.nfs keeps trying
-		return nil
-	}
-	there, err := present(point)
-	if err == nil && there == nil {
-		return call.Errorf(call.Failed, "nothing was mounted on %s: %s is missing, and with nofail the program mount ignores that", point, in.Source)
-	}
+	_, err := process.System.Output(ctx, c)
 	return err
 }
 
@@ -422,8 +483,8 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 	if p.Base == "." {
 		return Changed{}, call.Errorf(call.Denied, "%s: cannot unmount the root directory, or a path that ends in . or ..", in.Path)
 	}
-	there, err := present(p.Path())
-	if err != nil || there == nil {
+	stacked, err := listStacked(p.Path())
+	if err != nil || len(stacked) == 0 {
 		return Changed{}, err
 	}
 	if in.DryRun {
@@ -442,7 +503,28 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 		}
 		return Changed{}, fmt.Errorf("umount %s: %w", p.Path(), err)
 	}
-	return Changed{Changed: true, How: "kernel"}, nil
+
+	stacked, err = listStacked(p.Path())
+	for _, m := range stacked {
+		if m.Type != "autofs" { // An automount stays below its file system.
+			err = call.Errorf(call.Failed, "umount %s: the top mount is gone, but %s is still mounted there",
+				m.Point, m.Source)
+		}
+	}
+	return Changed{Changed: true, How: "kernel"}, err
+}
+
+// listStacked returns all mounts on a directory. It refuses a mounted device, which would seem to be unmounted.
+func listStacked(point string) (stacked []mountinfo.Mount, _ error) {
+	mounts, err := mountinfo.Read()
+	for _, m := range mounts {
+		if m.Point == point {
+			stacked = append(stacked, m)
+		} else if strings.HasPrefix(point, "/dev/") && sameSource(m.Source, point) {
+			return nil, call.Errorf(call.Invalid, "%s is a device; give its mount point, %s", point, m.Point)
+		}
+	}
+	return stacked, err
 }
 
 // detach unmounts p. It names the mount point relative to the open parent directory.

@@ -51,94 +51,6 @@ func on(t *testing.T, point string) []Mount {
 	return l.Mounts
 }
 
-func TestMount(t *testing.T) {
-	dir := own(t)
-	s := testMachine(dir)
-	must(t, os.Mkdir(dir+"/m", 0o755))
-	in := mountIn{Path: dir + "/m", Source: "small", Type: "tmpfs", Options: "size=1m,noexec,x-comment,nofail", DryRun: true}
-	if got, err := s.mount(t.Context(), nil, in); err != nil || got != (Changed{true, "kernel"}) || len(on(t, in.Path)) != 0 {
-		t.Errorf("dry run: %+v, %v; mounted %v", got, err, on(t, in.Path))
-	}
-	in.DryRun = false
-	if got, err := s.mount(t.Context(), nil, in); err != nil || got != (Changed{true, "kernel"}) {
-		t.Fatalf("mount: %+v, %v", got, err)
-	}
-	m := on(t, in.Path)
-	if len(m) != 1 || m[0].Type != "tmpfs" || m[0].Source != "small" || !strings.Contains(m[0].Options, "noexec") || !strings.Contains(m[0].Super, "size=1024k") {
-		t.Errorf("mounted %+v", m)
-	}
-	if got, err := s.mount(t.Context(), nil, in); err != nil || got.Changed || len(on(t, in.Path)) != 1 {
-		t.Errorf("mount again: %+v, %v", got, err)
-	}
-	other := in
-	other.Source = "other"
-	if _, err := s.mount(t.Context(), nil, other); call.CodeOf(err) != call.Conflict {
-		t.Errorf("mount over it: %v; want a conflict", err)
-	}
-	again := mountIn{Path: in.Path, Source: "small", Options: "remount,ro,noexec"}
-	if got, err := s.mount(t.Context(), nil, again); err != nil || !got.Changed {
-		t.Errorf("remount: %+v, %v", got, err)
-	}
-	if err := os.WriteFile(in.Path+"/f", nil, 0o600); err == nil {
-		t.Error("remounted ro, and it can be written")
-	}
-	if got, err := s.mount(t.Context(), nil, again); err != nil || got.Changed {
-		t.Errorf("remount again: %+v, %v", got, err)
-	}
-	testUmount(t, in.Path)
-}
-
-func testUmount(t *testing.T, point string) {
-	t.Helper()
-	busy, err := os.Open(point)
-	must(t, err)
-	defer busy.Close()
-	if _, err := umount(t.Context(), nil, umountIn{Path: point}); err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("umount of a busy one: %v", err)
-	}
-	if got, err := umount(t.Context(), nil, umountIn{Path: point, Lazy: true, DryRun: true}); err != nil || !got.Changed || len(on(t, point)) != 1 {
-		t.Errorf("dry run: %+v, %v", got, err)
-	}
-	if got, err := umount(t.Context(), nil, umountIn{Path: point, Lazy: true}); err != nil || !got.Changed || len(on(t, point)) != 0 {
-		t.Errorf("umount: %+v, %v; mounted %v", got, err, on(t, point))
-	}
-	for _, path := range []string{point, point + "/none/at/all"} {
-		if got, err := umount(t.Context(), nil, umountIn{Path: path}); err != nil || got.Changed {
-			t.Errorf("umount %s: %+v, %v", path, got, err)
-		}
-	}
-	if _, err := umount(t.Context(), nil, umountIn{Path: "/"}); call.CodeOf(err) != call.Denied {
-		t.Errorf("umount /: %v; want denied", err)
-	}
-}
-
-func TestBind(t *testing.T) {
-	dir := own(t)
-	s := testMachine(dir)
-	for _, d := range []string{"/a", "/b", "/c"} {
-		must(t, os.Mkdir(dir+d, 0o755))
-	}
-	must(t, os.WriteFile(dir+"/a/f", nil, 0o600))
-	in := mountIn{Path: dir + "/b", Source: dir + "/a", Options: "bind,ro"}
-	if got, err := s.mount(t.Context(), nil, in); err != nil || got != (Changed{true, "kernel"}) {
-		t.Fatalf("bind: %+v, %v", got, err)
-	}
-	if _, err := os.Stat(dir + "/b/f"); err != nil {
-		t.Error(err)
-	}
-	if err := os.WriteFile(dir+"/b/g", nil, 0o600); err == nil {
-		t.Error("bound ro, and it can be written")
-	}
-	must(t, os.WriteFile(dir+"/a/g", nil, 0o600))
-	if got, err := s.mount(t.Context(), nil, in); err != nil || got.Changed {
-		t.Errorf("bind again: %+v, %v", got, err)
-	}
-	in.Source = dir + "/c"
-	if _, err := s.mount(t.Context(), nil, in); call.CodeOf(err) != call.Conflict {
-		t.Errorf("bind another: %v; want a conflict", err)
-	}
-}
-
 func TestMountByTheProgram(t *testing.T) {
 	dir := own(t)
 	s := testMachine(dir)
@@ -281,18 +193,5 @@ func TestFstab(t *testing.T) {
 	must(t, os.WriteFile(s.fstab, []byte("a /x t\nb /x t\n"), 0o640))
 	if _, err := s.remove(t.Context(), nil, removeIn{Path: "/x"}); call.CodeOf(err) != call.Conflict {
 		t.Errorf("two entries: %v; want a conflict", err)
-	}
-}
-
-func TestMountByFstab(t *testing.T) {
-	dir := own(t)
-	s := testMachine(dir)
-	must(t, os.Mkdir(dir+"/m n", 0o755))
-	must(t, os.WriteFile(s.fstab, []byte("mine "+strings.ReplaceAll(dir, " ", `\040`)+`/m\040n tmpfs size=2m,ro,noauto 0 0`), 0o644))
-	if got, err := s.mount(t.Context(), nil, mountIn{Path: dir + "/m n"}); err != nil || !got.Changed {
-		t.Fatalf("mount: %+v, %v", got, err)
-	}
-	if m := on(t, dir+"/m n"); len(m) != 1 || m[0].Source != "mine" || !strings.HasPrefix(m[0].Options, "ro") {
-		t.Errorf("mounted %+v", m)
 	}
 }

@@ -13,6 +13,7 @@ import (
 // set if one of them needs mount(8) itself.
 type options struct {
 	flags   uintptr
+	decided uintptr // the flags that the options set or clear
 	data    []string
 	program bool
 	mkdir   bool // mount(8) creates the directory
@@ -90,6 +91,7 @@ func parseOptions(text string) options {
 		switch {
 		case known:
 			o.flags = o.flags&^f.clear | f.set
+			o.decided |= f.set | f.clear
 		case key == "X-mount.mkdir", key == "x-mount.mkdir":
 			o.program, o.mkdir = true, true
 		case word == "", key == "comment", strings.HasPrefix(word, "x-"):

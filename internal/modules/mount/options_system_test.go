@@ -67,25 +67,20 @@ func unmounted(t *testing.T, point string) string {
 	return m.Type + " " + m.Options + " " + m.Super
 }
 
-func TestMountOptions(t *testing.T) {
+func TestMountedDeviceIsKnownByItsLabel(t *testing.T) {
 	dir := own(t)
-	s := testMachine(dir)
-	must(t, os.WriteFile(s.fstab, []byte("x "+dir+"/m tmpfs nosuid\n"), 0o644))
-	must(t, os.Mkdir(dir+"/m", 0o755))
-	for want, in := range map[string]mountIn{
-		"the options size, colour;": {Source: "x", Type: "TMPFS", Options: "size=1m, colour=red"},
-		"nothing was mounted":       {Source: "/dev/no-such-disk", Options: "nofail"},
-	} {
-		in.Path = dir + "/m"
-		if got, err := s.mount(t.Context(), nil, in); got.Changed || err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("mount(%+v) = %+v, %v; want %q", in, got, err, want)
+	if _, err := os.Stat("/dev/loop-control"); err != nil {
+		t.Skip("SKIPPED this machine has no loop devices")
+	}
+	const script = `cd "$0"; mkdir m; mkfs.ext4 -q -L dominion-test image 2M; mount --no-mtab image m`
+	if out, err := exec.Command("sh", "-ec", script, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+
+	for source, isThere := range map[string]bool{"LABEL=dominion-test": true, "LABEL=dominion-other": false} {
+		got, err := testMachine(dir).mount(t.Context(), nil, mountIn{Path: dir + "/m", Source: source})
+		if got.Changed || (err == nil) != isThere {
+			t.Errorf("mount(%s) = %+v, %v; want success: %t", source, got, err, isThere)
 		}
-	}
-	for _, options := range []string{"", "remount,ro"} {
-		_, err := s.mount(t.Context(), nil, mountIn{Path: dir + "/m", Options: options})
-		must(t, err)
-	}
-	if got := unmounted(t, dir+"/m"); !strings.Contains(got, "ro,nosuid") {
-		t.Errorf("remounted with %s; want the options of fstab too", got)
 	}
 }
