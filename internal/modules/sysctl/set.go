@@ -61,17 +61,20 @@ func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 	if err != nil && !errors.Is(err, fs.ErrPermission) { // some parameters are write-only
 		return Set{}, fault(shown, err)
 	}
-	out := Set{Name: shown, Old: old, Value: in.Value}
-	out.Changed = err != nil || !slices.Equal(strings.Fields(old), strings.Fields(in.Value))
+	out := Set{Name: shown, Old: old, Value: in.Value, Changed: err != nil || !hasValue(old, in.Value)}
+	if in.Persist {
+		if err := k.refuseOverride(file, in.Value); err != nil {
+			return Set{}, err
+		}
+	}
+
 	if out.Changed && !in.DryRun {
 		if err := write(root, file, in.Value); err != nil {
 			return Set{}, fault(shown, err)
 		}
 	}
-	if !in.DryRun {
-		if out.Value, err = read(root, file); err != nil {
-			out.Value = in.Value
-		}
+	if now, err := read(root, file); err == nil && !in.DryRun {
+		out.Value, out.Changed = now, now != old
 	}
 	if in.Persist {
 		var kept bool
@@ -79,6 +82,11 @@ func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 			return out, err
 		}
 		out.Changed = out.Changed || kept
+	}
+
+	// The value is kept all the same: a boot may find the huge pages that the kernel lacks now.
+	if wasAltered(out.Value, in.Value) {
+		return out, call.Errorf(call.Failed, "the kernel has set %s to %q instead", shown, out.Value)
 	}
 	return out, nil
 }

@@ -38,7 +38,9 @@ var Module = module.Module{
 		module.Func("get", "Returns the values of parameters.", module.Read, system.get, module.MethodOptions{}),
 		module.Func("list", "Lists parameters and their values.", module.Read, system.list, module.MethodOptions{}),
 		module.Func("set", "Sets a parameter.", module.Change, system.set, module.MethodOptions{}),
-		module.Func("forget", "Stops setting a value at boot. The current value stays.", module.Change, system.forget, module.MethodOptions{}),
+		module.Func("forget", "Removes a value from the file of persistent values. "+
+			"The current value stays, and other files may still set one at boot.",
+			module.Change, system.forget, module.MethodOptions{}),
 	},
 }
 

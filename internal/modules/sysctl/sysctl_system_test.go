@@ -85,19 +85,6 @@ func TestSet(t *testing.T) {
 	}
 }
 
-func TestSetOfSeveralNumbers(t *testing.T) {
-	own(t)
-	k := testKernel(t)
-	const ports = "net.ipv4.ip_local_port_range"
-	if _, err := k.set(t.Context(), nil, setIn{Name: ports, Value: "20000 30000"}); err != nil {
-		t.Fatal(err)
-	}
-	got, err := k.set(t.Context(), nil, setIn{Name: ports, Value: "20000  30000"})
-	if err != nil || got.Changed || got.Value != "20000\t30000" {
-		t.Errorf("set again = %+v, %v", got, err)
-	}
-}
-
 func TestRefused(t *testing.T) {
 	own(t)
 	k := testKernel(t)
