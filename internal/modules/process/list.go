@@ -42,12 +42,25 @@ func (f Filter) compile(ctx context.Context, env *module.Env) (filter, error) {
 }
 
 func (f filter) holds(p process) bool {
-	if f.name != "" {
-		if ok, _ := path.Match(f.name, p.Name); !ok {
-			return false
-		}
+	isNamed := f.name == "" || f.matchesName(p.Name) || f.matchesName(p.fullName())
+	isOwned := f.uid < 0 || uint32(f.uid) == p.uid
+	return isNamed && isOwned && f.matchesProgram(p) && (f.command == nil || f.command.MatchString(p.args))
+}
+
+func (f filter) matchesName(name string) bool {
+	ok, _ := path.Match(f.name, name) // compile has checked the pattern.
+	return ok
+}
+
+// matchesProgram searches the kernel's name, as pkill does, unless the expression is too long ever to match that.
+func (f filter) matchesProgram(p process) bool {
+	if f.program == nil {
+		return true
 	}
-	return (f.uid < 0 || uint32(f.uid) == p.uid) && (f.program == nil || f.program.MatchString(p.Name)) && (f.command == nil || f.command.MatchString(p.args))
+	if literal, _ := f.program.LiteralPrefix(); len(literal) > maxName {
+		return f.program.MatchString(p.fullName())
+	}
+	return f.program.MatchString(p.Name)
 }
 
 func list(ctx context.Context, env *module.Env, in listIn) (List, error) {

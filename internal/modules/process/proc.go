@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,6 +23,7 @@ import (
 const (
 	maxProcesses = 1 << 17   // read in one call
 	maxFile      = 64 << 10  // bytes read from one file of a process
+	maxName      = 15        // bytes of a name that the kernel keeps
 	maxCommand   = 1024      // bytes of arguments in an answer
 	maxAnswer    = 700 << 10 // bytes of processes in an answer
 	tick         = 10 * time.Millisecond
@@ -34,6 +36,18 @@ type process struct {
 	uid    uint32
 	kernel bool
 	args   string // the full command line, at most maxFile bytes
+}
+
+// fullName completes a name that the kernel has cut from the arguments. A script's name follows its interpreter's.
+func (p process) fullName() string {
+	if len(p.Name) == maxName {
+		for word := range strings.FieldsSeq(p.args) {
+			if name := path.Base(word); strings.HasPrefix(name, p.Name) {
+				return name
+			}
+		}
+	}
+	return p.Name
 }
 
 // table is a snapshot of /proc.

@@ -39,7 +39,7 @@ type Process struct {
 
 // Filter is the input of methods that select processes. A process must match every field that is set.
 type Filter struct {
-	Name    string `json:"name" doc:"only processes whose name matches this glob, with *, ? and [a-z]" max:"64"`
+	Name    string `json:"name" doc:"only processes whose name matches this glob, with *, ? and [a-z]; a name that the kernel has cut to 15 bytes also matches in full" max:"64"`
 	Program string `json:"program" doc:"only processes whose name contains a match of this regular expression (RE2), as in pkill(1)" max:"512"`
 	Command string `json:"command" doc:"only processes whose arguments contain a match of this regular expression (RE2)" max:"512"`
 	User    string `json:"user" doc:"only processes that run as this user, given by name or uid" max:"256"`
