@@ -101,7 +101,7 @@ type InstallIn struct {
 
 // InstallOut is the output of module.install.
 type InstallOut struct {
-	Changed bool     `json:"changed" doc:"the module was missing or different"`
+	Changed bool     `json:"changed" doc:"the module was missing, different or disabled"`
 	Before  string   `json:"before,omitempty" doc:"digest of the previous file"`
 	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
 	Methods []string `json:"methods" doc:"its methods, without the module's name"`
@@ -144,6 +144,9 @@ func (s *Set) mayPush() error {
 func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 	s.loading.Lock()
 	defer s.loading.Unlock()
+	if _, err := os.Lstat(s.dir); errors.Is(err, fs.ErrNotExist) && in.DryRun {
+		defer func() { _ = os.Remove(s.dir) }() // It was made only for the trial.
+	}
 	if err := s.ensureDir(); err != nil {
 		return InstallOut{}, err
 	}
@@ -159,7 +162,7 @@ func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 		if out.Before, err = digestOf(found.path); err != nil {
 			return InstallOut{}, fmt.Errorf("install module %s: %w", in.Name, err)
 		}
-		out.Changed = out.Before != in.Digest
+		out.Changed = out.Before != in.Digest || old.reason != ""
 	}
 	if info, err := root.Lstat(old.file); err == nil && info.IsDir() {
 		return InstallOut{}, call.Errorf(call.Failed, "%s is a directory", filepath.Join(s.dir, in.Name))
