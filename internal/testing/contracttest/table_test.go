@@ -78,11 +78,20 @@ type table struct {
 // listTables returns the tables by the names of their subtests.
 func listTables() map[string]table {
 	return map[string]table{
+		"agent":   agentTable(),
 		"command": commandTable(),
 		"copy":    copyTable(),
 		"file":    fileTable(),
+		"func":    funcTable(),
 		"group":   groupTable(),
+		"module":  moduleTable(),
+		"mount":   mountTable(),
 		"package": packageTable(),
+		"process": processTable(),
+		"reboot":  rebootTable(),
+		"service": serviceTable(),
+		"sysctl":  sysctlTable(),
+		"track":   trackTable(),
 		"user":    userTable(),
 	}
 }
