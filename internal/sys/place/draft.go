@@ -117,7 +117,7 @@ func (d *Draft) at(name string, file fs.FileInfo) bool {
 // Commit atomically and durably replaces the destination with the draft. After an error the destination is
 // unchanged and the draft is gone, with two exceptions. If another process replaced the draft, or replaced
 // the destination right after the rename, the error has the code call.Conflict. If only the directory's
-// sync failed, the new file is in place.
+// sync failed, the new file is in place. A mount point cannot be replaced, so Commit overwrites it.
 func (d *Draft) Commit(as As) error {
 	defer d.Discard()
 	p := d.place
@@ -135,6 +135,9 @@ func (d *Draft) Commit(as As) error {
 		return call.Errorf(call.Conflict, "write %s: somebody moved the file while it was written", p.path)
 	}
 	if err := d.rename(as.New); err != nil {
+		if isMounted, _ := p.IsMountPoint(); isMounted && errors.Is(err, unix.EBUSY) {
+			return d.overwrite(as, info.Size())
+		}
 		return err
 	}
 	if !d.at(p.Base, info) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"slices"
 
 	"dominion/internal/sys/turn"
 )
@@ -15,11 +16,22 @@ func Lock(ctx context.Context, name string, open func(string) (*Place, error)) (
 	if !path.IsAbs(name) { // The caller gets the error from open.
 		return func() {}, nil
 	}
+	return LockAll(ctx, []string{name}, open)
+}
+
+// LockAll is Lock for several absolute paths at once.
+func LockAll(ctx context.Context, names []string, open func(string) (*Place, error)) (unlock func(), _ error) {
+	resolveAll := func() (paths []string) {
+		for _, name := range names {
+			paths = append(paths, resolvePath(name, open))
+		}
+		return paths
+	}
 
 	for {
-		locked := resolvePath(name, open)
-		unlock, err := turn.Lock(ctx, locked)
-		if err != nil || turn.IsWithin(resolvePath(name, open), locked) {
+		locked := resolveAll()
+		unlock, err := turn.Lock(ctx, locked...)
+		if err != nil || slices.EqualFunc(resolveAll(), locked, turn.IsWithin) {
 			return unlock, err
 		}
 		unlock() // A link on the way has changed during the wait.

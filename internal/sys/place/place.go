@@ -244,13 +244,16 @@ var errChanged = errors.New("somebody replaced it meanwhile")
 // link prepends the components of a symbolic link's target to the remaining ones.
 func (w *walk) link(name string, info fs.FileInfo) error {
 	top := w.steps[len(w.steps)-1]
+	target, err := top.dir.Readlink(name)
 	if !top.sealed || !ours(info) {
-		return ErrLink
+		if !path.IsAbs(target) {
+			target = w.where(target)
+		}
+		return fmt.Errorf("%w; it leads to %.256q", ErrLink, target)
 	}
 	if w.links++; w.links > maxLinks {
 		return syscall.ELOOP
 	}
-	target, err := top.dir.Readlink(name)
 	if err != nil {
 		return err
 	}
