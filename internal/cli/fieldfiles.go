@@ -46,7 +46,8 @@ func ParseWords(stdin io.Reader, versions []module.Schema, words []string) ([]by
 func fileField(versions []module.Schema, name string) (field module.Field, ok bool) {
 	for _, s := range slices.Backward(versions) {
 		if f, declared := s.Field(name); declared {
-			if f.Type != "bytes" && !f.Secret {
+			isPublicKey := name == "key" && strings.HasPrefix(s.Name, "user.key_")
+			if f.Type != "bytes" && !f.Secret && !isPublicKey {
 				return f, false
 			}
 			field, ok = f, true
@@ -80,6 +81,10 @@ func readField(stdin io.Reader, field module.Field, file string) (string, error)
 	text, ended := strings.CutSuffix(string(b), "\n")
 	if ended {
 		text = strings.TrimSuffix(text, "\r")
+	}
+	// A private key has several lines in every format, and must not get into the audit log.
+	if !field.Secret && strings.Contains(strings.TrimSpace(text), "\n") {
+		return "", Usagef("field %q: %s has several lines; give a .pub file with one key", field.Name, file)
 	}
 	return text, nil
 }

@@ -9,6 +9,19 @@ import (
 	"dominion/module"
 )
 
+func TestPublicKeyIsReadFromFileAndPrivateKeyIsNot(t *testing.T) {
+	versions := []module.Schema{{Name: "user.key_add", Fields: []module.Field{{Name: "key", Type: "string"}}}}
+	for file, want := range map[string]string{
+		"ssh-ed25519 AAAA ann\r\n":                    `{"key":"ssh-ed25519 AAAA ann"}`,
+		"-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n": "",
+	} {
+		got, err := ParseWords(strings.NewReader(file), versions, []string{"key=@-"})
+		if string(got) != want || (err != nil) != (want == "") {
+			t.Errorf("ParseWords(%q) = %s, %v; want %q", file, got, err, want)
+		}
+	}
+}
+
 func TestFieldsFromFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{"f": "@x\n\n", "windows": "\ufeffpw\r\n", "binary": "\xff\xfe\x00", "large": strings.Repeat("x", call.MaxArgs+1)} {

@@ -49,6 +49,15 @@ func TestLinesOfOtherToolsAreTranslated(t *testing.T) {
 	})
 }
 
+func TestSuggestionWritesWholeLinesAsSaltDoes(t *testing.T) {
+	checkCommands(t, map[string]string{
+		"salt * file.append /f 10.0.0.1__a": "call '*' file.append /f '10.0.0.1 a' once=true",
+		"salt * file.append /f one two":     "call TARGET file.append PATH LINE once=true",
+		"all -m lineinfile -a line=a":       "call TARGET file.append PATH LINE once=true",
+		"salt * file.write /f @daily__a":    `call '*' file.write /f '@daily a'$'\n'`,
+	})
+}
+
 func TestSuggestionIsNeverTheOppositeAction(t *testing.T) {
 	checkCommands(t, map[string]string{
 		"web -m package -a name=nginx__state=absent":  "call TARGET package.remove PACKAGE",

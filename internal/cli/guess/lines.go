@@ -69,6 +69,8 @@ func translateSalt(words []string) string {
 	switch {
 	case strings.Contains(words[1], ".") && findAdvice(methods, words[1]) != "":
 		return translateMethod(words, hasOptions)
+	case lineWriters[words[1]] != "":
+		return fillValues(lineWriters[words[1]], slices.Concat(words[:1], words[2:]))
 	case !builtInMethod().MatchString(words[1]):
 		return ""
 	case hasOptions:

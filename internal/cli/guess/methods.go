@@ -28,7 +28,7 @@ var methods = []row{
 	{"cp.push fetch", "fetch TARGET:PATH DIR"},
 	{"slurp", "call TARGET file.read PATH"},
 	{"stat file.stats file.file_exists", "call TARGET file.stat PATH"},
-	{"lineinfile", "call TARGET file.append PATH content=LINE"},
+	{"lineinfile", "call TARGET file.append PATH LINE once=true"},
 	{"blockinfile", "modules file.block"},
 	{"get_url cp.get_url", "modules file.download"},
 	{"file", "modules file"},
@@ -46,6 +46,12 @@ var methods = []row{
 	{"manage.down", "machines --offline"},
 	{"state.apply state.highstate state.sls", useAnsible},
 	{"pillar.items pillar.get", "for data about machines: dominion label list"},
+}
+
+// lineWriters has the built-in methods that write bytes where Salt's functions of the same name write lines.
+var lineWriters = map[string]string{
+	"file.append": "call TARGET file.append PATH LINE once=true",
+	"file.write":  `call TARGET file.write PATH LINE$'\n'`,
 }
 
 // states has the modules of Ansible whose argument state or enabled chooses another method, as MODULE=VALUE.
