@@ -140,24 +140,58 @@ func parseGroups(text string) []Group {
 	return groups
 }
 
-// Secrets returns the entries of the shadow file by user name.
+// ShadowMembers returns the members that gshadow(5) lists for a group. newgrp admits them, whatever group(5) says.
+func (m Machine) ShadowMembers(group string) (members []string) {
+	text, _ := m.read("etc/gshadow") // Whoever cannot read it cannot change a group either.
+	for f := range lines(text, 4) {
+		if f[0] == group {
+			members = append(members, strings.Split(f[3], ",")...)
+		}
+	}
+	return members
+}
+
+var userGroups = lazyregexp.New(`(?mi)^\s*USERGROUPS_ENAB\s+"?yes`)
+
+// HasUserGroups reports whether useradd gives each account a group of the same name (login.defs(5)).
+func (m Machine) HasUserGroups() bool {
+	text, _ := m.read("etc/login.defs")
+	return userGroups().MatchString(text)
+}
+
+// Secrets returns the entries of the shadow file by user name. A hash in passwd(5) takes precedence, as in a login.
 func (m Machine) Secrets() (map[string]Secret, error) {
 	text, err := m.read("etc/shadow")
-	return parseSecrets(text), err
+	if err != nil {
+		return nil, err
+	}
+	secrets := parseSecrets(text)
+
+	text, err = m.read("etc/passwd")
+	for f := range lines(text, 7) {
+		if s, ok := secrets[f[0]]; ok && f[1] != "x" {
+			secrets[f[0]] = s.withHash(f[1])
+		}
+	}
+	return secrets, err
+}
+
+func (s Secret) withHash(hash string) Secret {
+	plain := strings.TrimLeft(hash, "!")
+	s.Hash, s.Password, s.Locked = hash, "set", plain != hash
+	switch {
+	case hash == "":
+		s.Password = "empty"
+	case plain == "" || plain[0] == '*':
+		s.Password = "none"
+	}
+	return s
 }
 
 func parseSecrets(text string) map[string]Secret {
 	secrets := map[string]Secret{}
 	for f := range lines(text, 9) {
-		s := Secret{Hash: f[1], Password: "set", Inactive: -1}
-		plain := strings.TrimLeft(f[1], "!")
-		s.Locked = plain != f[1]
-		switch {
-		case f[1] == "":
-			s.Password = "empty"
-		case plain == "" || plain[0] == '*':
-			s.Password = "none"
-		}
+		s := Secret{Inactive: -1}.withHash(f[1])
 		if days, err := strconv.ParseInt(f[7], 10, 32); err == nil && days >= 0 {
 			s.Expires = time.Unix(days*24*60*60, 0).UTC()
 		}
@@ -240,6 +274,7 @@ func (m Machine) Tool(ctx context.Context, env *module.Env, stdin, name string, 
 		args = append([]string{"--root", m.Root}, args...)
 	}
 	c := process.Tool(env, file, args...)
+	c.Env = process.Environment("TZ=UTC") // East of UTC, some versions store the day before an expiry date.
 	c.Stdin = []byte(stdin)
 	_, err = process.System.Output(ctx, c)
 	// The programs would say "cannot lock /etc/passwd; try again later".

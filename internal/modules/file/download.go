@@ -87,7 +87,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 	if err := draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid}); err != nil {
 		return Downloaded{}, err
 	}
-	return out, nil
+	return out, d.verify(e.place)
 }
 
 // cloneWithRoots returns a transport that trusts the authorities which the system has now, unless it has its own.

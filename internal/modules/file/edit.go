@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
@@ -46,6 +47,9 @@ type edit struct {
 
 // begin locks a file, and opens it for replacement. The caller closes the edit.
 func begin(ctx context.Context, path string) (*edit, error) {
+	if strings.HasSuffix(path, "/") {
+		return nil, call.Errorf(call.Invalid, "%s names a directory; add the name of the file", path)
+	}
 	unlock, err := place.Lock(ctx, path, place.Follow)
 	if err != nil {
 		return nil, err
@@ -136,12 +140,15 @@ func (e *edit) commit(d resolvedAccess, fresh bool, fill func(to io.Writer) erro
 	if err := fill(draft.File); err != nil {
 		return fmt.Errorf("write %s: %w", e.place.Path(), err)
 	}
-	return draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid, New: fresh})
+	if err := draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid, New: fresh}); err != nil {
+		return err
+	}
+	return d.verify(e.place)
 }
 
 type writeIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Content module.Bytes `json:"content" doc:"the new content" required:"true" secret:"true"`
+	Content module.Bytes `json:"content" doc:"the new content; no newline is added" required:"true" secret:"true"`
 	Access
 	New    bool   `json:"new" doc:"only write a file that does not exist yet"`
 	SHA256 string `json:"sha256" doc:"replace the file only if its current content has this digest, in hexadecimal" pattern:"([0-9a-f]{64})?"`
@@ -201,7 +208,7 @@ func (e *edit) digest(ctx context.Context) (string, error) {
 
 type appendIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Content module.Bytes `json:"content" doc:"the content to append" required:"true" secret:"true"`
+	Content module.Bytes `json:"content" doc:"the content to append; without once, no newline is added" required:"true" secret:"true"`
 	Once    bool         `json:"once" doc:"makes the call idempotent: append content as complete lines, unless the file already has these lines in this order. The lines get the file's line endings (LF or CRLF)"`
 	InPlace bool         `json:"in_place" doc:"write into the existing file instead of replacing it, for a file that a program holds open. This is not atomic: readers may see a partial write, and a power cut may leave one"`
 	Show

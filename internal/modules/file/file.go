@@ -1,8 +1,8 @@
 // Package file is the module for files and directories.
 //
 // Package place opens every path. It follows no symbolic link that another user could have planted, and
-// opens only regular files and directories. A write replaces the file atomically. The one exception is
-// append with in_place, for files that a program holds open.
+// opens only regular files and directories. A write replaces the file atomically. The exceptions are
+// append with in_place, for files that a program holds open, and a file that is a mount point.
 package file
 
 import (
@@ -109,6 +109,15 @@ func (o Access) resolve(ctx context.Context, env *module.Env) (resolvedAccess, e
 func (d resolvedAccess) differs(info fs.FileInfo) bool {
 	st := info.Sys().(*syscall.Stat_t)
 	return d.mode != nil && *d.mode != info.Mode()&modeBits || d.uid != nil && uint32(*d.uid) != st.Uid || d.gid != nil && uint32(*d.gid) != st.Gid
+}
+
+// verify returns an error unless the entry has the owner and mode of d. FAT and SMB can ignore both without an error.
+func (d resolvedAccess) verify(p *place.Place) error {
+	info, err := p.Lstat()
+	if err == nil && d.differs(info) {
+		return call.Errorf(call.Failed, "the file system has not taken the owner or mode of %s", p.Path())
+	}
+	return nil // A program that watches the directory may have taken the file already.
 }
 
 // apply sets the specified owner and mode on an open file or directory. The rest stays as it is, except

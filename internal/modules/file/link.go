@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"dominion/call"
@@ -86,10 +87,21 @@ func present(p, to *place.Place, in linkIn) (there, taken bool, err error) {
 		return os.SameFile(info, target), true, nil
 	}
 	if info.Mode().IsRegular() {
-		return false, true, nil
+		return false, true, checkNoLoop(p, in.Target)
 	}
 	now, err := p.Dir.Readlink(p.Base)
 	return now == in.Target, true, err
+}
+
+// checkNoLoop refuses to replace a file with a link that leads to this very file, whose content would be lost.
+func checkNoLoop(p *place.Place, target string) error {
+	if !filepath.IsAbs(target) {
+		target = filepath.Dir(p.Path()) + "/" + target
+	}
+	if end, _ := filepath.EvalSymlinks(target); end == p.Path() {
+		return call.Errorf(call.Conflict, "%s and %s are the same file", p.Path(), target)
+	}
+	return nil
 }
 
 // createLink creates the link. If the name is taken, it replaces that entry atomically.

@@ -61,5 +61,5 @@ func own(ctx context.Context, env *module.Env, path string, o Access, dry bool) 
 	if err := d.keep(info).apply(f); err != nil {
 		return Made{}, fmt.Errorf("change %s: %w", p.Path(), err)
 	}
-	return Made{Changed: true}, nil
+	return Made{Changed: true}, d.verify(p)
 }

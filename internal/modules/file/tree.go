@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,11 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 			return err
 		}
 	}
-	if !r.dry {
+	if r.dry {
+		if isMounted, _ := p.IsMountPoint(); isMounted { // After an error, the kernel still refuses the removal.
+			return call.Errorf(call.Denied, "something is mounted on %s, which is not removed", p.Path())
+		}
+	} else {
 		if err := p.Dir.Remove(p.Base); err != nil && !missing(err) {
 			return fmt.Errorf("remove %s: %w", p.Path(), fileop.Cause(err))
 		}
@@ -216,7 +221,15 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 		return false, err
 	}
 	defer p.Close()
+	inherited, err := place.ReadInheritance(p.Dir)
+	if err != nil {
+		return false, fmt.Errorf("make %s: %w", p.Path(), err)
+	}
 	info, err := p.Lstat()
+	if d.mode != nil && (err != nil || info.Mode()&fs.ModeSetgid != 0) { // mkdir -m keeps an inherited setgid too.
+		d.mode = new(*d.mode | inherited.Setgid)
+	}
+
 	switch {
 	case missing(err):
 		if dry {
@@ -226,7 +239,7 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 		if err := p.Mkdir(0o700); err != nil {
 			return false, fmt.Errorf("make %s: %w", p.Path(), fileop.Cause(err))
 		}
-		return true, finishDirectory(p, d)
+		return true, finishDirectory(p, d, 0o755&^inherited.Denied|inherited.Setgid)
 	case err != nil:
 		return false, err
 	case !info.IsDir():
@@ -239,12 +252,14 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 		return false, err
 	}
 	defer f.Close()
-	err = d.keep(info).apply(f)
-	return err == nil, err
+	if err := d.keep(info).apply(f); err != nil {
+		return false, err
+	}
+	return true, d.verify(p)
 }
 
 // finishDirectory sets a new directory's owner and mode.
-func finishDirectory(p *place.Place, d resolvedAccess) error {
+func finishDirectory(p *place.Place, d resolvedAccess, defaultMode fs.FileMode) error {
 	f, info, err := dirOrFile(p)
 	if err != nil {
 		return err
@@ -253,15 +268,13 @@ func finishDirectory(p *place.Place, d resolvedAccess) error {
 	if st := info.Sys().(*syscall.Stat_t); st.Uid != uint32(os.Geteuid()) {
 		return call.Errorf(call.Conflict, "make %s: somebody put something else there at the same time", p.Path())
 	}
-	if d.mode == nil {
-		inherited, err := place.ReadInheritance(p.Dir)
-		if err != nil {
-			return fmt.Errorf("make %s: %w", p.Path(), err)
-		}
-		d.mode = new(0o755&^inherited.Denied | inherited.Setgid)
-	}
-	if err := d.apply(f); err != nil {
+
+	whole := resolvedAccess{cmp.Or(d.mode, &defaultMode), d.uid, d.gid}
+	if err := whole.apply(f); err != nil {
 		return fmt.Errorf("make %s: %w", p.Path(), err)
+	}
+	if err := d.verify(p); err != nil {
+		return err
 	}
 	return p.Sync()
 }

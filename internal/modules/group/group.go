@@ -29,7 +29,7 @@ var Module = module.Module{
 			module.Destroy, account.WithLock(here.remove), module.MethodOptions{}),
 		module.Func("join", "Adds users to a group, including users of a directory service.",
 			module.Change, account.WithLock(here.join), module.MethodOptions{}),
-		module.Func("leave", "Removes users from a group.",
+		module.Func("leave", "Removes users from a group, unless it is their primary group.",
 			module.Change, account.WithLock(here.leave), module.MethodOptions{}),
 	},
 }
@@ -219,6 +219,9 @@ type RemoveIn struct {
 
 func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
 	g, ok, err := m.FindGroup(in.Name)
+	if err == nil && !ok {
+		err = m.Taken(ctx, env, "group", in.Name)
+	}
 	if err != nil || !ok {
 		return Changed{Name: in.Name}, err
 	}
@@ -259,12 +262,18 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 		return Changed{}, err
 	}
 	out := Changed{Name: in.Name, GID: new(g.GID)}
+	if now {
+		g.Members = append(g.Members, m.ShadowMembers(in.Name)...)
+	}
+
 	var todo []string
 	for _, name := range in.Users {
-		if !now {
-			if _, err := m.NeedUser(name); err != nil && !m.inDirectory(ctx, env, name) {
-				return Changed{}, err
-			}
+		u, err := m.NeedUser(name)
+		if !now && err != nil && !m.inDirectory(ctx, env, name) {
+			return Changed{}, err
+		}
+		if now && err == nil && u.GID == g.GID {
+			return out, call.Errorf(call.Failed, "%s is the primary group of %s; user.modify sets another", g.Name, name)
 		}
 		if slices.Contains(g.Members, name) == now && !slices.Contains(todo, name) {
 			todo = append(todo, name)
@@ -274,6 +283,10 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 		if !in.DryRun {
 			if err := m.Tool(ctx, env, "", "gpasswd", option, name, in.Name); err != nil {
 				return out, err
+			}
+			// gpasswd overlooks a member after a space, which the C library accepts.
+			if g, _ := m.NeedGroup(in.Name); slices.Contains(g.Members, name) == now {
+				return out, call.Errorf(call.Failed, "gpasswd has not changed /etc/group for %s; run grpck", name)
 			}
 		}
 		out.Changed, out.Users = true, append(out.Users, name)

@@ -3,6 +3,7 @@ package user
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,11 +24,36 @@ type AddIn struct {
 	Shell   string   `json:"shell" doc:"login shell; default: the machine's default" max:"1024" pattern:"/[^:\\n]*"`
 	System  bool     `json:"system" doc:"create a system account, without a home"`
 	NoHome  bool     `json:"no_home" doc:"do not create the home directory"`
-	Hash    string   `json:"hash" doc:"hash of its password; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
+	Hash    string   `json:"hash" doc:"hash of the password for a new account; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
 	DryRun  bool     `json:"dry_run" doc:"only show what would change"`
 }
 
-func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
+func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (out Warned, err error) {
+	if out.Changed, err = m.createAccount(ctx, env, in); err == nil {
+		out.Warning = m.warnOfLeftovers(in)
+	}
+	return out, err
+}
+
+// warnOfLeftovers returns a warning if an earlier password or home is not what the input asks for, or else "".
+func (m machine) warnOfLeftovers(in AddIn) string {
+	u, s, err := m.secret(in.Name)
+	if err != nil {
+		return ""
+	}
+	if in.Hash != "" && in.Hash != s.Hash {
+		return "the account exists, and keeps its password; user.password sets another"
+	}
+	if in.System || in.NoHome {
+		return ""
+	}
+	if info, err := os.Stat(m.Root + u.Home); err != nil || owner(info) != u.UID {
+		return "its home " + u.Home + " is missing, or belongs to another user"
+	}
+	return ""
+}
+
+func (m machine) createAccount(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
 	u, ok, err := m.FindUser(in.Name)
 	if err != nil {
 		return Changed{}, err
@@ -128,13 +154,21 @@ func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
 			return in, err
 		}
 	}
+
+	// useradd would fail to create the account's own group.
+	if g, exists, _ := m.FindGroup(in.Name); exists && in.Group == "" && m.HasUserGroups() {
+		if g.GID < 1000 && !in.System { // A user named admin or docker must not get these rights by accident.
+			return in, call.Errorf(call.Failed, "%s is a system group; choose the primary group with group=", g.Name)
+		}
+		in.Group = g.Name
+	}
 	if in.Group != "" {
 		in.Group, err = m.groupWord(in.Group)
 	}
 	return in, err
 }
 
-// same returns an error unless an existing account matches the input. It ignores the password, which the
+// same returns an error unless an existing account matches the input. It accepts another password, which the
 // user may have changed.
 func (m machine) same(u account.User, in AddIn) error {
 	differs := func(what, is string) error {
@@ -150,6 +184,9 @@ func (m machine) same(u account.User, in AddIn) error {
 	case in.Comment != "" && in.Comment != u.Comment:
 		return differs("comment", u.Comment)
 	}
+	if _, s, err := m.secret(u.Name); err == nil && in.Hash != "" && s.Password != "set" {
+		return call.Errorf(call.Failed, "user %s exists and has no password; set one with user.password", u.Name)
+	}
 	groups, err := m.Groups()
 	if err != nil {
 		return fmt.Errorf("read groups: %w", err)
@@ -159,6 +196,7 @@ func (m machine) same(u account.User, in AddIn) error {
 		if i := slices.IndexFunc(groups, func(g account.Group) bool { return g.GID == u.GID }); i >= 0 {
 			return differs("primary group", groups[i].Name)
 		}
+		return differs("primary group", fmt.Sprint(u.GID))
 	}
 	for _, name := range in.Groups {
 		if !slices.ContainsFunc(groups, func(g account.Group) bool {

@@ -10,26 +10,12 @@ import (
 	"dominion/internal/modules/account/accounttest"
 )
 
-// The programs of the shadow suite can fail after they have changed the account.
+// usermod can fail after it has changed the account.
 func TestFleetChangedDespiteError(t *testing.T) {
-	root := accounttest.Root(t)
-	do := does(t, machine{Machine: root})
-	if _, err := do("add", args{"name": "alice"}); err != nil {
-		t.Fatal(err)
-	}
-	for _, test := range []struct {
-		method string
-		args   args
-		want   string
-	}{
-		{"modify", args{"name": "alice", "new_name": "al", "home": "/etc", "move_home": true}, "the account is changed, but: usermod: exit 12"},
-		{"remove", args{"name": "al", "home": true}, "the account is removed, but: userdel: exit 12"}, // its home belongs to root
-	} {
-		got, err := do(test.method, test.args)
-		if !strings.Contains(got, `"name":"al","changed":true`) || err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s = %s, %v; want a change and %q", test.method, got, err, test.want)
-		}
-	}
+	m := machine{accounttest.Root(t)}
+	m.says(t, "add", args{"name": "alice", "home": "/etc/login.defs", "no_home": true}, `"changed":true`)
+	m.says(t, "modify", args{"name": "alice", "new_name": "al", "home": "/home/al", "move_home": true},
+		`"name":"al","changed":true,"uid":1000}failed: the account is changed, but: usermod: exit 12`)
 }
 
 // A cut key that is in the file can be listed and removed. It never stands for the whole key.

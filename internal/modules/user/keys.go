@@ -2,21 +2,17 @@ package user
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"maps"
 	"slices"
 	"strings"
-	"syscall"
 
 	"dominion/call"
-	"dominion/internal/modules/account"
 	"dominion/internal/modules/lineend"
 	"dominion/internal/modules/textdiff"
 	"dominion/internal/sys/place"
@@ -24,8 +20,7 @@ import (
 )
 
 const (
-	maxKeysFile = 1 << 20 // bytes of authorized_keys
-	maxKeys     = 1000    // in one answer
+	maxKeys = 1000 // in one answer
 
 	maxOptions    = 20   // lines of one key whose options an answer shows
 	maxOptionText = 4096 // bytes of each
@@ -34,9 +29,10 @@ const (
 // Keys is the answer of keys.
 type Keys struct {
 	Name string `json:"name" doc:"the account"`
-	File string `json:"file" doc:"the file of its keys"`
-	Keys []Key  `json:"keys" doc:"the keys, in the order of the file; at most 1000"`
+	File string `json:"file" doc:"the file that gets new keys"`
+	Keys []Key  `json:"keys" doc:"the keys, in the order of the files; at most 1000"`
 	Cut  int    `json:"cut,omitempty" doc:"number of keys left out"`
+	Notice
 }
 
 // Key is an authorized ssh key of an account.
@@ -46,6 +42,7 @@ type Key struct {
 	Comment     string `json:"comment,omitempty" doc:"its comment"`
 	Options     string `json:"options,omitempty" doc:"the key's options"`
 	Problem     string `json:"problem,omitempty" doc:"why sshd cannot use the key"`
+	File        string `json:"file,omitempty" doc:"its file, unless that is the one that gets new keys"`
 }
 
 // KeyIn is the input of key_add.
@@ -70,50 +67,64 @@ type KeyChanged struct {
 	Keys        int      `json:"keys" doc:"number of keys that the account has afterwards"`
 	Kept        []string `json:"kept,omitempty" doc:"only from key_add: other options that the key already had in the file, and that were kept"`
 	Replaced    []string `json:"replaced,omitempty" doc:"only from key_add: the key's old options, which the given options replaced"`
-	Diff        string   `json:"diff,omitempty" doc:"with dry_run: what would change in the file"`
+	Diff        string   `json:"diff,omitempty" doc:"with dry_run: what would change in the files"`
+	Notice
 }
 
-func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) {
-	u, err := m.NeedUser(in.Name)
+func (m machine) keys(ctx context.Context, env *module.Env, in Which) (Keys, error) {
+	r, err := m.findKeyring(ctx, env, in.Name)
+	if err == nil {
+		err = r.readFiles()
+	}
 	if err != nil {
 		return Keys{}, err
 	}
-	text, file, err := m.readKeys(u)
-	if err != nil {
-		return Keys{}, fmt.Errorf("keys of %s: %w", u.Name, err)
-	}
-	out := Keys{Name: u.Name, File: file, Keys: []Key{}}
+
+	out := Keys{Name: in.Name, File: r.main, Keys: []Key{}, Notice: Notice{r.warning}}
 	size := 0
-	for l := range bytes.Lines(text) {
-		k, err := parseKeyLine(l)
-		if err != nil {
-			continue
+	for _, path := range r.paths {
+		for l := range bytes.Lines(r.texts[path]) {
+			k, err := parseKeyLine(l)
+			if err != nil {
+				continue
+			}
+			listed := Key{Type: k.kind, Fingerprint: k.fingerprint(), Comment: valid(k.comment), Options: valid(k.options)}
+			if path != r.main {
+				listed.File = valid(path)
+			}
+			size += 100 + 6*len(k.comment+k.options+listed.File) // worst case in JSON
+			if len(out.Keys) == maxKeys || size > module.MaxOutput/2 {
+				out.Cut++
+				continue
+			}
+			if err := k.check(); err != nil {
+				listed.Problem = err.Error()
+			}
+			out.Keys = append(out.Keys, listed)
 		}
-		size += 100 + 6*(len(k.comment)+len(k.options)) // worst case in JSON
-		if len(out.Keys) == maxKeys || size > module.MaxOutput/2 {
-			out.Cut++
-			continue
-		}
-		listed := Key{Type: k.kind, Fingerprint: k.fingerprint(), Comment: valid(k.comment), Options: valid(k.options)}
-		if err := k.check(); err != nil {
-			listed.Problem = err.Error()
-		}
-		out.Keys = append(out.Keys, listed)
 	}
 	return out, nil
 }
 
 func valid(s string) string { return strings.ToValidUTF8(s, "\ufffd") }
 
-func (m machine) keyAdd(ctx context.Context, _ *module.Env, in KeyIn) (KeyChanged, error) {
+func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChanged, error) {
 	k, err := parseNewKey(in.Key)
 	if err != nil {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", err)
 	}
 	var options []string
-	out, err := m.changeKeys(ctx, in.Name, k.fingerprint(), in.DryRun, func(text []byte) []byte {
-		text, options = withKey(text, k)
-		return text
+	out, err := m.changeKeys(ctx, env, in.Name, k.fingerprint(), in.DryRun, func(r *keyring) error {
+		var path string
+		path, options = r.addKey(k)
+		if path == "" {
+			return call.Errorf(call.Failed, "sshd reads no file of keys that is only for %s; "+
+				"check the account's home, and AuthorizedKeysFile in sshd_config", in.Name)
+		}
+		if _, s, _ := m.secret(in.Name); hasExpired(s) || s.Locked && r.sshd["usepam"] == "no" {
+			r.warning = "sshd refuses the account, because it is expired or locked"
+		}
+		return m.checkUsable(ctx, env, r, path)
 	})
 	if err != nil {
 		return out, err
@@ -130,6 +141,22 @@ func (m machine) keyAdd(ctx context.Context, _ *module.Env, in KeyIn) (KeyChange
 		out.Kept = shown
 	}
 	return out, nil
+}
+
+// addKey changes each text that has the key, since a line without options in any file would let the key in. If none has
+// it, the main file gets it. addKey returns the first of these files, and the key's old options.
+func (r *keyring) addKey(k key) (first string, options []string) {
+	for _, path := range r.paths {
+		if after, old := withKey(r.texts[path], k); old != nil {
+			r.texts[path] = after
+			first, options = cmp.Or(first, path), append(options, old...)
+		}
+	}
+	if first == "" {
+		first = r.main
+		r.texts[first], _ = withKey(r.texts[first], k)
+	}
+	return first, options
 }
 
 // withKey returns the file with a key added, and the options of each line that already had the key.
@@ -157,18 +184,24 @@ func withKey(text []byte, k key) (after []byte, options []string) {
 
 func parseKeyLine(line []byte) (key, error) { return parseKey(strings.TrimSuffix(string(line), "\n")) }
 
-func (m machine) keyRemove(ctx context.Context, _ *module.Env, in KeyRemoveIn) (KeyChanged, error) {
+func (m machine) keyRemove(ctx context.Context, env *module.Env, in KeyRemoveIn) (KeyChanged, error) {
 	print, damage := fingerprintOf(in.Key)
 	if print == "" {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
 	}
-	out, err := m.changeKeys(ctx, in.Name, print, in.DryRun, func(text []byte) (after []byte) {
-		for line := range bytes.Lines(text) {
-			if k, err := parseKeyLine(line); err != nil || k.fingerprint() != print {
-				after = append(after, line...)
+	out, err := m.changeKeys(ctx, env, in.Name, print, in.DryRun, func(r *keyring) error {
+		for path, text := range r.texts {
+			r.texts[path] = nil
+			for line := range bytes.Lines(text) {
+				if k, err := parseKeyLine(line); err != nil || k.fingerprint() != print {
+					r.texts[path] = append(r.texts[path], line...)
+				}
 			}
 		}
-		return after
+		if strings.HasPrefix(r.sshd["authorizedkeyscommand"], "/") {
+			r.warning = "the key may still work, because sshd also gets keys from its AuthorizedKeysCommand"
+		}
+		return nil
 	})
 	if err == nil && !out.Changed && damage != nil { // the whole key may still open the account
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
@@ -199,139 +232,58 @@ func fingerprintOf(text string) (string, error) {
 	return k.fingerprint(), damage
 }
 
-// changeKeys replaces a user's authorized_keys with the result of change. It does not lock the accounts: while it
-// waited for a copy to the home directory, nobody could lock a user.
-func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, change func([]byte) []byte) (KeyChanged, error) {
-	u, err := m.NeedUser(name)
+// changeKeys writes those texts of an account's keyring that change has replaced. It does not lock the accounts: while
+// it waited for a copy to the home directory, nobody could lock a user.
+func (m machine) changeKeys(
+	ctx context.Context, env *module.Env, name, print string, dry bool, change func(*keyring) error,
+) (KeyChanged, error) {
+	out := KeyChanged{Name: name, Fingerprint: print}
+	r, err := m.findKeyring(ctx, env, name)
 	if err != nil {
-		return KeyChanged{}, err
+		return out, err
 	}
-	unlock, err := place.Lock(ctx, filepath.Join(m.ssh(u), "authorized_keys"), place.Open)
+	unlock, err := place.LockAll(ctx, r.paths, place.Follow)
 	if err != nil {
-		return KeyChanged{}, err
+		return out, err
 	}
 	defer unlock()
 
-	before, file, err := m.readKeys(u)
-	if err != nil {
-		return KeyChanged{}, fmt.Errorf("keys of %s: %w", u.Name, err)
+	if err := r.readFiles(); err != nil {
+		return out, err
 	}
-	after := change(before)
-	out := KeyChanged{Name: u.Name, Fingerprint: print, Changed: !bytes.Equal(before, after)}
-	for l := range bytes.Lines(after) {
-		if k, err := parseKeyLine(l); err == nil && k.check() == nil {
-			out.Keys++
+	before := maps.Clone(r.texts)
+	if err := change(r); err != nil {
+		return out, err
+	}
+	if ctx.Err() != nil { // sshd may have been stopped before its answer.
+		return out, context.Cause(ctx)
+	}
+	out.Warning = r.warning
+
+	var refusal error
+	for _, path := range r.paths {
+		after := r.texts[path]
+		for l := range bytes.Lines(after) {
+			if k, err := parseKeyLine(l); err == nil && k.check() == nil {
+				out.Keys++
+			}
 		}
-	}
-	if dry && !textdiff.IsPrivate(ctx) {
-		out.Diff, _ = textdiff.Unified(file, before, after)
-	}
-	if out.Changed && !dry {
-		if err := m.writeKeys(u, after); err != nil {
-			out.Changed = false
-			return out, fmt.Errorf("keys of %s: %w", u.Name, err)
+
+		switch {
+		case bytes.Equal(before[path], after):
+			continue
+		case slices.Contains(r.shared, path):
+			refusal = call.Errorf(call.Failed, "the key stays as it is in %s, which other accounts may use too", path)
+			continue
+		case !dry:
+			if err := m.writeKeys(r.user, path, after); err != nil {
+				return out, fmt.Errorf("keys of %s: %w", name, err)
+			}
+		case !textdiff.IsPrivate(ctx):
+			diff, _ := textdiff.Unified(path, before[path], after)
+			out.Diff += diff
 		}
+		out.Changed = true
 	}
-	return out, nil
-}
-
-// ssh returns the path of a user's .ssh directory.
-func (m machine) ssh(u account.User) string {
-	return filepath.Join("/", m.Root, u.Home, ".ssh")
-}
-
-// readKeys returns the content of a user's authorized_keys, or nil if the file is missing.
-func (m machine) readKeys(u account.User) (text []byte, file string, err error) {
-	file = filepath.Join(m.ssh(u), "authorized_keys")
-	if !filepath.IsAbs(u.Home) || u.Home == "/" && u.UID != 0 {
-		return nil, file, call.Errorf(call.Failed, "%q is not a home directory of its own", u.Home)
-	}
-	p, err := place.Open(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, file, nil
-	}
-	if err != nil {
-		return nil, file, err
-	}
-	defer p.Close()
-	f, info, err := p.File(os.O_RDONLY)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, file, nil
-	}
-	if err != nil {
-		return nil, file, err
-	}
-	defer f.Close()
-	if uid, ok := owner(info); !ok || uid != u.UID && uid != 0 {
-		return nil, file, call.Errorf(call.Failed, "%s belongs to uid %d", file, uid)
-	}
-	b, err := io.ReadAll(io.LimitReader(f, maxKeysFile+1))
-	if err != nil {
-		return nil, file, err
-	}
-	if len(b) > maxKeysFile {
-		return nil, file, call.Errorf(call.Failed, "%s has more than %d bytes", file, maxKeysFile)
-	}
-	return b, file, nil
-}
-
-func owner(info fs.FileInfo) (uint32, bool) {
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return 0, false
-	}
-	return st.Uid, true
-}
-
-// writeKeys atomically replaces a user's authorized_keys. It creates ~/.ssh if necessary.
-func (m machine) writeKeys(u account.User, text []byte) error {
-	if err := m.makeSSH(u); err != nil {
-		return err
-	}
-	p, err := place.Open(filepath.Join(m.ssh(u), "authorized_keys"))
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	info, err := p.Dir.Stat(".")
-	if err != nil {
-		return err
-	}
-	if uid, ok := owner(info); !ok || uid != u.UID && uid != 0 {
-		return call.Errorf(call.Failed, "%s belongs to uid %d", m.ssh(u), uid)
-	}
-	d, err := p.Create()
-	if err != nil {
-		return err
-	}
-	defer d.Discard()
-	if _, err := d.File.Write(text); err != nil {
-		return err
-	}
-	return d.Commit(place.As{Mode: new(fs.FileMode(0o600)), UID: new(int(u.UID)), GID: new(int(u.GID))})
-}
-
-// makeSSH creates ~/.ssh. It changes the owner through a descriptor, because the user could swap the
-// directory behind the name.
-func (m machine) makeSSH(u account.User) error {
-	p, err := place.Open(m.ssh(u))
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	if err := p.Mkdir(0o700); err != nil {
-		if errors.Is(err, fs.ErrExist) {
-			return nil
-		}
-		return err
-	}
-	d, err := p.Dir.OpenFile(p.Base, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	if names, err := d.Readdirnames(1); len(names) > 0 || !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%s was replaced after it was created", m.ssh(u))
-	}
-	return d.Chown(int(u.UID), int(u.GID))
+	return out, refusal
 }

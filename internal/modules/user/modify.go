@@ -3,8 +3,11 @@ package user
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -129,9 +132,12 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 		return call.Errorf(call.Invalid, "comment and no_comment exclude each other")
 	}
 	if in.Expires != "" && in.Expires != never {
-		if _, err := time.Parse(time.DateOnly, in.Expires); err != nil {
-			return call.Errorf(call.Invalid, "expires: %q is not a date", in.Expires)
+		if day, err := time.Parse(time.DateOnly, in.Expires); err != nil || day.Unix() < 0 {
+			return call.Errorf(call.Invalid, "expires: %q is not a date since 1970", in.Expires)
 		}
+	}
+	if err := m.checkMove(u, in); err != nil {
+		return err
 	}
 	users, err := m.Machine.Users()
 	if err != nil {
@@ -150,4 +156,19 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 		return call.Errorf(call.Failed, "uid %d belongs to user %s", in.UID, users[i].Name)
 	}
 	return nil
+}
+
+// checkMove returns an error if the home cannot be moved. usermod notices that only after it has changed the account,
+// which then has lost its files and ssh keys.
+func (m machine) checkMove(u account.User, in ModifyIn) error {
+	from, to := filepath.Clean(m.Root+u.Home), filepath.Clean(m.Root+in.Home)
+	isMove := in.MoveHome && in.Home != "" && in.Home != u.Home
+	if _, err := os.Stat(from); err != nil || !isMove {
+		return nil
+	}
+	if _, err := os.Lstat(to); err == nil || strings.HasPrefix(to, from+"/") {
+		return call.Errorf(call.Failed, "the home cannot move to %s, which exists or is inside it", in.Home)
+	}
+	_, err := os.Stat(filepath.Dir(to))
+	return err
 }

@@ -27,7 +27,7 @@ func TestFleetExistingNames(t *testing.T) {
 		m.says(t, "add", args{"name": name}, "cannot be a new name")
 		accounttest.Append(t, m.Machine, "passwd", name+":x:41234:50::/home/x:/bin/sh")
 		accounttest.Append(t, m.Machine, "shadow", name+":*:20000::::::")
-		m.says(t, "add", args{"name": name}, `"changed":false,"uid":41234}<nil>`)
+		m.says(t, "add", args{"name": name, "no_home": true}, `"changed":false,"uid":41234}<nil>`)
 		m.says(t, "password", args{"name": name, "hash": hash}, `"changed":true`)
 		m.says(t, "lock", args{"name": name}, `"changed":true`)
 		m.says(t, "list", args{"uid": 41234}, `"password":"set","locked":true`)

@@ -2,10 +2,12 @@
 package user
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -33,9 +35,10 @@ var Module = module.Module{
 			module.Change, account.WithLock(here.lock), module.MethodOptions{}),
 		module.Func("unlock", "Unlocks the password of an account.",
 			module.Change, account.WithLock(here.unlock), module.MethodOptions{}),
-		module.Func("password", "Sets the password of an account by its hash.",
+		module.Func("password", "Sets the password of an account by its hash. A locked password stays locked.",
 			module.Change, account.WithLock(here.password), module.MethodOptions{}),
-		module.Func("keys", "Lists the ssh keys in an account's ~/.ssh/authorized_keys.", module.Read, here.keys, module.MethodOptions{}),
+		module.Func("keys", "Lists the ssh keys of an account, from all files that sshd reads for it.",
+			module.Read, here.keys, module.MethodOptions{}),
 		module.Func("key_add",
 			"Adds an ssh key to an account. If the account already has the key, nothing changes unless you "+
 				"give different options, which replace the old ones. To drop all options of a key, remove the "+
@@ -149,6 +152,9 @@ type RemoveIn struct {
 
 func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
 	u, ok, err := m.FindUser(in.Name)
+	if err == nil && !ok {
+		err = m.Taken(ctx, env, "passwd", in.Name)
+	}
 	if err != nil || !ok {
 		return Changed{Name: in.Name}, err
 	}
@@ -183,13 +189,18 @@ type LockIn struct {
 	DryRun  bool `json:"dry_run" doc:"only show what would change"`
 }
 
-// Locked is the answer of lock.
-type Locked struct {
-	Changed
-	Warning string `json:"warning,omitempty" doc:"says that ssh keys of the account still work"`
+// Notice is the part of an answer that warns.
+type Notice struct {
+	Warning string `json:"warning,omitempty" doc:"says why logins may not behave as you expect"`
 }
 
-func (m machine) lock(ctx context.Context, env *module.Env, in LockIn) (out Locked, err error) {
+// Warned is the answer of add, lock, unlock and password.
+type Warned struct {
+	Changed
+	Notice
+}
+
+func (m machine) lock(ctx context.Context, env *module.Env, in LockIn) (out Warned, err error) {
 	if out.Changed, err = m.setLock(ctx, env, in, true); err == nil && !in.Account {
 		out.Warning = m.warnOfKeys(ctx, env, in.Which)
 	}
@@ -206,15 +217,21 @@ func (m machine) warnOfKeys(ctx context.Context, env *module.Env, who Which) str
 	case err != nil:
 		return fmt.Sprintf("ssh keys may still work (%v)%s", err, advice)
 	case len(keys.Keys) > 0:
-		return fmt.Sprintf("ssh keys still work (%d in %s)%s", len(keys.Keys)+keys.Cut, keys.File, advice)
+		file := cmp.Or(keys.Keys[0].File, keys.File)
+		return fmt.Sprintf("ssh keys still work (%d in %s)%s", len(keys.Keys)+keys.Cut, file, advice)
+	default:
+		return keys.Warning
 	}
-	return ""
 }
 
 func hasExpired(s account.Secret) bool { return !s.Expires.IsZero() && s.Expires.Before(time.Now()) }
 
-func (m machine) unlock(ctx context.Context, env *module.Env, in LockIn) (Changed, error) {
-	return m.setLock(ctx, env, in, false)
+func (m machine) unlock(ctx context.Context, env *module.Env, in LockIn) (out Warned, err error) {
+	if _, s, _ := m.secret(in.Name); hasExpired(s) && !in.Account {
+		out.Warning = "the account stays expired; to unlock it too, add account=true"
+	}
+	out.Changed, err = m.setLock(ctx, env, in, false)
+	return out, err
 }
 
 func (m machine) setLock(ctx context.Context, env *module.Env, in LockIn, lock bool) (Changed, error) {
@@ -223,22 +240,29 @@ func (m machine) setLock(ctx context.Context, env *module.Env, in LockIn, lock b
 		return Changed{}, err
 	}
 	out := Changed{Name: u.Name, UID: new(u.UID)}
-	var args []string
-	if s.Locked != lock {
-		if !lock && (s.Hash == "!" || s.Hash == "!!") {
-			return out, call.Errorf(call.Failed, "user %s has no password that could be unlocked; set one", u.Name)
-		}
-		args = append(args, map[bool]string{true: "--lock", false: "--unlock"}[lock])
+
+	var options []string
+	switch hash := strings.TrimLeft(s.Hash, "!"); {
+	case s.Locked == lock:
+	case lock:
+		options = []string{"--lock"}
+	case hash != "": // Each run of usermod removes one "!", and Red Hat's passwd -l writes two.
+		options = slices.Repeat([]string{"--unlock"}, len(s.Hash)-len(hash))
+	case !in.Account:
+		return out, call.Errorf(call.Failed, "user %s has no password that could be unlocked; set one", u.Name)
 	}
 	if in.Account && hasExpired(s) != lock {
-		args = append(args, "--expiredate", map[bool]string{true: dayOne, false: ""}[lock])
+		options = append(options, "--expiredate="+map[bool]string{true: dayOne}[lock])
 	}
-	if len(args) > 0 && !in.DryRun {
-		if err := m.Tool(ctx, env, "", "usermod", append(args, "--", u.Name)...); err != nil {
-			return out, err
+
+	for _, option := range options {
+		if !in.DryRun {
+			if err := m.Tool(ctx, env, "", "usermod", option, "--", u.Name); err != nil {
+				return out, err
+			}
 		}
+		out.Changed = true
 	}
-	out.Changed = len(args) > 0
 	return out, nil
 }
 
@@ -266,19 +290,26 @@ type PasswordIn struct {
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
-func (m machine) password(ctx context.Context, env *module.Env, in PasswordIn) (Changed, error) {
+func (m machine) password(ctx context.Context, env *module.Env, in PasswordIn) (Warned, error) {
 	u, s, err := m.secret(in.Name)
 	if err != nil {
-		return Changed{}, err
+		return Warned{}, err
 	}
-	out := Changed{Name: u.Name, UID: new(u.UID), Changed: s.Hash != in.Hash}
-	if out.Changed && !in.DryRun {
-		if err := m.setHash(ctx, env, u.Name, in.Hash); err != nil {
-			out.Changed = false
-			return out, err
-		}
+	out := Warned{Changed: Changed{Name: u.Name, UID: new(u.UID)}}
+	hash := in.Hash
+	if s.Locked && s.Password == "set" { // Without a hash, "!" only marks an account that never had a password.
+		hash = "!" + hash
+		out.Warning = "the password stays locked; user.unlock unlocks it"
 	}
-	return out, nil
+	if strings.TrimLeft(s.Hash, "!") == in.Hash {
+		return out, nil
+	}
+
+	if !in.DryRun {
+		err = m.setHash(ctx, env, u.Name, hash)
+	}
+	out.Changed.Changed = err == nil
+	return out, err
 }
 
 // setHash passes the hash on chpasswd's standard input, because every user can see arguments.

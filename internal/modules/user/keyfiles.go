@@ -1,0 +1,189 @@
+package user
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"dominion/call"
+	"dominion/internal/modules/account"
+	"dominion/internal/sys/place"
+	"dominion/module"
+)
+
+const (
+	maxKeysFile = 1 << 20 // bytes of authorized_keys
+	maxKeyFiles = 64      // of one account
+)
+
+// keyring is the set of files in which sshd looks for the keys of an account.
+type keyring struct {
+	user    account.User
+	sshd    sshdSettings
+	warning string
+	paths   []string
+	shared  []string          // shared has those paths that do not depend on the account.
+	main    string            // main is the path that gets new keys. It is empty if none is suitable.
+	texts   map[string][]byte // texts has the content for each path, after readFiles.
+}
+
+// findKeyring expands AuthorizedKeysFile for an account.
+func (m machine) findKeyring(ctx context.Context, env *module.Env, name string) (*keyring, error) {
+	u, err := m.NeedUser(name)
+	if err != nil {
+		return nil, err
+	}
+	r := &keyring{user: u, texts: map[string][]byte{}}
+	r.sshd, r.warning = m.askSSHD(ctx, env, u)
+
+	tokens := strings.NewReplacer("%%", "%", "%h", u.Home, "%u", u.Name, "%U", fmt.Sprint(u.UID))
+	patterns := cmp.Or(r.sshd["authorizedkeysfile"], ".ssh/authorized_keys .ssh/authorized_keys2")
+	for pattern := range strings.FieldsSeq(patterns) {
+		if pattern == "none" {
+			continue
+		}
+		path := tokens.Replace(pattern)
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(u.Home, path)
+		}
+		isOwn := isInHome(u, path) || strings.Contains(strings.ToLower(pattern), "%u")
+		path = filepath.Join("/", m.Root, path)
+
+		matches := []string{path}
+		if strings.ContainsAny(pattern, "*?[") { // OpenSSH 10 expands wildcards.
+			matches, _ = filepath.Glob(path)
+		} else if isOwn && (r.main == "" || path == m.ssh(u)+"/authorized_keys") {
+			r.main = path
+		}
+		r.paths = append(r.paths, matches...)
+		if !isOwn {
+			r.shared = append(r.shared, matches...)
+		}
+	}
+	if len(r.paths) > maxKeyFiles {
+		return nil, call.Errorf(call.Failed, "%s has more than %d files of keys", name, maxKeyFiles)
+	}
+	return r, nil
+}
+
+// isInHome reports whether a path is below an account's home. Many system accounts share "/", so it is only root's.
+func isInHome(u account.User, path string) bool {
+	return strings.HasPrefix(filepath.Clean(path), filepath.Join("/", u.Home)+"/") || u.Home == "/" && u.UID == 0
+}
+
+// ssh returns the path of a user's .ssh directory.
+func (m machine) ssh(u account.User) string {
+	return filepath.Join("/", m.Root, u.Home, ".ssh")
+}
+
+// readFiles fills texts. It skips links to the main file, as authorized_keys2 often is one.
+func (r *keyring) readFiles() (err error) {
+	main, _ := filepath.EvalSymlinks(r.main)
+	r.paths = slices.DeleteFunc(r.paths, func(path string) bool {
+		target, err := filepath.EvalSymlinks(path)
+		return err == nil && target == main && path != r.main
+	})
+
+	for _, path := range r.paths {
+		r.texts[path], err = readKeys(r.user, path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("keys of %s: %w", r.user.Name, err)
+		}
+	}
+	return nil
+}
+
+func readKeys(u account.User, path string) ([]byte, error) {
+	p, err := place.Follow(path)
+	if err != nil {
+		return nil, err
+	}
+	defer p.Close()
+	f, info, err := p.File(os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if uid := owner(info); uid != u.UID && uid != 0 {
+		return nil, call.Errorf(call.Failed, "%s belongs to uid %d", path, uid)
+	}
+
+	text, err := io.ReadAll(io.LimitReader(f, maxKeysFile+1))
+	if len(text) > maxKeysFile {
+		return nil, call.Errorf(call.Failed, "%s has more than %d bytes", path, maxKeysFile)
+	}
+	return text, err
+}
+
+func owner(info fs.FileInfo) uint32 { return info.Sys().(*syscall.Stat_t).Uid }
+
+// writeKeys atomically replaces a file of keys, which keeps its owner and mode. A new file belongs to the account only
+// if its directory does, since root keeps the keys of a restricted account out of that account's reach.
+func (m machine) writeKeys(u account.User, path string, text []byte) error {
+	if err := makeKeyDirectory(u, filepath.Dir(path), isInHome(u, strings.TrimPrefix(path, m.Root))); err != nil {
+		return err
+	}
+	p, err := place.Follow(path)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	dir, err := p.Dir.Stat(".")
+	if err != nil {
+		return err
+	}
+	if uid := owner(dir); uid != u.UID && uid != 0 {
+		return call.Errorf(call.Failed, "%s belongs to uid %d", filepath.Dir(path), uid)
+	}
+
+	var as place.As
+	if _, err := p.Lstat(); err != nil && owner(dir) == u.UID {
+		as = place.As{Mode: new(fs.FileMode(0o600)), UID: new(int(u.UID)), GID: new(int(u.GID))}
+	}
+	d, err := p.Create()
+	if err != nil {
+		return err
+	}
+	defer d.Discard()
+	if _, err := d.File.Write(text); err != nil {
+		return err
+	}
+	return d.Commit(as)
+}
+
+// makeKeyDirectory creates a directory such as ~/.ssh. It changes the owner through a descriptor, because the user
+// could swap the directory behind the name.
+func makeKeyDirectory(u account.User, path string, isForUser bool) error {
+	p, err := place.Open(path)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	if err := p.Mkdir(0o700); err != nil {
+		if errors.Is(err, fs.ErrExist) {
+			return nil
+		}
+		return err
+	}
+	d, err := p.Dir.OpenFile(p.Base, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	if names, err := d.Readdirnames(1); len(names) > 0 || !errors.Is(err, io.EOF) {
+		return fmt.Errorf("%s was replaced after it was created", path)
+	}
+
+	if !isForUser {
+		return d.Chmod(0o755)
+	}
+	return d.Chown(int(u.UID), int(u.GID))
+}
