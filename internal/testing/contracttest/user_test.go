@@ -1,15 +1,387 @@
 package contracttest
 
+import "slices"
+
+// Each row of the modules user and group begins with the account ann, who has the password "old".
+const (
+	prepareAccounts = `
+		useradd -m -u 2000 -p "$OLD" ann
+		sed -i 's/pam_unix.so/& nodelay/' /etc/pam.d/common-auth
+		sed -i /pam_systemd/d /etc/pam.d/common-session # Its processes would outlive a login.
+		for key in a b; do ssh-keygen -q -t ed25519 -N '' -f /srv/$key; done
+		tar -C / -cf /srv/accounts.tar home etc/{passwd,shadow,group,gshadow,subuid,subgid,login.defs}`
+	resetAccounts = `
+		rm -rf /home/* /root/.ssh /etc/ssh/sshd_config.d/row.conf /usr/local/bin/getent
+		tar -C / -xf /srv/accounts.tar`
+	accountFunctions = `
+		OLD=$(perl -e 'print crypt "old", q($6$saltsalt)') NEW=$(perl -e 'print crypt "new", q($6$saltsalt)')
+		KEYS=/home/ann/.ssh/authorized_keys
+		takes_password() { echo "$2" | setpriv --reuid nobody su "$1" -c true; }
+		takes_key() {
+			ssh -F none -o ProxyCommand='/usr/sbin/sshd -i' -o BatchMode=yes -o StrictHostKeyChecking=no \
+				-o UserKnownHostsFile=/dev/null -i "/srv/$2" "$1@m1" echo free
+		}
+		give_key() { install -d -o ann -g ann -m 700 ~ann/.ssh; install -o ann -g ann -m 600 "/srv/$1.pub" "$2"; }
+		configure_sshd() { printf '%s\n' "$@" >/etc/ssh/sshd_config.d/row.conf; }
+		imitate_directory() { printf '#!/bin/sh\necho %s\n' "$1" | install /dev/stdin /usr/local/bin/getent; }
+		field() { getent "$1" "$2" | cut -d: -f"$3"; }`
+)
+
 func userTable() table {
 	return table{
-		rows: []row{
-			{
-				name:    "a new account",
-				call:    `user.add ann`,
-				witness: `prints ann su ann -c whoami`,
-				keeps:   `grep -v ^ann: /etc/passwd`,
-				undo:    `userdel -r ann`,
-			},
+		functions: accountFunctions,
+		prepare:   prepareAccounts,
+		reset:     resetAccounts,
+		keeps:     `grep -vE '^(ann|bob):' /etc/passwd /etc/shadow`,
+		rows:      slices.Concat(userAddRows(), userChangeRows(), passwordRows(), keyAddRows(), keyRemoveRows()),
+	}
+}
+
+func userAddRows() []row {
+	return []row{
+		{
+			name: "a new account",
+			call: `user.add bob uid=2001 groups=staff comment=Bö shell=/bin/bash "hash=$NEW"`,
+			witness: `takes_password bob new; prints 'bob staff' id -Gn bob; prints bob stat -c %U ~bob
+				prints 2001:Bö:/bin/bash field passwd bob 3,5,7`,
+		},
+		{
+			name:    "a system account",
+			call:    `user.add bob system=true`,
+			witness: `test "$(id -u bob)" -lt 1000; not test -e /home/bob`,
+		},
+		{
+			name:    "its group exists",
+			given:   `groupadd bob`,
+			call:    `user.add bob`,
+			witness: `prints bob id -gn bob`,
+			keeps:   `getent group bob`,
+		},
+		{
+			name:    "its group exists, but accounts get none",
+			given:   `groupadd bob; sed -i '/^USERGROUPS_ENAB/s/yes/no/' /etc/login.defs`,
+			call:    `user.add bob`,
+			witness: `prints users id -gn bob`,
+		},
+		{
+			name:  "the name of a group with rights",
+			call:  `user.add disk`,
+			want:  refused,
+			says:  "is a system group",
+			guard: true,
+		},
+		{
+			name:    "the primary group is among the others",
+			call:    `user.add bob group=staff groups=staff,tape`,
+			witness: `prints 'staff tape' id -Gn bob`,
+		},
+		{
+			name:    "a home without parents",
+			call:    `user.add bob home=/opt/row/a/b`,
+			witness: `su - bob -c 'touch /opt/row/a/b/f'`,
+		},
+		{
+			name:    "a home of another user",
+			given:   `mkdir /home/bob`,
+			call:    `user.add bob`,
+			says:    "belongs to another user",
+			witness: `id bob`,
+			keeps:   `stat -c %U /home/bob`,
+		},
+		{
+			name:    "an account with another password",
+			call:    `user.add ann "hash=$NEW"`,
+			want:    unchanged,
+			says:    "keeps its password",
+			witness: `takes_password ann old`,
+		},
+		{
+			name:  "an account without a password",
+			given: `useradd -m bob`,
+			call:  `user.add bob "hash=$NEW"`,
+			want:  refused,
+			says:  "has no password",
+		},
+		{
+			name: "another shell",
+			call: `user.add ann shell=/bin/bash`,
+			want: refused,
+			says: "another shell: /bin/sh",
+		},
+		{
+			name: "another uid",
+			call: `user.add ann uid=2001`,
+			want: refused,
+			says: "another number: 2000",
+		},
+		{
+			name: "other groups",
+			call: `user.add ann groups=tape`,
+			want: refused,
+			says: "not a member of tape",
+		},
+		{
+			name:  "a primary group without a name",
+			given: `groupdel -f ann`,
+			call:  `user.add ann group=staff`,
+			want:  refused,
+			says:  "another primary group",
+		},
+		{
+			name: "a taken uid",
+			call: `user.add bob uid=0`,
+			want: refused,
+			says: "belongs to user root",
+		},
+		{
+			name: "a missing group",
+			call: `user.add bob groups=crew`,
+			want: refused,
+			says: "there is no group",
+		},
+	}
+}
+
+func userChangeRows() []row {
+	return []row{
+		{
+			name:    "a locked account with groups",
+			given:   `usermod -L -G tape ann`,
+			call:    `user.modify ann shell=/bin/bash comment=Ann`,
+			witness: `prints Ann:/bin/bash field passwd ann 5,7`,
+			keeps:   `id ann; getent shadow ann`,
+		},
+		{
+			name:    "uid and group",
+			call:    `user.modify ann uid=2001 group=staff`,
+			witness: `prints 2001:50 field passwd ann 3,4; prints 2001:50 stat -c %u:%g ~ann/.profile`,
+		},
+		{
+			name:    "a new name",
+			given:   `usermod -G tape ann`,
+			call:    `user.modify ann new_name=bob`,
+			want:    action,
+			witness: `takes_password bob old; not id ann; prints 'ann tape' id -Gn bob`,
+		},
+		{
+			name:    "a home that moves",
+			given:   `give_key a $KEYS`,
+			call:    `user.modify ann home=/opt/row/h move_home=true`,
+			witness: `prints /opt/row/h field passwd ann 6; takes_key ann a; not test -e /home/ann`,
+		},
+		{
+			name:  "the new home exists",
+			given: `mkdir h`,
+			call:  `user.modify ann home=/opt/row/h move_home=true`,
+			want:  refused,
+			says:  "cannot move",
+			guard: true,
+		},
+		{
+			name: "the new home is in the old one",
+			call: `user.modify ann home=/home/ann/h move_home=true`,
+			want: refused,
+			says: "cannot move",
+		},
+		{
+			name: "the new home has no parent",
+			call: `user.modify ann home=/opt/row/a/h move_home=true`,
+			want: refused,
+			says: "no such file",
+		},
+		{
+			name:    "an expiry date far east of UTC",
+			given:   `ln -sf /usr/share/zoneinfo/Pacific/Auckland /etc/localtime; test -e /etc/localtime`,
+			call:    `user.modify ann expires=2040-01-02 inactive=7`,
+			witness: `prints 7:25568 field shadow ann 7,8`,
+			undo:    `ln -sf /usr/share/zoneinfo/UTC /etc/localtime`,
+		},
+		{
+			name:    "no more limits",
+			given:   `usermod -e 1 -f 0 -c Ann ann`,
+			call:    `user.modify ann expires=never inactive=never no_comment=true`,
+			witness: `prints : field shadow ann 7,8; prints '' field passwd ann 5; takes_password ann old`,
+		},
+		{
+			name: "the day that shadow reads as never",
+			call: `user.modify ann expires=1969-12-31`,
+			want: refused,
+			says: "not a date",
+		},
+		{
+			name: "a taken name",
+			call: `user.modify ann new_name=root`,
+			want: refused,
+			says: "already exists",
+		},
+		{
+			name: "a taken uid",
+			call: `user.modify ann uid=1`,
+			want: refused,
+			says: "belongs to user daemon",
+		},
+		{
+			name:    "a shared uid",
+			call:    `user.modify ann uid=1 shared=true`,
+			witness: `prints 1 id -u ann`,
+		},
+		{
+			name:    "the home stays",
+			given:   `usermod -G tape ann`,
+			call:    `user.remove ann`,
+			witness: `not id ann; not grep -w ann /etc/group /etc/gshadow`,
+			keeps:   `ls -A /home/ann`,
+		},
+		{
+			name:    "with its home",
+			given:   `mkdir d; touch d/f; ln -s /opt/row/d ~ann/link`,
+			call:    `user.remove ann home=true`,
+			witness: `not id ann; not test -e /home/ann`,
+			keeps:   `ls d`,
+		},
+		{
+			name:    "a missing home",
+			given:   `rm -r ~ann`,
+			call:    `user.remove ann home=true`,
+			witness: `not id ann`,
+		},
+		{
+			name:    "a home of root",
+			given:   `chown root ~ann`,
+			call:    `user.remove ann home=true`,
+			want:    failed,
+			says:    "the account is removed, but",
+			witness: `not id ann`,
+			keeps:   `ls -A /home/ann`,
+		},
+		{
+			name:  "an account with a process",
+			given: `systemd-run -u busy --uid ann -p Type=exec sleep 600`,
+			call:  `user.remove ann`,
+			want:  refusedLate,
+			says:  "used by process",
+			undo:  `systemctl stop busy`,
+		},
+		{
+			name:  "an account of a directory service",
+			given: `imitate_directory bob:x:5000:5000::/:`,
+			call:  `user.remove bob`,
+			want:  refused,
+			says:  "directory service",
+		},
+		{
+			name:  "root",
+			call:  `user.remove root`,
+			want:  refused,
+			says:  "has uid 0",
+			guard: true,
+		},
+	}
+}
+
+func passwordRows() []row {
+	return []row{
+		{
+			name:    "another password",
+			given:   `chage -M 90 -E 2040-01-02 ann`,
+			call:    `user.password ann "$NEW"`,
+			witness: `takes_password ann new; not takes_password ann old`,
+			keeps:   `field shadow ann 4-`,
+		},
+		{
+			name:    "the first password",
+			given:   `useradd bob`,
+			call:    `user.password bob "$NEW"`,
+			witness: `takes_password bob new`,
+		},
+		{
+			name:    "a locked password",
+			given:   `usermod -L ann`,
+			call:    `user.password ann "$NEW"`,
+			says:    "stays locked",
+			witness: `prints "!$NEW" field shadow ann 2; not takes_password ann new`,
+			guard:   true,
+		},
+		{
+			name:    "the same locked password",
+			given:   `usermod -L ann`,
+			call:    `user.password ann "$OLD"`,
+			want:    unchanged,
+			witness: `not takes_password ann old`,
+		},
+		{
+			name: "a missing account",
+			call: `user.password bob "$NEW"`,
+			want: refused,
+			says: "there is no user",
+		},
+		{
+			name:    "only the password",
+			given:   `give_key a ${KEYS}2`,
+			call:    `user.lock ann`,
+			says:    "ssh keys still work (1 in",
+			witness: `not takes_password ann old; takes_key ann a`,
+			keeps:   `field shadow ann 3-`,
+		},
+		{
+			name:    "the whole account",
+			given:   `give_key a $KEYS`,
+			call:    `user.lock ann account=true`,
+			witness: `not takes_key ann a; not takes_password ann old`,
+			guard:   true,
+		},
+		{
+			name:    "an account that expires later",
+			given:   `give_key a $KEYS; usermod -L -e 2040-01-02 ann`,
+			call:    `user.lock ann account=true`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "an empty password",
+			given:   `passwd -d ann`,
+			call:    `user.lock ann`,
+			witness: `not takes_password ann ''`,
+		},
+		{
+			name:    "a hash in passwd",
+			given:   `usermod -L ann; sed -i "s|^ann:x|ann:$OLD|" /etc/passwd`,
+			call:    `user.lock ann`,
+			witness: `not takes_password ann old`,
+		},
+		{
+			name:    "password and account",
+			given:   `usermod -L -e 1 ann`,
+			call:    `user.unlock ann account=true`,
+			witness: `takes_password ann old`,
+		},
+		{
+			name:    "an account with only a key",
+			given:   `give_key a $KEYS; usermod -p '!' -e 1 ann`,
+			call:    `user.unlock ann account=true`,
+			witness: `takes_key ann a; not takes_password ann ''`,
+			keeps:   `field shadow ann 2`,
+			guard:   true,
+		},
+		{
+			name:    "two exclamation marks",
+			given:   `usermod -p "!!$OLD" ann`,
+			call:    `user.unlock ann`,
+			witness: `takes_password ann old`,
+		},
+		{
+			name:    "only the password of an expired account",
+			given:   `usermod -L -e 1 ann`,
+			call:    `user.unlock ann`,
+			says:    "stays expired",
+			witness: `prints "$OLD" field shadow ann 2`,
+			keeps:   `field shadow ann 8`,
+		},
+		{
+			name:  "no password",
+			given: `useradd bob`,
+			call:  `user.unlock bob`,
+			want:  refused,
+			says:  "has no password",
 		},
 	}
 }

@@ -1,0 +1,222 @@
+package contracttest
+
+func keyAddRows() []row {
+	return []row{
+		{
+			name:    "the first key, from a file",
+			call:    `user.key_add ann key=@/srv/a.pub`,
+			witness: `takes_key ann a; prints 'ann 600' stat -c '%U %a' $KEYS`,
+		},
+		{
+			name:    "root's file of a restricted account",
+			given:   `install -D -m 644 /srv/b.pub $KEYS`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; takes_key ann b`,
+			keeps:   `stat -c '%U:%G %a' $KEYS`,
+			guard:   true,
+		},
+		{
+			name:    "root's directory of a restricted account",
+			given:   `mkdir ~ann/.ssh`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; not su ann -c "test -w $KEYS"`,
+		},
+		{
+			name:    "root's file with an ACL",
+			given:   `install -D -m 600 /srv/b.pub $KEYS; setfacl -m u:ann:r $KEYS`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a`,
+			keeps:   `getfacl $KEYS`,
+		},
+		{
+			name:    "a file that the account cannot read",
+			given:   `install -D -m 600 /srv/a.pub $KEYS`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			want:    refused,
+			says:    "ann cannot read",
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:  "a directory that the account cannot enter",
+			given: `mkdir -m 700 ~ann/.ssh`,
+			call:  `user.key_add ann "$(</srv/a.pub)"`,
+			want:  refused,
+			says:  "ann cannot read",
+		},
+		{
+			name:    "a home that a group can write to",
+			given:   `give_key a $KEYS; chgrp staff ~ann; chmod 775 ~ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			want:    refused,
+			says:    "other users can write",
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "a home that its own group can write to",
+			given:   `chmod 775 ~ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a`,
+		},
+		{
+			name:    "an open home without StrictModes",
+			given:   `chmod 777 ~ann; configure_sshd 'StrictModes no'`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a`,
+		},
+		{
+			name:  "a missing home",
+			given: `rm -r ~ann`,
+			call:  `user.key_add ann "$(</srv/a.pub)"`,
+			want:  refused,
+			says:  "no such file",
+		},
+		{
+			name:    "a home behind a link",
+			given:   `mv ~ann h; ln -s /opt/row/h /home/ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a`,
+		},
+		{
+			name:    "no final newline",
+			given:   `give_key b $KEYS; truncate -s -1 $KEYS`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; takes_key ann b`,
+		},
+		{
+			name:    "a central directory",
+			given:   `configure_sshd 'AuthorizedKeysFile /opt/row/%u/keys'`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; not su ann -c 'test -w ann/keys -o -w ann'`,
+		},
+		{
+			name:    "a Match block",
+			given:   `configure_sshd 'Match User ann' 'AuthorizedKeysFile %h/keys-%U'`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a`,
+		},
+		{
+			name:    "a file of all accounts comes first",
+			given:   `touch all; configure_sshd 'AuthorizedKeysFile /opt/row/all .ssh/keys'`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; not takes_key root a`,
+			guard:   true,
+		},
+		{
+			name:  "no files at all",
+			given: `configure_sshd 'AuthorizedKeysFile none'`,
+			call:  `user.key_add ann "$(</srv/a.pub)"`,
+			want:  refused,
+			says:  "sshd reads no file",
+		},
+		{
+			name:    "options for a key in both files",
+			given:   `give_key a $KEYS; give_key a ${KEYS}2`,
+			call:    `user.key_add ann "key=from=\"192.0.2.1\" $(</srv/a.pub)"`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "a restricted key in the second file",
+			given:   `give_key a ${KEYS}2; sed -i 's/^/command="echo bound" /' ${KEYS}2`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			want:    unchanged,
+			says:    `"kept":["command=`,
+			witness: `prints bound takes_key ann a`,
+			guard:   true,
+		},
+		{
+			name:    "a locked account without PAM",
+			given:   `usermod -L ann; configure_sshd 'UsePAM no'`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			says:    "sshd refuses the account",
+			witness: `cmp /srv/a.pub $KEYS; not takes_key ann a`,
+		},
+	}
+}
+
+func keyRemoveRows() []row {
+	return []row{
+		{
+			name:    "both default files",
+			given:   `give_key a $KEYS; give_key a ${KEYS}2; cat /srv/b.pub >>$KEYS`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			says:    `"keys":1`,
+			witness: `not takes_key ann a; takes_key ann b`,
+		},
+		{
+			name:    "several lines, by fingerprint",
+			given:   `give_key a $KEYS; printf ' no-pty\t%s again\r\n' "$(</srv/a.pub)" >>$KEYS`,
+			call:    `user.key_remove ann "$(ssh-keygen -lf /srv/a.pub | cut -d' ' -f2)"`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "root's file of a restricted account",
+			given:   `install -D -m 644 /srv/a.pub $KEYS`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key ann a`,
+			keeps:   `stat -c '%U:%G %a' $KEYS`,
+		},
+		{
+			name:    "a central directory",
+			given:   `cp /srv/a.pub ann; configure_sshd 'AuthorizedKeysFile /opt/row/%u'`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key ann a`,
+			guard:   true,
+		},
+		{
+			name:    "root's own link",
+			given:   `cp /srv/a.pub keys; mkdir ~/.ssh; ln -s /opt/row/keys ~/.ssh/authorized_keys`,
+			call:    `user.key_remove root "$(</srv/a.pub)"`,
+			witness: `not takes_key root a`,
+			keeps:   `readlink ~/.ssh/authorized_keys`,
+		},
+		{
+			name:    "the second file is a link to the first",
+			given:   `give_key a $KEYS; ln -s authorized_keys ${KEYS}2`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "the second file is a hard link",
+			given:   `give_key a $KEYS; ln $KEYS ${KEYS}2`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:  "the account's link to another file",
+			given: `give_key b $KEYS; cp /srv/a.pub keys; ln -s /opt/row/keys ${KEYS}2`,
+			call:  `user.key_remove ann "$(</srv/a.pub)"`,
+			want:  refused,
+			says:  "not followed",
+			guard: true,
+		},
+		{
+			name:    "a file of all accounts",
+			given:   `cp /srv/a.pub all; configure_sshd 'AuthorizedKeysFile .ssh/authorized_keys /opt/row/all'`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			want:    refused,
+			says:    "other accounts may use",
+			witness: `takes_key root a`,
+		},
+		{
+			name: "keys from a command",
+			given: `give_key a $KEYS
+				configure_sshd 'AuthorizedKeysCommand /usr/bin/true' 'AuthorizedKeysCommandUser nobody'`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			says:    "may still work",
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "a broken configuration",
+			given:   `give_key a ${KEYS}2; configure_sshd Nonsense`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			says:    "only the default files",
+			witness: `not test -s ${KEYS}2`,
+		},
+		{
+			name:    "no file",
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			want:    unchanged,
+			witness: `not takes_key ann a`,
+		},
+	}
+}
