@@ -273,7 +273,8 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 			return Changed{}, err
 		}
 		if now && err == nil && u.GID == g.GID {
-			return out, call.Errorf(call.Failed, "%s is the primary group of %s; user.modify sets another", g.Name, name)
+			return out, call.Errorf(call.Failed,
+				"%s is the primary group of %s; user.modify sets another", g.Name, name)
 		}
 		if slices.Contains(g.Members, name) == now && !slices.Contains(todo, name) {
 			todo = append(todo, name)

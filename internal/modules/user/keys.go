@@ -88,7 +88,9 @@ func (m machine) keys(ctx context.Context, env *module.Env, in Which) (Keys, err
 			if err != nil {
 				continue
 			}
-			listed := Key{Type: k.kind, Fingerprint: k.fingerprint(), Comment: valid(k.comment), Options: valid(k.options)}
+			listed := Key{
+				Type: k.kind, Fingerprint: k.fingerprint(), Comment: valid(k.comment), Options: valid(k.options),
+			}
 			if path != r.main {
 				listed.File = valid(path)
 			}
