@@ -82,6 +82,7 @@ func groupRows() []row {
 			call:  `group.remove crew`,
 			want:  refused,
 			says:  "directory service",
+			undo:  `umount /usr/bin/getent`,
 		},
 		{
 			name: "a primary group",

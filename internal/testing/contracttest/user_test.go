@@ -11,7 +11,7 @@ const (
 		for key in a b; do ssh-keygen -q -t ed25519 -N '' -f /srv/$key; done
 		tar -C / -cf /srv/accounts.tar home etc/{passwd,shadow,group,gshadow,subuid,subgid,login.defs}`
 	resetAccounts = `
-		rm -rf /home/* /root/.ssh /etc/ssh/sshd_config.d/row.conf /usr/local/bin/getent
+		rm -rf /home/* /root/.ssh /etc/ssh/sshd_config.d/row.conf
 		tar -C / -xf /srv/accounts.tar`
 	accountFunctions = `
 		OLD=$(perl -e 'print crypt "old", q($6$saltsalt)') NEW=$(perl -e 'print crypt "new", q($6$saltsalt)')
@@ -23,7 +23,10 @@ const (
 		}
 		give_key() { install -d -o ann -g ann -m 700 ~ann/.ssh; install -o ann -g ann -m 600 "/srv/$1.pub" "$2"; }
 		configure_sshd() { printf '%s\n' "$@" >/etc/ssh/sshd_config.d/row.conf; }
-		imitate_directory() { printf '#!/bin/sh\necho %s\n' "$1" | install /dev/stdin /usr/local/bin/getent; }
+		imitate_directory() {
+			printf '#!/bin/sh\necho %s\n' "$1" | install /dev/stdin getent
+			mount --bind getent /usr/bin/getent
+		}
 		field() { getent "$1" "$2" | cut -d: -f"$3"; }`
 )
 
@@ -268,6 +271,7 @@ func userChangeRows() []row {
 			call:  `user.remove bob`,
 			want:  refused,
 			says:  "directory service",
+			undo:  `umount /usr/bin/getent`,
 		},
 		{
 			name:  "root",
