@@ -92,6 +92,22 @@ func TestMachineStaysParkedOnlyWhileItHasASession(t *testing.T) {
 	})
 }
 
+func TestTwoAddressesOfOneHostGiveOneSession(t *testing.T) {
+	t.Parallel()
+	s := newStation(t).enrolled()
+	o, returned := NewOverlord(t, s.f).Listen(), make(chan bool, 2)
+	for range 2 {
+		Background(t, func(ctx context.Context) {
+			opened, _ := s.connect(ctx, ctx, o.Addr, "dc1")
+			returned <- opened
+		})
+	}
+	wait.Until(t, "one attempt gives way", func() bool { return len(returned) > 0 && s.agent.Connected("dc1") })
+	if <-returned {
+		t.Error("a session has begun, only to be replaced")
+	}
+}
+
 func TestHostThatDoesNotTakeOverGivesNoSession(t *testing.T) {
 	t.Parallel()
 	s := newStation(t).enrolled()

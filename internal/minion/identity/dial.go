@@ -147,6 +147,13 @@ func (k *Keeper) connect(accept, work context.Context, addr, overlord string) (o
 	if err != nil {
 		return false, err
 	}
+
+	// Two addresses may lead to one host. Of two sessions that begin at once, each side might close another one.
+	if _, isTaken := k.dialled.LoadOrStore(overlord, true); isTaken {
+		conn.Close()
+		return false, nil
+	}
+	defer k.dialled.Delete(overlord)
 	return k.serveAcrossRenewals(accept, work, addr, overlord, renewed, conn)
 }
 

@@ -185,6 +185,7 @@ type Keeper struct {
 	former  string // former is the machine's name before Reset, or empty.
 	ask     asker
 	asked   sync.Map      // addresses whose enrolment request has been logged
+	dialled sync.Map      // overlords whose sessions connect serves now
 	wake    chan struct{} // capacity 1: a session has begun, so a renewal can be tried
 	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
 }
