@@ -16,7 +16,7 @@ func copyRows() []row {
 			name:    "the same size and time",
 			given:   `echo new >source; echo old >f; touch -r source f`,
 			method:  "copy.put",
-			line:    `dominion copy "$@" source m1:/opt/row/f --checksum`,
+			line:    `dominion copy "$@" source m1:/opt/row/f`,
 			witness: `cmp source f`,
 		},
 		{
