@@ -26,7 +26,8 @@ func (u *unit) confirmRunning(ctx context.Context, a action) error {
 	}
 	result := get[string](p, "Result")
 	isTriggered := len(get[[]string](u.props, "TriggeredBy")) > 0
-	isTask := get[string](p, "Type") == "oneshot" || isTriggered && a.method != reload.method
+	isOnDemand := u.text("UnitFileState") == "static" && get[string](p, "Restart") == "no"
+	isTask := get[string](p, "Type") == "oneshot" || (isTriggered || isOnDemand) && a.method != reload.method
 
 	switch {
 	case u.runs() && u.invocation() == first:

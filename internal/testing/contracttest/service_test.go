@@ -95,6 +95,13 @@ func serviceTable() table {
 				witness: `test -e done`,
 			},
 			{
+				name:    "a simple task that cannot be enabled",
+				given:   `unit app.service [Service] 'ExecStart=touch /opt/row/done'`,
+				call:    `service.start app`,
+				want:    action,
+				witness: `test -e done`,
+			},
+			{
 				name: "a timer's simple service",
 				given: `app 'ExecStart=touch /opt/row/done'
 					unit app.timer [Timer] OnActiveSec=1d; systemctl start app.timer`,
