@@ -569,7 +569,7 @@ func largerFleets() []page {
 		path: "docs/security/security.md",
 		notes: map[string]note{
 			"overlords:": {on: "new", after: `sed "s/sha256:…/$(dominion pin)/" block >next.yaml`},
-			"mv /etc": {
+			"cp /etc": {
 				before: "until dominion ping web1,web2,db1 >/dev/null 2>&1; do sleep 0.2; done",
 				after:  "until dominion run '*' -- systemctl is-active -q dominion-minion && ! dominion run '*' -q -- systemctl is-active -q dominion-next; do sleep 0.2; done",
 			},

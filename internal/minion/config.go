@@ -153,7 +153,8 @@ type Config struct {
 	// Reread, when not nil, returns the current configuration. Run calls it on each signal of Reload.
 	Reread func() (Config, error) `yaml:"-"`
 	// Load, when not nil, returns the configuration that the next start would have. Unlike Reread, it applies nothing.
-	Load func() (Config, error) `yaml:"-"`
+	// It reads its file at the path that locate returns.
+	Load func(locate func(path string) string) (Config, error) `yaml:"-"`
 	// Status, when not nil, gets a status line when a session begins or ends.
 	Status func(text string) `yaml:"-"`
 	// Now, when not nil, is this machine's clock.

@@ -38,14 +38,21 @@ func (d *daemon) withStartChecker(ctx context.Context) context.Context {
 	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
 }
 
+// findConfigFile returns "" for an agent inside another program.
+func (d *daemon) findConfigFile() string {
+	if d.started.Load == nil {
+		return d.started.File
+	}
+	return cmp.Or(d.started.File, DefaultConfig)
+}
+
 // listStartFiles returns the configuration file, and the files that it named when it was last valid.
 func (d *daemon) listStartFiles() []string {
-	file := d.started.File
-	if d.started.Load != nil {
-		file = cmp.Or(file, DefaultConfig)
-	}
 	next := cmp.Or(d.nextSettings.Load(), &d.cfg)
-	return []string{file, next.policy, next.Dialer.Proxy.LoginFile}
+	return []string{
+		d.findConfigFile(), next.policy, next.Dialer.Proxy.LoginFile,
+		next.State, filepath.Join(next.State, agent.FileKey.Name), filepath.Join(next.State, identity.FileRoot.Name),
+	}
 }
 
 // listOwnFiles returns the paths that the daemon uses now, and those of its next start.
@@ -86,14 +93,16 @@ func (d *daemon) watchNextStart(ctx context.Context) {
 // checkNextStart reads what a new process would read, and changes nothing.
 func (d *daemon) checkNextStart(ctx context.Context) error {
 	if d.started.Load == nil { // The agent runs inside another program, which has the configuration.
-		return d.cfg.checkPolicy()
+		return d.cfg.withStandIns(ctx).checkPolicy()
 	}
 
 	isReplaced, err := upgrade.CheckInstalled(ctx)
-	if err != nil {
+	if nextstart.HasStandIns(ctx) { // The installed program has read the real files.
+		isReplaced = false
+	} else if err != nil {
 		return err
 	}
-	next, err := d.loadNextLaunch()
+	next, err := d.loadNextLaunch(ctx)
 	if err != nil && isReplaced {
 		return nil //nolint:nilerr // The installed program accepts the files, so it knows more keys than this one.
 	}
@@ -105,10 +114,10 @@ func (d *daemon) checkNextStart(ctx context.Context) error {
 		return fmt.Errorf("name: this machine is %s, and would have to enrol again as %s; to rename it, see: "+
 			"dominion machines rename --help", d.cfg.Name, next.cfg.Name)
 	}
-	if _, err := next.cfg.Dialer.Proxy.Login(); err != nil {
+	if _, err := next.cfg.withStandIns(ctx).Dialer.Proxy.Login(); err != nil {
 		return fmt.Errorf("proxy_login_file: %w", err)
 	}
-	trust, err := next.cfg.checkState()
+	trust, err := next.cfg.checkState(ctx)
 	if err := cmp.Or(err, checkListen(ctx, d.cfg.listen, next.cfg.listen)); err != nil {
 		return err
 	}
@@ -116,23 +125,32 @@ func (d *daemon) checkNextStart(ctx context.Context) error {
 }
 
 // loadNextLaunch returns the next start, if the configuration and the policy on the disk are valid.
-func (d *daemon) loadNextLaunch() (*launch, error) {
-	c, err := d.started.Load()
-	if err != nil {
-		return nil, err
+func (d *daemon) loadNextLaunch(ctx context.Context) (*launch, error) {
+	var s settings
+	c, err := d.started.Load(func(path string) string { return nextstart.Locate(ctx, path) })
+	if err == nil {
+		s, err = c.check()
 	}
-	s, err := c.check()
 	if err != nil {
-		return nil, err
+		return nil, &nextstart.InvalidFile{Path: d.findConfigFile(), Err: err}
 	}
-	d.nextSettings.Store(&s)
+	if !nextstart.HasStandIns(ctx) {
+		d.nextSettings.Store(&s)
+	}
 
-	return &launch{cfg: s, started: c}, s.checkPolicy()
+	return &launch{cfg: s, started: c}, s.withStandIns(ctx).checkPolicy()
+}
+
+// withStandIns returns settings that name the files as a dry run would leave them.
+func (s settings) withStandIns(ctx context.Context) settings {
+	s.policy = nextstart.Locate(ctx, s.policy)
+	s.Dialer.Proxy.LoginFile = nextstart.Locate(ctx, s.Dialer.Proxy.LoginFile)
+	return s
 }
 
 // checkState reads the key and the root, and returns the trust that they give.
-func (s settings) checkState() (*pki.Trust, error) {
-	if _, err := os.Stat(s.State); errors.Is(err, fs.ErrNotExist) {
+func (s settings) checkState(ctx context.Context) (*pki.Trust, error) {
+	if _, err := os.Stat(nextstart.Locate(ctx, s.State)); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("state: %s does not exist, so the machine would lose its identity", s.State)
 	}
 	dir, err := pki.OpenDir(s.State)

@@ -13,7 +13,7 @@ func TestNextStartIsCheckedWithoutChanges(t *testing.T) {
 	t.Parallel()
 	s := newStation(t).enrolled()
 	var next Config
-	s.started.Load = func() (Config, error) { return next, nil }
+	s.started.Load = func(func(string) string) (Config, error) { return next, nil }
 	PutFile(t, s.path("broken.yaml"), "[")
 	missing := s.path("missing")
 

@@ -3,6 +3,7 @@ package overlord
 import (
 	"context"
 
+	"dominion/internal/minion"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
 	"dominion/internal/overlord/access"
@@ -26,11 +27,22 @@ func (o *Overlord) listOwnFiles() []string {
 	}
 }
 
-func (o *Overlord) checkNextStart(context.Context) error {
-	next, _, err := (&reloads{started: o.Config}).reread()
-	if err != nil {
-		return err
+func (o *Overlord) checkNextStart(ctx context.Context) (err error) {
+	next := o.Config
+	if next.Load != nil {
+		if next, err = next.Load(nextstart.Locate(ctx, next.File)); err == nil {
+			next, err = next.WithDefaults()
+		}
+		if err != nil {
+			return &nextstart.InvalidFile{Path: o.Config.File, Err: err}
+		}
 	}
-	_, err = access.ReadPolicy(next.Policy, next.State)
+
+	policy := nextstart.Locate(ctx, access.FindPolicy(next.Policy, next.State))
+	if next.Policy == "" { // The default file may be missing.
+		_, err = minion.LoadPolicy(policy)
+	} else {
+		_, err = access.ReadPolicy(policy, next.State)
+	}
 	return err
 }

@@ -74,8 +74,10 @@ func StartMinion(ctx context.Context, a *cli.App, f *MinionFlags) error {
 	if os.Getpid() == 1 {
 		return runAsInit()
 	}
-	return runAgent(ctx, a, func() (minion.Config, error) {
-		cfg, path, err := cli.LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
+	load := func(locate func(string) string) (minion.Config, error) {
+		cfg, path, err := cli.LoadConfig(f.Config, minion.DefaultConfig, func(path string) (minion.Config, error) {
+			return minion.LoadConfig(locate(path))
+		})
 		if cfg.File = absolute(path); err != nil {
 			return cfg, err
 		}
@@ -89,6 +91,11 @@ func StartMinion(ctx context.Context, a *cli.App, f *MinionFlags) error {
 			return cfg, cli.Usagef("%v", err)
 		}
 		return cfg, nil
+	}
+	return runAgent(ctx, a, func() (minion.Config, error) {
+		cfg, err := load(func(path string) string { return path })
+		cfg.Load = load
+		return cfg, err
 	})
 }
 
@@ -154,7 +161,6 @@ func runMinion(ctx context.Context, a *cli.App, cfg minion.Config, reread func()
 		}
 		return again, err
 	}
-	cfg.Load = reread
 	cfg.Status = func(text string) { setup.Notify(a.Getenv("NOTIFY_SOCKET"), text) }
 	if err := setup.ExemptRunningAgent(); err != nil {
 		log.Warn("needrestart may restart the agent, and kill its jobs", "error", err)

@@ -79,7 +79,8 @@ stops the overlord at once.`,
 			return cli.Usagef("%v", err)
 		}
 		if cfg.File = path; path != "" {
-			cfg.Reread = func() (settings.Config, error) {
+			cfg.Reread = func() (settings.Config, error) { return cfg.Load(path) }
+			cfg.Load = func(path string) (settings.Config, error) {
 				again, err := settings.LoadConfig(path)
 				a.overlordConfig(&again, &f)
 				return again, err

@@ -14,6 +14,7 @@ import (
 	"encoding/base64"
 	"unicode/utf8"
 
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/work/callargs"
 	"dominion/module"
 )
@@ -33,9 +34,12 @@ var Module = module.Module{
 		"the process group. If a program exits by itself, its background processes keep running, and their later " +
 		"output is discarded. Under systemd they also survive a restart or upgrade of the agent.",
 	Methods: []module.Method{
-		module.Func("run", "Runs a program with arguments, without a shell.", module.Change, runProgram, module.MethodOptions{}),
-		module.Func("shell", "Runs a script with a shell.", module.Change, runScript, module.MethodOptions{}),
-		module.Func("script", "Runs a script file with its interpreter. dominion script fills in the arguments.", module.Change, runFile, module.MethodOptions{}),
+		module.Func("run", "Runs a program with arguments, without a shell.", module.Change,
+			nextstart.Guard(runProgram), module.MethodOptions{}),
+		module.Func("shell", "Runs a script with a shell.", module.Change,
+			nextstart.Guard(runScript), module.MethodOptions{}),
+		module.Func("script", "Runs a script file with its interpreter. dominion script fills in the arguments.", module.Change,
+			nextstart.Guard(runFile), module.MethodOptions{}),
 	},
 }
 

@@ -24,7 +24,7 @@ var Module = module.Module{
 	Methods: []module.Method{
 		module.Func("put", "Writes the files that a manifest lists. The overlord has the manifest and the files.",
 			module.Change,
-			nextstart.WithWarning(put), module.MethodOptions{Timeout: -1}),
+			nextstart.Guard(put), module.MethodOptions{Timeout: -1}),
 		module.Func("get", "Sends a file, or the files of a directory, as live output.", module.Read, get, module.MethodOptions{Timeout: -1}),
 	},
 }

@@ -9,10 +9,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"sync"
 
 	"dominion/blob"
 	"dominion/internal/modules/download"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/place"
 )
 
@@ -21,6 +23,7 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	done := p.have + e.Size
 	defer func() { p.have = done; p.reportProgress(false) }()
 	old, err := at.Lstat()
+	p.noteFile(e, old)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p.replace(at, change{entry: e, content: true})
 	}
@@ -44,6 +47,17 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 		}
 	}
 	return p.replace(at, c)
+}
+
+// noteFile tells the guard of the agent's own files about an entry. old is nil for a new file.
+func (p *putter) noteFile(e *blob.Entry, old fs.FileInfo) {
+	as := p.wanted(e, old, true).draftAs(e)
+	nextstart.NoteEdit(p.ctx, path.Join(p.top, e.Path), as, func([]byte) ([]byte, error) {
+		if e.Size > nextstart.MaxFile {
+			return nil, fmt.Errorf("%s is too large for one of the agent's own files", p.pathOf(e))
+		}
+		return p.readWhole(e)
+	})
 }
 
 // replace rewrites a file, unless this is a dry run, and records the change.
@@ -195,6 +209,7 @@ func (p *putter) writeDraft(at *place.Place, e *blob.Entry, content []byte) (_ *
 
 // link creates a symbolic link. It replaces an existing link or regular file.
 func (p *putter) link(at *place.Place, e *blob.Entry) error {
+	nextstart.NoteLink(p.ctx, path.Join(p.top, e.Path), e.Target)
 	info, err := at.Lstat()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -66,6 +66,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 	}
 	out := Downloaded{Created: e.old == nil, SHA256: old}
 	if !out.Created && old == in.SHA256 && !d.differs(e.info) {
+		nextstart.NoteEdit(ctx, e.place.Path(), place.As{}, nil)
 		out.Size = e.info.Size()
 		return out, nil
 	}
@@ -80,11 +81,14 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 	if in.SHA256 != "" && out.SHA256 != in.SHA256 {
 		return Downloaded{}, call.Errorf(call.Failed, "the file at %s has the digest %s; want %s", redacted(in.URL), out.SHA256, in.SHA256)
 	}
+	nextstart.NoteEdit(ctx, e.place.Path(), d.draftAs(), func([]byte) ([]byte, error) {
+		return io.ReadAll(io.NewSectionReader(draft.File, 0, nextstart.MaxFile))
+	})
 	out.Changed = out.Created || out.SHA256 != old || d.differs(e.info)
 	if !out.Changed || in.DryRun {
 		return out, nil
 	}
-	if err := draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid}); err != nil {
+	if err := draft.Commit(d.draftAs()); err != nil {
 		return Downloaded{}, err
 	}
 	return out, d.verify(e.place)

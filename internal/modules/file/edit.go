@@ -105,6 +105,7 @@ var errLarge = errors.New("more than 4 MiB, which is too large to be edited")
 
 // replace writes content to the file, unless content, mode and owner already match.
 func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fresh bool, show Show) (Result, error) {
+	nextstart.NoteEdit(ctx, e.place.Path(), d.draftAs(), func([]byte) ([]byte, error) { return content, nil })
 	sum := sha256.Sum256(content)
 	out := Result{Created: e.old == nil, Size: int64(len(content)), SHA256: hex.EncodeToString(sum[:])}
 	old, err := e.text(ctx)
@@ -129,6 +130,8 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	}
 	return out, nil
 }
+
+func (d resolvedAccess) draftAs() place.As { return place.As{Mode: d.mode, UID: d.uid, GID: d.gid} }
 
 // commit writes the new file.
 func (e *edit) commit(d resolvedAccess, fresh bool, fill func(to io.Writer) error) error {
@@ -225,6 +228,9 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	defer e.close()
 	switch {
 	case in.InPlace:
+		nextstart.NoteEdit(ctx, e.place.Path(), place.As{}, func(old []byte) ([]byte, error) {
+			return append(old, in.Content...), nil
+		})
 		return e.inPlace(in)
 	case !in.Once && e.info != nil && e.info.Size() > maxText:
 		return e.copyAndAdd(ctx, in)

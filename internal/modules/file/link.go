@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 	"dominion/module"
@@ -45,6 +46,7 @@ func link(ctx context.Context, _ *module.Env, in linkIn) (Made, error) {
 		}
 		defer to.Close()
 	}
+	nextstart.NoteLink(ctx, p.Path(), in.Target)
 	there, taken, err := present(p, to, in)
 	if err != nil || there {
 		return Made{}, err

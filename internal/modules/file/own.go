@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dominion/call"
+	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -54,6 +55,7 @@ func own(ctx context.Context, env *module.Env, path string, o Access, dry bool) 
 		return Made{}, err
 	}
 	defer f.Close()
+	nextstart.NoteEdit(ctx, p.Path(), d.draftAs(), nil)
 	changed := d.differs(info)
 	if !changed || dry {
 		return Made{Changed: changed}, nil

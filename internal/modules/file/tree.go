@@ -41,6 +41,7 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	}
 	defer unlock()
 
+	nextstart.NoteRemoval(ctx, in.Path)
 	p, err := place.Open(in.Path)
 	if missing(err) {
 		return Removed{}, nil

@@ -1,7 +1,7 @@
 // Package nextstart lets methods ask whether the agent could start again with the files that are on the disk now.
 //
 // A daemon puts its [Checker] into the context of its calls. A method that restarts the agent calls [Refuse] first, and
-// one that writes files is wrapped in [WithWarning]. Without a Checker, both do nothing.
+// one that writes files is wrapped in [Guard]. Without a Checker, both do nothing.
 package nextstart
 
 import (
@@ -13,14 +13,14 @@ import (
 
 	"dominion/call"
 	"dominion/internal/text/errtext"
-	"dominion/module"
 )
 
 // Checker describes what a daemon needs to start. Its functions must be safe for concurrent use.
 type Checker struct {
 	// ListFiles returns the paths that an administrator edits. They need not exist.
 	ListFiles func() []string
-	// Check returns the reason why the daemon would not come back after a restart, or nil.
+	// Check returns the reason why the daemon would not come back after a restart, or nil. It reads each file at
+	// the path that [Locate] returns.
 	Check func(ctx context.Context) error
 }
 
@@ -36,12 +36,27 @@ func listCheckers(ctx context.Context) []Checker {
 	return checkers
 }
 
-// FindProblem says why the agent would not come back after a restart. It returns "" if it would.
-func FindProblem(ctx context.Context) string {
+// InvalidFile is an error of Check that no other file can have caused.
+type InvalidFile struct {
+	Path string // Path is as in ListFiles.
+	Err  error
+}
+
+func (e *InvalidFile) Error() string { return e.Err.Error() }
+
+func runCheckers(ctx context.Context) error {
 	for _, c := range listCheckers(ctx) {
 		if err := c.Check(ctx); err != nil {
-			return errtext.WouldNotRestart + err.Error()
+			return err
 		}
+	}
+	return nil
+}
+
+// FindProblem says why the agent would not come back after a restart. It returns "" if it would.
+func FindProblem(ctx context.Context) string {
+	if err := runCheckers(ctx); err != nil {
+		return errtext.WouldNotRestart + err.Error()
 	}
 	return ""
 }
@@ -59,25 +74,35 @@ type Stamp []os.FileInfo
 
 // ReadStamp is much cheaper than FindProblem.
 func ReadStamp(ctx context.Context) (stamp Stamp) {
-	for _, c := range listCheckers(ctx) {
-		for _, path := range c.ListFiles() {
-			if path != "" {
-				info, _ := os.Stat(path) // FindProblem explains an error.
-				stamp = append(stamp, info)
-			}
-		}
+	for _, path := range listFiles(ctx) {
+		stamp = append(stamp, statFile(path))
 	}
 	return stamp
 }
 
+func listFiles(ctx context.Context) (paths []string) {
+	for _, c := range listCheckers(ctx) {
+		paths = append(paths, c.ListFiles()...)
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return path == "" })
+}
+
+func statFile(path string) os.FileInfo {
+	info, _ := os.Stat(path) // FindProblem explains an error.
+	return info
+}
+
 // Equal reports whether no file has changed between two stamps.
-func (s Stamp) Equal(other Stamp) bool {
-	return slices.EqualFunc(s, other, func(a, b os.FileInfo) bool {
-		if a == nil || b == nil {
-			return a == b
-		}
-		return os.SameFile(a, b) && a.Size() == b.Size() && a.Mode() == b.Mode() && a.ModTime().Equal(b.ModTime())
-	})
+func (s Stamp) Equal(other Stamp) bool { return slices.EqualFunc(s, other, isUnchanged) }
+
+// isUnchanged ignores the entries of a directory.
+func isUnchanged(a, b os.FileInfo) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	hasSameContent := a.IsDir() || a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+	hasSameAccess := a.Mode() == b.Mode() && getOwner(a) == getOwner(b)
+	return os.SameFile(a, b) && hasSameContent && hasSameAccess
 }
 
 // Notice is a part of the answers of methods that write files.
@@ -85,31 +110,10 @@ type Notice struct {
 	Warning string `json:"warning,omitempty" doc:"set if this change affects the agent's own files, such as minion.yaml, so that the agent would fail at its next start; it gives the reason"`
 }
 
-// HasWarning reports whether a method's answer has the warning of a Notice.
+// HasWarning reports whether a method's answer has the warning of a Notice. Agents of 0.4.0 report it as a success.
 func HasWarning(output []byte) bool {
 	var n Notice
 	return json.Unmarshal(output, &n) == nil && strings.HasPrefix(n.Warning, errtext.WouldNotRestart)
 }
 
 func (n *Notice) setWarning(text string) { n.Warning = text }
-
-// withNotice is a pointer to an answer that embeds Notice.
-type withNotice[Out any] interface {
-	*Out
-	setWarning(text string)
-}
-
-// WithWarning makes a method warn if it changes one of the agent's files, and leaves them unusable. The change itself
-// stands: it may be the first of two, or meant for a newer program.
-func WithWarning[In, Out any, P withNotice[Out]](
-	method func(context.Context, *module.Env, In) (Out, error),
-) func(context.Context, *module.Env, In) (Out, error) {
-	return func(ctx context.Context, env *module.Env, in In) (Out, error) {
-		before := ReadStamp(ctx)
-		out, err := method(ctx, env, in)
-		if !ReadStamp(ctx).Equal(before) {
-			P(&out).setWarning(FindProblem(ctx))
-		}
-		return out, err
-	}
-}

@@ -181,6 +181,8 @@ type Config struct {
 	// Reread returns the current configuration, for its autosign rules, approval rules and log level. Nil:
 	// there is no file.
 	Reread func() (Config, error) `yaml:"-"`
+	// Load is Reread for another file. It is nil if File is empty.
+	Load func(path string) (Config, error) `yaml:"-"`
 	// Level, when not nil, is set to the log level of the configuration.
 	Level *slog.LevelVar `yaml:"-"`
 	// Ready, when not nil, is called once the API answers, with its address.

@@ -32,7 +32,7 @@ type request struct {
 // *call.Error that has the code of the cause, and names the other job.
 func Lock(ctx context.Context, things ...string) (unlock func(), _ error) {
 	c, _ := ctx.Value(callKey{}).(*Call)
-	if c == nil || c.IsRead || ctx.Value(dryRunKey{}) != nil {
+	if c == nil || c.IsRead || IsDryRun(ctx) {
 		return func() {}, nil
 	}
 
@@ -175,3 +175,6 @@ func overlap(some, others []string) bool {
 func IsWithin(thing, outer string) bool {
 	return strings.HasPrefix(thing+"/", strings.TrimSuffix(outer, "/")+"/")
 }
+
+// IsDryRun reports whether a context comes from WithDryRun.
+func IsDryRun(ctx context.Context) bool { return ctx.Value(dryRunKey{}) != nil }

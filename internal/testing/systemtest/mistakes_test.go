@@ -35,7 +35,7 @@ func TestFleetQuietWriteStillWarnsOfABrokenConfiguration(t *testing.T) {
 	config := s.write("own.yaml", cheapInventory())
 	s.minion("m01", "--config", config)
 	s.await(1)
-	s.root.run("call", "m01", "-q", "file.append", config, "content=module_push: true").exits(0).
+	s.root.run("call", "m01", "-q", "file.append", config, "content=module_push: true").exits(3).
 		prints("would not come back")
 }
 
