@@ -15,7 +15,7 @@ func TestOtherWays(t *testing.T) {
 	n := box.NewNetwork(t, "bookworm", "python3", "rpm")
 	server, web := add(t, n, "dc1", rpm(), "python3-dominion_*.deb"), add(t, n, "web1")
 	server.run("sudo rpm -i --nodeps " + rpm() + "; sudo dpkg -i python3-*.deb; sudo dominion setup overlord")
-	web.Do("sh", "-ec", server.line("sudo dominion token create --cloud-init"))
+	web.run(server.createUserData("", ""))
 	server.run(`sudo python3 -c 'import func.overlord.client as c; print(c.Overlord("*").test.add(1, 2))'`, "{'web1': 3}")
 	server.run("sudo rpm -U --force --nodeps " + rpm())
 	server.await("sudo dominion ping web1")

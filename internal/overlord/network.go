@@ -13,6 +13,7 @@ import (
 
 	"dominion/api/apierr"
 	"dominion/api/apipb/apipbconnect"
+	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/access"
@@ -46,7 +47,11 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		switch held := o.Storage.CheckNotHeld(); {
 		case health.IsProbe(r):
 			probe.ServeHTTP(w, r)
-		case held != nil && (enrols || joins): // tokens and rules of approval are the backup's
+		case enrols && o.Registrar.ConfirmEphemeral(w, r) != nil:
+			serving.RefuseRequest(w, r, call.Errorf(call.Unavailable, "the overlord's store does not answer"))
+		case held != nil && joins: // A new host takes Forbidden as final.
+			http.Error(w, call.DetailOf(held), http.StatusConflict)
+		case held != nil && enrols: // tokens and rules of approval are the backup's
 			serving.RefuseRequest(w, r, held)
 		case enrols, r.URL.Path == install.Path, hosts.ProgramPath().MatchString(r.URL.Path),
 			roster.PathShape().MatchString(r.URL.Path):

@@ -140,7 +140,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	if c.line {
 		invitation := token.Invitation.Through(proxy)
 		if doc.Install = invitation.Line(); c.cloudInit {
-			doc.CloudInit = invitation.CloudInit()
+			doc.CloudInit = invitation.CloudInit(c.req.EphemeralMs > 0)
 		}
 		c.a.Note("%s", LineTerms(token.Info, token.Where))
 	}

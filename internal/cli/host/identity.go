@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
+	"dominion/internal/deploy/install"
 	"dominion/internal/deploy/setup"
 	"dominion/internal/minion"
 	"dominion/internal/minion/identity"
@@ -19,10 +22,10 @@ func (a *app) minionResetCmd() *cobra.Command {
 		Use:   "reset",
 		Short: "Delete this machine's identity before you image it",
 		Long: `Reset deletes the agent's key, certificates, journal and log. It also deletes
-the logs that the agent kept under earlier names, keys and root keys. Stop the
-agent first. The agent then enrols again at its next start. The fleet's root
-certificate, the roster, the machine's policy and the recordings of terminals
-are kept.
+an ephemeral token, and the logs that the agent kept under earlier names, keys
+and root keys. Stop the agent first. The agent then enrols again at its next
+start. The fleet's root certificate, the roster, the machine's policy and the
+recordings of terminals are kept.
 
 On a cloned machine with systemd, this one command resets the identity and
 enrols the machine again:
@@ -36,6 +39,9 @@ enrols the machine again:
 				return err
 			}
 			state := cmp.Or(a.DaemonState(), cfg.State, minion.DefaultState)
+			if err := os.RemoveAll(filepath.Join(state, install.AttemptFile)); err != nil {
+				return err
+			}
 			former, err := resetIdentity(state)
 			if err != nil {
 				return err

@@ -37,7 +37,8 @@ line runs it for you. It is idempotent: a second run changes nothing. If the
 machine was revoked, a token made with --replace enrols it again with a new key.
 
 Without a token, or if the name is taken, the agent waits for dominion cert sign on
-the overlord, and the exit status is 3.`,
+the overlord, and the exit status is 3. Only an ephemeral token is stored, so
+that the agent can keep asking with it.`,
 		Example: "  # Enrol this machine\n  sudo dominion setup minion --overlord dc1.example.org --pin sha256:… --token-file token",
 		Args:    cli.Args(0, 0, "flags only"),
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
@@ -134,7 +135,8 @@ func (s *setupRun) minion(ctx context.Context, f *MinionFlags) error {
 	var waiting error
 	// Enrolling checks a new pin or name against the state, and a new login against the proxy.
 	if file.Changed || isNewProxyLogin(file.Value.ProxyLogin) || !s.service.Running(ctx) || !connected() {
-		if waiting = s.enrol(ctx, file.Value, token); waiting != nil && !errors.Is(waiting, identity.ErrWaiting) {
+		waiting = s.enrol(ctx, file.Value, token)
+		if waiting != nil && !errors.Is(waiting, identity.ErrWaiting) && !errors.Is(waiting, identity.ErrKeepsAsking) {
 			return waiting
 		}
 	}
@@ -149,6 +151,9 @@ func (s *setupRun) minion(ctx context.Context, f *MinionFlags) error {
 	}
 	if err := s.service.Start(ctx, file.Changed); err != nil {
 		return err
+	}
+	if errors.Is(waiting, identity.ErrKeepsAsking) {
+		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%v. The agent runs, and keeps asking", waiting))
 	}
 	if waiting != nil {
 		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%v. The agent runs, and connects once you sign it; on the overlord see: dominion cert pending", waiting))
@@ -166,7 +171,7 @@ func (s *setupRun) minionConnected(ctx context.Context) bool {
 		s.service.Property(ctx, "NotifyAccess") == "none"
 }
 
-// enrol gets the certificate in this process, so that no file holds the token and the user sees a refusal.
+// enrol gets the certificate in this process, so that no file holds an ordinary token and the user sees a refusal.
 func (s *setupRun) enrol(ctx context.Context, cfg minion.Config, token string) (err error) {
 	if s.service.Running(ctx) { // the service locks the state directory
 		if err := s.service.Systemctl(ctx, "stop"); err != nil {

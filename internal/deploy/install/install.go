@@ -31,6 +31,13 @@ const ProgramPrefix = "dominion-linux-"
 //go:embed install.sh
 var script string
 
+//go:embed userdata.sh
+var userData string
+
+// AttemptFile is the script that user data repeats until the agent runs. It has the token, so it is in the agent's
+// default state directory only if that token is ephemeral. Otherwise it is in memory.
+const AttemptFile = "install.sh"
+
 var (
 	token  = lazyregexp.New(`^[0-9a-f]{64}$`)
 	keyPin = lazyregexp.New(`^sha256//[A-Za-z0-9+/]{43}=$`)
@@ -97,9 +104,17 @@ func (i Invitation) passRoster() string {
 // in no process's arguments.
 func (i Invitation) Line() string { return i.fetch("") + " | sudo sh" + i.passRoster() }
 
-// CloudInit returns user data that does the same at a machine's first boot.
-func (i Invitation) CloudInit() string {
-	return "#cloud-config\nruncmd:\n  - |\n    " + i.fetch(" --retry 5 --retry-connrefused") + " | sh" + i.passRoster()
+// CloudInit returns user data that does the same at a machine's first boot, and repeats it in the background after a
+// failure. It ends as Line does, so that arguments can be appended.
+func (i Invitation) CloudInit(isEphemeral bool) string {
+	dir := "/run/dominion-install/"
+	if isEphemeral {
+		dir = "/var/lib/dominion/minion/"
+	}
+	fetch := i.fetch(" --max-time 15 --retry $retries --retry-connrefused")
+	body := strings.NewReplacer("@ATTEMPT@", dir+AttemptFile, "@FETCH@", fetch, "\t", "  ").Replace(userData)
+	command := "\n{ cat <<'DOMINION'\n" + body + "DOMINION\n} | sh" + i.passRoster()
+	return "#cloud-config\nruncmd:\n  - |" + strings.ReplaceAll(command, "\n", "\n    ")
 }
 
 // fetch returns the curl command, which asks each host. The script exits the shell, so only the first

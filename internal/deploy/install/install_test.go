@@ -28,8 +28,9 @@ func TestLine(t *testing.T) {
 		t.Errorf("Line() = %s; want %s", got, want)
 	}
 	var doc struct{ Runcmd []string }
-	err := yaml.Unmarshal([]byte(invitation(t, "dc1:1", "[::1]:2").CloudInit()), &doc)
-	if err != nil || len(doc.Runcmd) != 1 || !strings.HasSuffix(doc.Runcmd[0], " https://dc1:1/install 'https://[::1]:2/install' | sh") {
+	err := yaml.Unmarshal([]byte(invitation(t, "dc1:1", "[::1]:2").CloudInit(false)), &doc)
+	if err != nil || len(doc.Runcmd) != 1 || !strings.HasSuffix(doc.Runcmd[0], " | sh") ||
+		!strings.Contains(doc.Runcmd[0], " https://dc1:1/install 'https://[::1]:2/install';") {
 		t.Errorf("CloudInit() runs %q, %v", doc.Runcmd, err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"dominion/call"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
+	"dominion/internal/sys/statefile"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -47,13 +48,39 @@ func (k *Keeper) Enrol(ctx context.Context) error {
 }
 
 // ErrWaiting is wrapped by the error of EnrolOnce when an operator has to sign the request.
-var ErrWaiting = errors.New("the request waits for an operator")
+var ErrWaiting = errors.New("the request waits")
+
+// ErrKeepsAsking is wrapped by the error of EnrolOnce when the agent can go on by itself, with an ephemeral token.
+var ErrKeepsAsking = errors.New("not enrolled yet")
 
 // EnrolOnce is Enrol for interactive use. It tries the addresses in turn, stops at the first certificate
 // or refusal, and does not wait for an operator. It asks even if it has a certificate, because that may
 // have been revoked.
+//
+// It stores an ephemeral token, because nobody attends to such a machine when it has to ask again.
 func (k *Keeper) EnrolOnce(ctx context.Context) error {
-	k.ask = askOnce
+	var ephemeralToken string
+	k.ask = func(ctx context.Context, o enrol.Options) (*enrol.Granted, error) {
+		o.OnEphemeral = func() { ephemeralToken = o.Token }
+		return askOnce(ctx, o)
+	}
+	err := k.enrolAtAny(ctx)
+	if ephemeralToken == "" || isRefusal(err) || ctx.Err() != nil {
+		return err
+	}
+
+	if err != nil {
+		err = fmt.Errorf("%w: %w", ErrKeepsAsking, err)
+	}
+	notStored := fileToken.Write(k.dir, []byte(ephemeralToken))
+	return cmp.Or(notStored, err)
+}
+
+func isRefusal(err error) bool {
+	return errors.Is(err, enrol.ErrRejected) || call.CodeOf(err) == call.Denied
+}
+
+func (k *Keeper) enrolAtAny(ctx context.Context) error {
 	var unreached []error
 	givenUp := without(k.cfg.configured, k.cfg.Overlords)
 	for _, addr := range slices.Concat(k.cfg.Overlords, givenUp) {
@@ -61,7 +88,7 @@ func (k *Keeper) EnrolOnce(ctx context.Context) error {
 		if (err == nil || errors.Is(err, ErrWaiting)) && slices.Contains(givenUp, addr) { // The overlord is back there.
 			return cmp.Or(k.dir.Remove(fileMoved.Name), err)
 		}
-		if err == nil || errors.Is(err, ErrWaiting) || errors.Is(err, enrol.ErrRejected) || call.CodeOf(err) == call.Denied {
+		if err == nil || errors.Is(err, ErrWaiting) || isRefusal(err) {
 			return err
 		}
 		unreached = append(unreached, err)
@@ -237,8 +264,9 @@ func (s *Store) progress(addr string, p enrol.Progress, said string) string {
 
 // token returns the join token; empty when there is none.
 func (s *Store) token() (string, error) {
-	if s.cfg.Token != "" || s.cfg.TokenFile == "" {
-		return s.cfg.Token, nil
+	kept, _ := fileToken.Read(statefile.Path(s.cfg.State)) // Only an ephemeral machine has one.
+	if token := cmp.Or(s.cfg.Token, string(kept)); token != "" || s.cfg.TokenFile == "" {
+		return token, nil
 	}
 	return input.TokenFile(s.cfg.TokenFile)
 }

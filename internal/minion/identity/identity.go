@@ -44,6 +44,8 @@ var (
 	fileNewRoot = statefile.DeclareJSON[newRoot]("new-root", statefile.DoNotStart, statefile.OfMachine)
 	// dirKeys has NAME.key for each name that this machine had before its present one.
 	dirKeys = statefile.Declare[ecdsa.PrivateKey]("keys", statefile.DoNotStart, statefile.OfIdentity)
+	// fileToken has the ephemeral token that setup was given.
+	fileToken = statefile.Declare[string]("token", statefile.Ignore, statefile.OfIdentity)
 	// fileFormer has the name that Reset gave up.
 	fileFormer = statefile.Declare[string]("former", statefile.StartAfresh, statefile.OfMachine)
 	// fileProbe shows for a moment that the disk has room for a rename.
@@ -196,6 +198,7 @@ func Part(s *Store) agent.Part {
 		Files: []statefile.Entry{
 			DirCerts.Entry, FileRoot.Entry, fileOverlords.Entry, fileMoved.Entry, fileRenamed.Entry, fileNewRoot.Entry,
 			dirKeys.Entry, fileFormer.Entry, fileProbe.Entry, dirRevokedLog.Entry, dirsOldLog.Entry, dirsOldRoot.Entry,
+			fileToken.Entry,
 		},
 		Methods: listMethods,
 		Open: func(a *agent.Agent) (agent.Hooks, error) {

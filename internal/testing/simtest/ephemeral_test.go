@@ -200,3 +200,20 @@ func TestPoolIsWarnedOfItsToken(t *testing.T) {
 		s.root.do("token list -o json").prints(`"role": "web"`)
 	})
 }
+
+func TestRejectedSuccessorStaysOutDespiteItsToken(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		p := s.createPool(s.root, "--name e* --ephemeral 10s")
+		predecessor := p.start("e1")
+		successor := p.launchAs("e1", "successor")
+		successor.awaitSaid("offline for a minute")
+		s.root.do("cert reject e1")
+
+		predecessor.stop()
+		time.Sleep(poolPatience)
+		if m := s.machine("e1"); m != nil {
+			t.Errorf("the name belongs to %v; want nobody", m)
+		}
+	})
+}

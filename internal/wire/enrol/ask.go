@@ -54,6 +54,8 @@ type Options struct {
 	Attempts int
 	// Progress is called on Ask's goroutine before each wait for a retry. May be nil.
 	Progress func(Progress)
+	// OnEphemeral is called on Ask's goroutine if the overlord says that Token is ephemeral. It may be nil.
+	OnEphemeral func()
 }
 
 // Progress is one step of Ask.
@@ -189,7 +191,21 @@ func (a *asker) once(ctx context.Context) (resp *enrolResponse, err error) {
 func (a *asker) ask(ctx context.Context, host apipbconnect.EnrolServiceClient) (*enrolResponse, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no answer within %s", askTime))
 	defer cancel()
-	resp, err := host.Request(ctx, connect.NewRequest(a.request))
+	req := connect.NewRequest(a.request)
+	if a.OnEphemeral != nil {
+		req.Header().Set(headerEphemeral, TokenID(a.Token))
+	}
+	resp, err := host.Request(ctx, req)
+
+	var header http.Header
+	if refusal, ok := errors.AsType[*connect.Error](err); ok {
+		header = refusal.Meta()
+	} else if err == nil {
+		header = resp.Header()
+	}
+	if a.OnEphemeral != nil && header.Get(headerEphemeral) != "" {
+		a.OnEphemeral()
+	}
 	if err != nil {
 		return nil, fromPeer(ctx, err)
 	}

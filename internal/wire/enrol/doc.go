@@ -14,7 +14,7 @@
 //	the key's newest certificate was a short one,
 //	was granted less than 90 days ago, and its
 //	machine is not retired                          granted
-//	the request has a valid token                   granted
+//	the request has a valid token                   granted; an ephemeral one yields to a rejection
 //	it has another token, and the key never had a
 //	certificate of that name                        the token is refused
 //	an operator rejected the request                rejected

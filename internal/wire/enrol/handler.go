@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/internal/text/errkind"
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/trust/pki"
 )
 
@@ -33,6 +34,33 @@ func (r *Registrar) Handler() (path string, h http.Handler) {
 			r.cfg.Log.Error("enrolment request failed", "error", err)
 		}}))
 }
+
+// headerEphemeral has the id of the token in a request. The response repeats it if that token is ephemeral.
+const headerEphemeral = "Dominion-Ephemeral"
+
+// ConfirmEphemeral tells a machine that asks whether it should keep its token. It is apart from Handler, because a
+// refusal during a hold needs that answer too.
+func (r *Registrar) ConfirmEphemeral(w http.ResponseWriter, req *http.Request) error {
+	id := req.Header.Get(headerEphemeral)
+	if !tokenIDShape().MatchString(id) {
+		return nil
+	}
+	done, err := r.acquireStoreSlot(req.Context())
+	if err != nil {
+		return err
+	}
+	defer done()
+
+	return r.cfg.Store.Update(req.Context(), func(tx Tx) error {
+		_, isEphemeral, err := tx.EphemeralToken(id)
+		if isEphemeral {
+			w.Header().Set(headerEphemeral, id)
+		}
+		return err
+	})
+}
+
+var tokenIDShape = lazyregexp.New(`^[0-9a-f]{8}$`)
 
 type service struct {
 	r        *Registrar

@@ -388,6 +388,10 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 	if err != nil {
 		return Decision{}, nil, nil, err
 	}
+	if t.Ephemeral > 0 && p.Rejected && !r.lapsed(p) { // The agent keeps such a token, so it is no new decision.
+		d, err = r.waiting(tx, a, p, known)
+		return d, nil, nil, err
+	}
 	if a.revokedSince(t, r.cfg.Now()) {
 		conflict = cmp.Or(conflict, fmt.Sprintf("%s was revoked after token %s was made", a.Identity, t.ID))
 		return r.holdWithToken(tx, a, t, p, known, conflict)
