@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -184,5 +186,19 @@ func TestOnlyTheExpectedMachineIsDialled(t *testing.T) {
 		if why := o.Fleet.WhyAway("web1"); !strings.Contains(why, want) {
 			t.Errorf("operators are told %q; want %q", why, want)
 		}
+	}
+}
+
+// A joining host repeats its request after every status but Forbidden.
+func TestHoldIsNoFinalRefusalOfANewHost(t *testing.T) {
+	t.Parallel()
+	o := openIdle(t, freshConfig(t))
+	coretest.RollBack(t, o.Core)
+	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/keys", nil)
+	r.Header.Set("Authorization", "Bearer token")
+
+	o.routeByCaller(http.NotFoundHandler()).ServeHTTP(w, r)
+	if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "was restored from a backup") {
+		t.Errorf("the answer is %d, %q; want a conflict that names the hold", w.Code, w.Body)
 	}
 }

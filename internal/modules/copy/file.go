@@ -56,7 +56,7 @@ func (p *putter) noteFile(e *blob.Entry, old fs.FileInfo) {
 		if e.Size > nextstart.MaxFile {
 			return nil, fmt.Errorf("%s is too large for one of the agent's own files", p.pathOf(e))
 		}
-		return p.readWhole(e)
+		return p.source.ReadAll(p.ctx, *e.Digest, e.Size)
 	})
 }
 

@@ -1,6 +1,6 @@
 //go:build system
 
-package systemtest
+package systemtest_test
 
 import (
 	"net/http"
@@ -32,7 +32,8 @@ func TestFleetCanaryStopsAChangeThatBreaksTheAgent(t *testing.T) {
 	s.root.do("call m01 file.write --dry-run " + config + " content={}")
 	s.root.do("call m01 file.write " + config + " content={}")
 
-	s.root.ends(3, "run m01,m02 --canary 1,100% --shell --", "echo $DOMINION_MACHINE >>"+config).tells(wouldNotStart)
+	s.root.run("run", "m01,m02", "--canary", "1,100%", "--shell", "--", "echo $DOMINION_MACHINE >>"+config).
+		exits(3).tells(wouldNotStart)
 	if text, _ := os.ReadFile(config); string(text) != "{}m01\n" {
 		t.Errorf("the file has %q; want only the canary's line", text)
 	}
@@ -62,7 +63,7 @@ func TestFleetDryRunForeseesABrokenAgent(t *testing.T) {
 	web := httptest.NewServer(http.FileServer(http.Dir(filepath.Dir(broken))))
 	defer web.Close()
 
-	const call = "call m01 --yes file."
+	const call = "call m01 file."
 	for _, order := range []string{
 		"copy " + broken + " m01:" + config,
 		"copy " + filepath.Dir(broken) + "/ m01:" + dir,
@@ -73,8 +74,8 @@ func TestFleetDryRunForeseesABrokenAgent(t *testing.T) {
 		call + "block " + config + " name=a content=x",
 		call + "download path=" + config + " url=" + web.URL + "/own.yaml",
 		call + "link " + config + " " + broken + " replace=true",
-		call + "remove " + dir + " recursive=true",
-		call + "remove " + policy,
+		call + "remove --yes-count 1 " + dir + " recursive=true",
+		call + "remove --yes-count 1 " + policy,
 		call + "write " + policy + " content=x",
 		call + "chmod " + policy + " 0666",
 		call + "chown " + policy + " owner=nobody",

@@ -80,8 +80,8 @@ func wantNoRestartIntoBrokenFile(s *site, b *box.Box) {
 	const problem = "would not come back after a restart"
 	before := b.Do("systemctl", "show", "-p", "InvocationID", "m01", "mid")
 	s.root.ends(3, "call mid file.write --dry-run /srv/mid.yaml content=x").tells(problem, "/srv/mid.yaml")
-	appended := s.root.ends(3, "call m01 file.append /srv/m01.yaml", "content=module_push: true")
-	copied := s.root.ends(3, "copy", s.write("typo.yaml", "module_push: true"), "mid:/srv/mid.yaml")
+	appended := s.root.run("call", "m01", "file.append", "/srv/m01.yaml", "content=module_push: true").exits(3)
+	copied := s.root.run("copy", s.write("typo.yaml", "module_push: true"), "mid:/srv/mid.yaml").exits(3)
 
 	for _, line := range []string{
 		"call m01 service.restart m01 --dry-run",
