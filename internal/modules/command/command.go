@@ -38,7 +38,8 @@ var Module = module.Module{
 			nextstart.Guard(runProgram), module.MethodOptions{}),
 		module.Func("shell", "Runs a script with a shell.", module.Change,
 			nextstart.Guard(runScript), module.MethodOptions{}),
-		module.Func("script", "Runs a script file with its interpreter. dominion script fills in the arguments.", module.Change,
+		module.Func("script", "Runs a script file with its interpreter. dominion script fills in the arguments.",
+			module.Change,
 			nextstart.Guard(runFile), module.MethodOptions{}),
 	},
 }
