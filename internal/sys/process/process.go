@@ -78,6 +78,12 @@ func (p *process) start(c *Command) error {
 		p.stdin, theirs = w, append(theirs, r)
 		p.cmd.Stdin = r
 	}
+	if c.Credential != nil {
+		for _, pipe := range theirs {
+			// Only a pipe's owner can open it again, as /dev/stderr. The descriptors work even if this fails.
+			_ = pipe.Chown(int(c.Credential.Uid), -1)
+		}
+	}
 	if err := p.begin(c.Job); err != nil {
 		closeAll(p.readers)
 		if p.stdin != nil {
