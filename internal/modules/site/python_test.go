@@ -312,3 +312,15 @@ func TestFuncModuleWithSubprocessIsWarnedUntilItChooses(t *testing.T) {
 		}
 	}
 }
+
+func TestFuncModuleCanUseAPoolOfProcesses(t *testing.T) {
+	s, _ := newPythonSet(t)
+	source := "import multiprocessing\ndef double(n): return 2 * n\n" +
+		class("get", "with multiprocessing.Pool(1) as pool: return pool.map_async(double, [1, 2]).get(60)")
+	s.writeSource(t, "plain.py", source)
+	s.writeSource(t, "chosen.py", source+"multiprocessing.set_start_method('fork')\n")
+	s.Load(t.Context(), false)
+
+	s.wantCall(t, "plain.get", "[2,4]")
+	s.wantCall(t, "chosen.get", "[2,4]")
+}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import importlib
 import os
 import sys
@@ -72,8 +73,19 @@ class Importer:
         exec(code, vars(module))
 
 
+def _prefer_fork() -> None:
+    """Restore the earlier default. Otherwise children import the module anew, and they lack our importer."""
+    import multiprocessing
+
+    # A module may still choose for itself, which is otherwise allowed only once.
+    multiprocessing.set_start_method = functools.partial(multiprocessing.set_start_method, force=True)
+    multiprocessing.set_start_method("fork")
+
+
 def load(name: str, files: dict[str, str], unsafe: dict[str, str]) -> FuncModule | None:
     """Return an instance of a file's class, or None if it has none."""
+    if sys.version_info >= (3, 14):
+        _prefer_fork()
     sys.meta_path.append(Importer(name, files, unsafe))  # It comes last, so that no file hides a library.
     code = importlib.import_module(f"{PACKAGE}.{name}")
     classes = [
