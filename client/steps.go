@@ -56,6 +56,7 @@ func (c *Conn) ParseSteps(ctx context.Context, path string, text io.Reader) (*St
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	mistake.Report(ctx, f.Mistakes...)
+	mistake.Note(ctx, f.Notes...)
 	return &Steps{file: f}, nil
 }
 

@@ -29,6 +29,8 @@ type File struct {
 	Uploads []Upload
 	// Mistakes are the likely mistakes, each with its file and line; see package mistake.
 	Mistakes []string
+	// Notes are like Mistakes, for input that has a common honest use.
+	Notes []string
 }
 
 // fileReader reads one file.
@@ -92,6 +94,12 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 		}
 		for _, text := range slices.Concat(p.findMistakes(i), entries[i].findSplitArguments()) {
 			f.Mistakes = append(f.Mistakes, fmt.Sprintf("%s:%d: %s", r.path, n.Line, text))
+		}
+
+		args, _ := r.list.Steps[i].readCommand() // Another method has none.
+		if line := findIgnoredFailure(args.findShellText()); line > 0 {
+			f.Notes = append(f.Notes, fmt.Sprintf("%s:%d: if line %d of this command fails, the next lines still run, "+
+				"and the step can succeed; begin with the line set -e, or with set +e if you mean that", r.path, n.Line, line))
 		}
 	}
 	return f, nil

@@ -89,10 +89,6 @@ func (l *List) findMistakes(i int) (mistakes []string) {
 		mistakes = append(mistakes, "this command returns before the machine restarts, so the job goes on too early; "+
 			"write {call: reboot.now, with: {wait: true}}")
 	}
-	if line := findIgnoredFailure(args.findShellText()); line > 0 {
-		mistakes = append(mistakes, fmt.Sprintf("if line %d of this command fails, the next lines still run, "+
-			"and the step can succeed; begin with the line set -e, or with set +e if you mean that", line))
-	}
 	return mistakes
 }
 

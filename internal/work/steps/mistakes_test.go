@@ -50,7 +50,14 @@ func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
 		`{run: a, if: version(facts.version) >= version("12")}`: "",
 		`{run: a, if: steps.first.stderr != "x"}`:               `s.yaml:2: steps.first.stderr != "x" overlooks`,
 	} {
-		got := read(t, "- {run: a, id: first}\n- "+step).Mistakes
+		f := read(t, "- {run: a, id: first}\n- "+step)
+		got, others := f.Mistakes, f.Notes
+		if strings.HasPrefix(want, "if line") {
+			got, others = others, got
+		}
+		if len(others) > 0 {
+			t.Errorf("%s has the mistakes %q and the notes %q", step, f.Mistakes, f.Notes)
+		}
 		if len(got) != min(len(want), 1) || !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("%s has the mistakes %q; want %q", step, got, want)
 		}
