@@ -92,7 +92,7 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	o.tellStart(ctx, job)
 	o.tellUnsentInput()
 	defer o.tellUnsentInput() // A slow writer has had more time by then.
-	if job.UsesGroups && v.App.Output == cli.OutText && !v.App.Quiet {
+	if job.UsesGroups && v.App.ErrTerm && v.App.Output == cli.OutText && !v.App.Quiet {
 		v.Tell("%q names %s", o.Request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}
 	if o.Async && !job.ID.IsZero() {

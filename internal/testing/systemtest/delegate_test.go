@@ -106,7 +106,7 @@ func testDelegateOrders(t *testing.T, binary string) {
 	alice := top.login("alice")
 	call := func(words ...string) *command { return alice.run(append([]string{"call"}, words...)...) }
 	call("--delegate", "*", "test.ping").exits(0).prints("low,low-1,mid,mid-1,top-1 (5): ok: true")
-	call("--delegate", "@web", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true").tells(`"@web" names 3 machines`)
+	call("--delegate", "@web", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true")
 	alice.run("run", "--delegate", "@deep", "--", "echo", "hello").exits(0).prints("low-1: hello")
 	alice.run("run", "--delegate", "--fold=false", "*-1", "--", "echo", "hi").exits(0).prints("low-1: hi\n", "mid-1: hi\n", "top-1: hi\n")
 	if c := alice.run("run", "--delegate", "--raw", "low-1", "--", "printf", "a\\tb").exits(0); c.out.String() != "a\tb" {

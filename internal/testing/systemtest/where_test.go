@@ -31,7 +31,7 @@ func testDelegateWhere(t *testing.T, binary string) {
 	top.root.run("group", "set", "some", "low-1,mid").exits(0)
 	call("*", "test.ping", "--dry-run", "--where", `"some" in groups`).exits(0).prints("on 2 machines: low-1,mid")
 	call("@web", "test.ping", "--dry-run", "--where", `"deep" in groups`).exits(0).prints("on 1 machine: low-1")
-	call("*-1", "test.ping", "--where", `"web" in groups && facts.memory_bytes > 0`).exits(0).prints("low-1,mid-1,top-1 (3): ok: true").tells(`"*-1" names 3 machines`)
+	call("*-1", "test.ping", "--where", `"web" in groups && facts.memory_bytes > 0`).exits(0).prints("low-1,mid-1,top-1 (3): ok: true")
 	// One that is not there is named, and so are its machines.
 	low.overlord.signal(syscall.SIGSTOP)
 	call("*", "test.ping", "--dry-run", "--where", "facts.memory_bytes > 0").exits(0).prints("on 4 machines: low,mid,mid-1,top-1").tells("low did not report", "left out, because --where got no answer from low, or they lack its facts: low-1")
