@@ -194,6 +194,9 @@ func within[T int64 | float64 | time.Duration](v T, low, high any) bool {
 	return !ok || v <= h
 }
 
+// maxShownPattern is the length above which a field's description tells a reader more than its pattern.
+const maxShownPattern = 60
+
 // wants describes the values that the field accepts.
 func (f *fieldSpec) wants() string {
 	s := map[string]string{
@@ -220,7 +223,9 @@ func (f *fieldSpec) wants() string {
 	if len(f.Enum) > 0 {
 		s += ", one of " + strings.Join(f.Enum, ", ")
 	}
-	if f.Pattern != "" {
+	if len(f.Pattern) > maxShownPattern && f.Doc != "" {
+		s += ": " + f.Doc
+	} else if f.Pattern != "" {
 		s += ", of the form " + f.Pattern
 	}
 	return s

@@ -199,7 +199,11 @@ func (a *aptManager) download(ctx context.Context, t task) ([]Change, error) {
 
 func (a *aptManager) do(ctx context.Context, t task) (string, error) {
 	if t.verb != configure {
-		out, err := a.transaction(ctx, a.apt, append([]string{"-qq", "--yes"}, a.verb(t)...)...)
+		options := []string{"-qq", "--yes"}
+		if t.noRemove { // The lists may have changed since the plan.
+			options = append(options, "--no-remove")
+		}
+		out, err := a.transaction(ctx, a.apt, append(options, a.verb(t)...)...)
 		return out, explainHold(err)
 	}
 	dpkg, err := process.Find("dpkg")
@@ -212,8 +216,8 @@ func (a *aptManager) do(ctx context.Context, t task) (string, error) {
 // check verifies that each name is a known package. apt-get treats any other name as a regular expression,
 // so "x.y" would install "xzy".
 func (a *aptManager) check(ctx context.Context, t task) error {
-	if t.verb != "install" && !slices.ContainsFunc(t.names, func(n string) bool { return strings.Contains(n, ".") }) {
-		return nil // all names are installed packages, and none is dnf's NAME.ARCH
+	if t.verb != "install" {
+		return nil // All names are installed packages.
 	}
 	var names []string
 	for _, n := range t.names {

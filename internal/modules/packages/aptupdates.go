@@ -25,9 +25,6 @@ func (a *aptManager) available(ctx context.Context, _ inventory, security bool) 
 		return o, err
 	}
 	sources := parseSecuritySources(out)
-	if len(sources) == 0 {
-		o.warning = "apt has no list of a security suite, so security=true finds nothing"
-	}
 	newer, err := a.newerVersions(ctx, o.updates)
 	o.updates = slices.DeleteFunc(o.updates, func(u Update) bool {
 		return !slices.ContainsFunc(newer.of(u).sources, func(s string) bool { return sources[s] })
@@ -35,7 +32,7 @@ func (a *aptManager) available(ctx context.Context, _ inventory, security bool) 
 	return o, err
 }
 
-func (a *aptManager) describeLists() listState {
+func (a *aptManager) describeLists(context.Context) listState {
 	// A list has its server's date, and that of a stable release is months old. So the newest one counts, but the list
 	// of some vendor must not hide that those of security updates are old.
 	files := a.m.globLists("/var/lib/apt/lists/*_*security*")

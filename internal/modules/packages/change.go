@@ -19,7 +19,8 @@ const maxNamed = 10 // packages in one error
 func (m machine) install(ctx context.Context, env *module.Env, in InstallIn) (Changed, error) {
 	m.skipUnavailable, m.releasever = in.SkipUnavailable, in.Releasever
 	return m.act(ctx, env, order{
-		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, task: task{verb: "install", names: in.Names, downgrade: in.Downgrade},
+		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun,
+		task: task{verb: "install", names: in.Names, downgrade: in.Downgrade, noRemove: in.NoRemove},
 	})
 }
 
@@ -27,7 +28,7 @@ func (m machine) upgrade(ctx context.Context, env *module.Env, in UpgradeIn) (Ch
 	m.skipUnavailable, m.releasever = in.SkipUnavailable, in.Releasever
 	return m.act(ctx, env, order{
 		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, all: len(in.Names) == 0,
-		task: task{verb: "upgrade", names: in.Names, security: in.Security},
+		task: task{verb: "upgrade", names: in.Names, security: in.Security, noRemove: in.NoRemove},
 	})
 }
 
@@ -74,7 +75,9 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	if err != nil {
 		return Changed{}, err
 	}
-	s := &session{order: o, mgr: mgr, touched: map[string]bool{}, out: Changed{Manager: mgr.name()}}
+	s := &session{
+		order: o, machine: m, mgr: mgr, wanted: o.names, touched: map[string]bool{}, out: Changed{Manager: mgr.name()},
+	}
 	if o.refresh {
 		if s.out.Warning, err = m.refresh(ctx, mgr, o.wait); err != nil {
 			return s.out, err
@@ -86,8 +89,8 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	if err := s.resolveNames(ctx); err != nil {
 		return s.out, err
 	}
-	if o.verb == "upgrade" && !s.hasWork(s.have) { // A mistyped name must not look like a patched machine.
-		s.out.Warning = offer{warning: "not installed: " + few(o.names, " ")}.warnings(s.out.Warning, true)
+	if o.verb == "upgrade" { // A mistyped name must not look like a patched machine.
+		s.out.warn("not installed", slices.DeleteFunc(slices.Clone(s.names), s.have.satisfies))
 	}
 	before := s.have
 	planned, err := s.run(ctx)
@@ -101,57 +104,17 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 		changes = slices.DeleteFunc(changes, func(c Change) bool { return !s.touched[c.Name] && !s.touched[c.Name+"."+c.Arch] })
 	}
 	out := s.out.with(withStates(changes, before, s.have), before.where(Package.present))
+	if o.verb != "remove" && !o.all { // An upgrade of all packages removes only those that have a successor.
+		out.warn("this removes", listRemoved(out.Changes))
+	}
 	if err != nil && ctx.Err() != nil {
 		return out, err
 	}
 	if err == nil {
 		out.KeptBack = s.keptBack(changes)
-		err = s.checkOutcome(ctx, before, &out)
+		err = s.checkOutcome(ctx, before, out)
 	}
 	return out, s.explain(err, out.Held, s.have)
-}
-
-// checkOutcome fails for a name that the manager has passed over without an error. dnf does that with the removal of an
-// excluded package, and with the installation of an obsolete one.
-func (s *session) checkOutcome(ctx context.Context, before inventory, out *Changed) error {
-	have := s.have
-	if s.dry && s.verb == "remove" { // s.have lacks all that the order names.
-		have = before
-	}
-	isUnknowable := s.dry && out.Changed // The plan does not say which names its packages provide.
-
-	var left []string
-	for _, word := range s.names {
-		name, _, _ := strings.Cut(word, "=")
-		found := have.named(name).where(Package.present)
-		isChanged := found.has(func(p Package) bool {
-			return slices.ContainsFunc(out.Changes, func(c Change) bool { return c.Name == p.Name })
-		})
-		if s.verb == "remove" && len(found) > 0 && !isChanged || s.verb == "install" && len(found) == 0 && !isUnknowable {
-			left = append(left, name)
-		}
-	}
-
-	if s.verb == "install" {
-		aliases, err := findAliases(ctx, s.mgr, s.have, left)
-		if err != nil {
-			return err
-		}
-		left = slices.DeleteFunc(left, func(name string) bool { return len(aliases[name].packages) > 0 })
-	}
-	if len(left) == 0 {
-		return nil
-	}
-	if s.verb == "install" && out.Changed { // dnf may just have installed the successor.
-		out.Warning = offer{warning: "not installed, perhaps obsolete: " + few(left, " ")}.warnings(out.Warning, true)
-		return nil
-	}
-
-	why := "its configuration excludes it"
-	if s.verb == "install" {
-		why = "an installed package makes it obsolete"
-	}
-	return call.Errorf(call.Failed, "%s does not %s %s; perhaps %s", s.mgr.name(), s.verb, few(left, " "), why)
 }
 
 // expected returns the states that the packages have if the order succeeds.

@@ -27,6 +27,7 @@ type dialect struct {
 	check      string   // the command that lists updates
 	advisories string   // the command that lists advisories
 	obsoletes  []string // the command that lists replacements, if check leaves them out
+	repolist   []string // the command that lists repositories, if their files do not tell
 }
 
 // dialectOf returns the dialect of a program. Since Fedora 41, dnf is a link to dnf5.
@@ -34,11 +35,12 @@ func dialectOf(file string) dialect {
 	if target, err := filepath.EvalSymlinks(file); err == nil && filepath.Base(target) == "dnf5" {
 		return dialect{
 			noExcludes: []string{"--setopt=disable_excludes=*"}, check: "check-upgrade", advisories: "advisory",
-			obsoletes: []string{"list", "--obsoletes"},
+			obsoletes: []string{"list", "--obsoletes"}, repolist: []string{"repolist"},
 		}
 	}
 	return dialect{
-		options: []string{"--setopt=exit_on_lock=1", "--color=never"}, showTable: []string{"--setopt=debuglevel=2"},
+		options:    []string{"--setopt=exit_on_lock=1", "--setopt=strict=1", "--color=never"},
+		showTable:  []string{"--setopt=debuglevel=2"},
 		noExcludes: []string{"--disableexcludes=all", "--disableplugin=versionlock"}, check: "check-update", advisories: "updateinfo",
 	}
 }
@@ -114,21 +116,26 @@ func (d *dnfManager) locked(err error) bool {
 
 func (d *dnfManager) available(ctx context.Context, have inventory, security bool) (offer, error) {
 	updates, err := d.updates(ctx, have, security, d.noExcludes...)
-	o := offer{updates: updates, security: security}
-	if err == nil && security && len(updates) == 0 {
-		// dnf 4 writes "Important/Sec." or "security" in each row, and dnf5 "security".
-		if out, err := d.query(ctx, "--quiet", d.advisories, "list", "--all", "--security"); err == nil && !strings.Contains(strings.ToLower(out), "sec") {
-			o.warning = noAdvisories
-		}
-	}
-	return o, err
+	return offer{updates: updates, security: security}, err
 }
 
-const noAdvisories = "no repository has security advisories for this machine's packages, so security=true finds nothing"
+// listRepos returns the enabled repositories. dnf5 has several folders of them, and overrides, so it is asked.
+func (d *dnfManager) listRepos(ctx context.Context) (ids []string) {
+	if d.repolist == nil {
+		return d.m.listEnabledRepos("/etc/yum.repos.d/*.repo", "/etc/dnf/dnf.conf")
+	}
 
-func (d *dnfManager) describeLists() listState {
+	out, _ := d.query(ctx, d.repolist...) // The search for updates reports a broken configuration.
+	for line := range strings.Lines(out) {
+		id, _, _ := strings.Cut(line, " ")
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+func (d *dnfManager) describeLists(ctx context.Context) listState {
 	var repos [][]string
-	for _, id := range d.m.listEnabledRepos("/etc/yum.repos.d/*.repo", "/etc/dnf/dnf.conf") {
+	for _, id := range d.listRepos(ctx) {
 		const hash = "-????????????????/repodata/*primary*" // The hash is that of the repository's address.
 		repos = append(repos, d.m.globLists("/var/cache/dnf/"+id+hash, "/var/cache/libdnf5/"+id+hash))
 	}
@@ -249,9 +256,13 @@ func (d *dnfManager) table(ctx context.Context, t task, words []string) ([]Chang
 		return nil, err
 	}
 	for _, r := range rows {
-		if r.older && !t.downgrade {
-			return nil, refuseDowngrade(r.Name, r.To)
+		if !r.older || t.downgrade {
+			continue
 		}
+		if d.m.isFrozen() && !strings.Contains(strings.Join(t.names, " "), "=") { // A downgrade would undo a fix.
+			return nil, call.Errorf(call.Failed, "%s is newer than in this release. %s", r.Name, frozen)
+		}
+		return nil, refuseDowngrade(r.Name, r.To)
 	}
 	installed, err := d.list(ctx)
 	return difference(installed, apply(rows, installed)), err

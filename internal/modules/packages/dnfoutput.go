@@ -151,7 +151,7 @@ func apply(rows []row, installed inventory) inventory {
 		same := func(p Package) bool { return p.Name == r.Name && p.Arch == r.Arch }
 		newArch := !installed.has(same)
 		left = slices.DeleteFunc(left, func(p Package) bool {
-			return same(p) && p.Version == r.From || r.replaces && (same(p) || newArch && p.Name == r.Name)
+			return same(p) && plainVersion(p.Version) == r.From || r.replaces && (same(p) || newArch && p.Name == r.Name)
 		})
 		if r.To != "" {
 			added = append(added, Package{Name: r.Name, Arch: r.Arch, Version: r.To})

@@ -59,13 +59,13 @@ func (m machine) stampLists(stat sections.StatFunc) string {
 	return stamp + sections.StampFiles(stat, m.globLists(slices.Concat(dnfLists, zypperLists, releaseFiles)...)...)
 }
 
-func (m machine) readLists(context.Context) (map[string]string, error) {
+func (m machine) readLists(ctx context.Context) (map[string]string, error) {
 	mgr, err := m.manager(nil)
 	if err != nil {
 		return nil, err
 	}
 
-	lists, values := mgr.describeLists(), make(map[string]string)
+	lists, values := mgr.describeLists(ctx), make(map[string]string)
 	if date := lists.formatDate(); date != "" {
 		values[sections.ListsDate] = date
 	}
@@ -145,15 +145,18 @@ func (m machine) readUpdates(ctx context.Context, security bool) (map[string]str
 	}
 
 	o, err := mgr.available(ctx, all, security)
+	if err == nil && security {
+		o.warning, err = m.findDoubt(ctx, mgr, all)
+	}
 	switch {
 	case err != nil && mgr.locked(err):
 		return nil, sections.ErrUnsettled
 	case err != nil:
 		return nil, err
-	case mgr.describeLists().describeAge(mgr.name()) == noLists:
+	case mgr.describeLists(ctx).describeAge(mgr.name()) == noLists:
 		return nil, errors.New("apt has no package lists; fetch them with package.pending refresh=true")
-	case security && o.warning != "": // An empty section would say that nothing is pending.
-		return nil, sections.LastingError("no repository of this machine marks its security updates")
+	case o.warning != "": // An empty section would say that nothing is pending.
+		return nil, sections.LastingError(o.warning)
 	}
 	versions := make(map[string]string, len(o.updates))
 	for _, u := range o.updates {

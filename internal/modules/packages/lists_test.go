@@ -37,8 +37,34 @@ func TestANewListHidesNoOldOne(t *testing.T) {
 
 	rpm := rpmDatabase{tools: tools{m: m}}
 	for _, mgr := range []manager{&aptManager{tools: rpm.tools}, &dnfManager{rpmDatabase: rpm}, &zypperManager{rpmDatabase: rpm}} {
-		if got := mgr.describeLists().formatDate(); got != "2025-01-02" {
+		if got := mgr.describeLists(t.Context()).formatDate(); got != "2025-01-02" {
 			t.Errorf("the lists of %s are from %s; want 2025-01-02", mgr.name(), got)
 		}
+	}
+}
+
+func TestDnf5SaysWhichRepositoriesAreEnabled(t *testing.T) {
+	m := machine{root: t.TempDir()}
+	const lists = "/repodata/primary.xml.gz"
+	for file, text := range map[string]string{
+		"/dnf5":                   "#!/bin/sh\necho 'repo id repo name'; echo 'base    Fedora'\n",
+		"/etc/yum.repos.d/a.repo": "[overridden]\n",
+
+		"/var/cache/libdnf5/base-0123456789abcdef" + lists:       "",
+		"/var/cache/libdnf5/overridden-0123456789abcdef" + lists: "",
+	} {
+		file = m.root + file
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o755)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	date := time.Date(2025, 1, 2, 12, 0, 0, 0, time.UTC)
+	if err := os.Chtimes(m.root+"/var/cache/libdnf5/base-0123456789abcdef"+lists, date, date); err != nil {
+		t.Fatal(err)
+	}
+
+	d := dnfManager{rpmDatabase: rpmDatabase{tools: tools{m: m}}, dnf: m.root + "/dnf5", dialect: dialectOf(m.root + "/dnf5")}
+	if got := d.describeLists(t.Context()).formatDate(); got != "2025-01-02" {
+		t.Errorf("the lists are from %s; want 2025-01-02", got)
 	}
 }

@@ -103,6 +103,10 @@ func (s *session) resolveNames(ctx context.Context) error {
 	for _, word := range s.names {
 		a, isAlias := aliases[word]
 		switch {
+		case s.verb != "install" && s.mgr.name() == "apt" && len(s.have.named(word)) > 0:
+			for _, p := range s.have.named(word) { // To apt, a bare name means only one architecture.
+				names = append(names, p.Name+":"+p.Arch)
+			}
 		case !isAlias:
 			names = append(names, word)
 		case s.verb != "remove":
@@ -124,7 +128,7 @@ func (s *session) resolveNames(ctx context.Context) error {
 // refuseOptionsAsNames catches an option without =true. An upgrade or a removal would pass over it as an absent package,
 // so that a call with the word dry_run would really change the others.
 func (s *session) refuseOptionsAsNames() error {
-	options := []string{"dry_run", "security", "refresh", "purge", "skip_unavailable"}
+	options := []string{"dry_run", "security", "refresh", "purge", "skip_unavailable", "no_remove"}
 	for _, word := range s.names {
 		option := strings.ReplaceAll(word, "-", "_")
 		if s.verb != "install" && slices.Contains(options, option) && len(s.have.named(word)) == 0 {

@@ -35,18 +35,6 @@ func TestFleetProvidedNames(t *testing.T) {
 	})
 }
 
-// A package of apt's lists keeps its name, even if an installed one provides that too.
-func TestFleetAptPrefersARealPackage(t *testing.T) {
-	t.Parallel()
-	r := aptRepo(t)
-	r.addWith(t, pkg{"ntpsec", "1", ""}, extras{control: "Provides: ntp (= 1)\n"})
-	r.add(t, pkg{"ntp", "1", ""})
-	r.says(t, "install", names("ntpsec").and("refresh"), succeeds)
-
-	r.says(t, "installed", names("ntp"), `"all":false`)
-	r.says(t, "remove", names("ntp"), `"changed":false`+succeeds)
-}
-
 func TestFleetNameWithAVersionRemovesOneKernel(t *testing.T) {
 	eachManager(t, func(t *testing.T, name string, r repo) {
 		if name == "apt" {

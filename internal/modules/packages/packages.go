@@ -32,15 +32,20 @@ var Module = module.Module{
 		"name that an installed package merely provides: vim then means vim-enhanced, for example. There are " +
 		"three exceptions. package.remove refuses such a name. package.install prefers a package that really has " +
 		"the name. And with apt, a name that belongs to a real package in the package lists always means that " +
-		"package.",
+		"package. With security=true, an answer warns that the security state is unknown unless one of the " +
+		"distribution's own enabled repositories marks security fixes. These are the repositories that have the C " +
+		"library, openssl, systemd or the kernel; with apt, only those of them that have the highest priority. " +
+		"CentOS Stream and Tumbleweed mark no fixes, so their state is known only while no update waits at all.",
 	Methods: []module.Method{
 		module.Func("list", "Lists installed and partly installed packages, by name.",
 			module.Read, here.list, module.MethodOptions{}),
 		module.Func("installed", "Checks whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
 		module.Func("pending", "Lists installed packages that have a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
 		module.Func("verify", "Finds files that differ from their installed packages. It reads every file.", module.Read, here.verify, long),
-		module.Func("install", "Installs missing packages and their dependencies. apt also removes packages that conflict with them.", module.Change, here.install, long),
-		module.Func("upgrade", "Upgrades packages to the newest version.", module.Change, here.upgrade, long),
+		module.Func("install", "Installs missing packages and their dependencies. apt also removes packages that "+
+			"conflict with them, with a warning; no_remove=true forbids that.", module.Change, here.install, long),
+		module.Func("upgrade", "Upgrades packages to the newest version. It fails if a package that you name is "+
+			"kept back, and warns if one is not installed.", module.Change, here.upgrade, long),
 		module.Func("remove", "Removes packages, and those that depend on them.", module.Destroy, here.remove, long),
 	},
 }
@@ -78,7 +83,7 @@ type Package struct {
 
 // NamesIn is the input of installed.
 type NamesIn struct {
-	Names []string `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9][A-Za-z0-9+._-]*(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
+	Names []string `json:"names" doc:"the names of the packages, without versions or wildcards" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9][A-Za-z0-9+._-]*(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 }
 
 // Installed is the answer of installed.
@@ -114,7 +119,7 @@ type Pending struct {
 	Cut       int      `json:"cut,omitempty" doc:"number of packages left out"`
 	Busy      string   `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 	ListsDate string   `json:"lists_date,omitempty" doc:"only if there are no updates: the date of the package lists, in UTC. It is the date of the oldest repository's list or, with apt, of the newest security list"`
-	Warning   string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or no repository provides security fixes"`
+	Warning   string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown"`
 }
 
 // Update is an installed package for which there is a newer version.
@@ -130,29 +135,31 @@ type Update struct {
 
 // InstallIn is the input of install.
 type InstallIn struct {
-	Names           []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
+	Names           []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION, without wildcards" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
 	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
 	Downgrade       bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
 	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
+	NoRemove        bool          `json:"no_remove" doc:"fail instead of removing any package, even one that is replaced by a package with another name"`
 }
 
 // UpgradeIn is the input of upgrade.
 type UpgradeIn struct {
-	Names           []string      `json:"names" doc:"the packages; default: all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
+	Names           []string      `json:"names" doc:"the names of the packages, without versions or wildcards; default: all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	Security        bool          `json:"security" doc:"only the packages that package.pending security=true lists; they get their newest version"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
 	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
+	NoRemove        bool          `json:"no_remove" doc:"fail instead of removing any package, even one that is replaced by a package with another name"`
 }
 
 // RemoveIn is the input of remove.
 type RemoveIn struct {
-	Names    []string      `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
+	Names    []string      `json:"names" doc:"the names of the packages, without versions or wildcards" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Purge    bool          `json:"purge" doc:"with apt: remove their configuration too"`
 	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
@@ -167,7 +174,7 @@ type Changed struct {
 	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
 	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
 	Note     string   `json:"note,omitempty" doc:"what is still running after the call has timed out or was cancelled"`
-	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or no repository provides security fixes"`
+	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown. It also names the packages that are removed as a side effect, and those that an upgrade names but that are not installed"`
 }
 
 // Change is one package that changed.
@@ -204,8 +211,10 @@ type manager interface {
 
 	// findReal returns those of some names that a package in a repository has.
 	findReal(ctx context.Context, names []string) ([]string, error)
-	// describeLists reads only files.
-	describeLists() listState
+	// describeLists fetches nothing.
+	describeLists(ctx context.Context) listState
+	// findOwnRepos returns the repositories that have one of corePackages.
+	findOwnRepos(ctx context.Context) (ownRepos, error)
 	// refresh fetches the lists. It fails if one of them cannot be fetched.
 	refresh(ctx context.Context) error
 	// available returns the newer versions of the packages in have, whatever keeps them back.
@@ -244,6 +253,7 @@ type task struct {
 	names     []string
 	purge     bool
 	downgrade bool
+	noRemove  bool
 	reinstall bool // unpack the packages again
 	security  bool
 	replaced  []Update // the updates of an upgrade that have another name

@@ -343,7 +343,8 @@ func everything(t *testing.T, name string, r repo) {
 	if want := fmt.Sprintf(`{"name":"base","arch":"%s","from":"1.0%s","to":"1.1%s","origin":"`, arch, r.rel, r.rel); err != nil || !strings.Contains(got, want) {
 		t.Errorf("pending: %s, %v; want %s", got, err, want)
 	}
-	check("dry upgrade of another", "upgrade", args{"names": []string{"app", "appxy"}, "dry_run": true}, same, "")
+	check("dry upgrade of another", "upgrade", args{"names": []string{"app", "appxy"}, "dry_run": true},
+		strings.TrimSuffix(same, "}")+`,"warning":"not installed: appxy"}`, "")
 	check("dry upgrade", "upgrade", args{"names": []string{"base:" + arch}, "dry_run": true}, changed(change("base", "1.0", "1.1")), "")
 	check("dry upgrade of all", "upgrade", args{"dry_run": true}, changed(change("base", "1.0", "1.1")), "")
 	check("upgrade", "upgrade", args{}, changed(change("base", "1.0", "1.1")), "")

@@ -268,7 +268,7 @@ func FuzzParse(f *testing.F) {
 		}
 		parsePolicy(out)
 		parseUpgradable(out)
-		parseSecuritySources(out)
+		parseOwnSources(out, out)
 		parseVersionTables(out)
 	})
 }

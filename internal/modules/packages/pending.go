@@ -55,16 +55,21 @@ func (m machine) refresh(ctx context.Context, mgr manager, lockWait time.Duratio
 }
 
 // lookForUpdates returns the offer for a machine. dnf needs a lock even for that.
-func lookForUpdates(ctx context.Context, mgr manager, lockWait time.Duration, have inventory, security bool) (o offer, err error) {
+func (m machine) lookForUpdates(
+	ctx context.Context, mgr manager, lockWait time.Duration, have inventory, security bool,
+) (o offer, err error) {
 	err = retryLocked(ctx, mgr, lockWait, func(ctx context.Context) (err error) {
 		o, err = findOffer(ctx, mgr, have, security)
+		if err == nil && security {
+			o.warning, err = m.findDoubt(ctx, mgr, have)
+		}
 		return err
 	})
 	if err != nil {
 		return o, fmt.Errorf("look for newer versions: %w", err)
 	}
 
-	o.lists = mgr.describeLists() // The search may have fetched them.
+	o.lists = mgr.describeLists(ctx) // The search may have fetched them.
 	o.stale = o.lists.describeAge(mgr.name())
 	return o, nil
 }
@@ -101,7 +106,7 @@ func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pe
 	if err != nil {
 		return Pending{}, err
 	}
-	o, err := lookForUpdates(ctx, mgr, pendingLockWait, have, in.Security)
+	o, err := m.lookForUpdates(ctx, mgr, pendingLockWait, have, in.Security)
 	if err != nil {
 		return Pending{}, err
 	}

@@ -86,8 +86,8 @@ func TestFleetOldLists(t *testing.T) {
 	r.add(t, pkg{"one", "1", ""})
 	r.says(t, "pending", args{}, `"warning":"apt has no package lists`)
 	r.wantNoUpdates(t, PendingIn{Refresh: true})
-	r.says(t, "pending", args{"security": true}, "no list of a security suite")
-	if got, err := r.readUpdates(t.Context(), true); err == nil || !strings.Contains(err.Error(), "marks its security") {
+	r.says(t, "pending", args{"security": true}, "security state is unknown")
+	if got, err := r.readUpdates(t.Context(), true); err == nil || !strings.Contains(err.Error(), "state is unknown") {
 		t.Errorf("without a security suite, the section security is %v, %v; want it unknown", got, err)
 	}
 	old := time.Date(2020, 2, 3, 12, 0, 0, 0, time.UTC)
@@ -121,7 +121,7 @@ func TestFleetDnfSkips(t *testing.T) {
 		r.add(t, pkg{name, "1", ""})
 	}
 	r.says(t, "install", names("broken", "excluded", "python3.12", "old.tool"), succeeds)
-	r.says(t, "pending", args{"security": true}, "no repository has security advisories")
+	r.says(t, "pending", args{"security": true}, "security state is unknown")
 	r.add(t, pkg{"broken", "2", "missing"})
 	r.add(t, pkg{"excluded", "2", ""})
 	r.add(t, pkg{"python3.12", "2", ""})
@@ -138,7 +138,7 @@ func TestFleetDnfSkips(t *testing.T) {
 	r.says(t, "remove", names("excluded").and("dry_run"), "failed: ", "excluded")
 	r.says(t, "install", names("old.tool"), "failed: ", "old.tool")
 	r.add(t, pkg{"other", "1", ""})
-	r.says(t, "install", names("old.tool", "other").and("refresh"), `perhaps obsolete: old.tool"`+succeeds)
+	r.says(t, "install", names("old.tool", "other").and("refresh"), "failed: ", "old.tool")
 }
 
 // At night, the tests of apt run with apt 3 too.
@@ -171,6 +171,7 @@ func TestFleetSecurity(t *testing.T) {
 		if name == "dnf" {
 			night.Only(t) // each start of dnf takes half a second
 		}
+		r.add(t, pkg{"glibc", "1", ""})
 		r.add(t, pkg{"ssl", "1", ""})
 		r.add(t, pkg{"web", "1", "ssl"})
 		r.says(t, "install", args{"names": []string{"web"}, "refresh": name == "apt"}, succeeds)

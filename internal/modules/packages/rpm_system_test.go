@@ -12,6 +12,7 @@ import (
 func TestFleetAmazonLinuxSaysThatItIsFrozen(t *testing.T) {
 	t.Parallel()
 	r := dnfRepo(t)
+	r.add(t, pkg{"glibc", "1", ""})
 	r.add(t, pkg{"ssl", "1", ""})
 	do(t, "cp", "-a", r.dir+"/repo", r.dir+"/9")
 	r.addWith(t, pkg{"ssl", "2", ""}, extras{security: true})
@@ -39,14 +40,14 @@ func TestFleetAmazonLinuxSaysThatItIsFrozen(t *testing.T) {
 func TestFleetZypperTellsWhatItLeavesOut(t *testing.T) {
 	t.Parallel()
 	r := zypperRepo(t)
-	for _, name := range []string{"broken", "locked", "ssl", "old"} {
+	for _, name := range []string{"glibc", "broken", "locked", "ssl", "old"} {
 		r.add(t, pkg{name, "1", ""})
 	}
 	if _, err := r.readUpdates(t.Context(), false); err == nil || len(r.globLists(zypperLists...)) > 0 {
 		t.Errorf("without lists, readUpdates() gives %v; want an error, and nothing fetched", err)
 	}
 	r.says(t, "install", names("broken", "locked", "ssl", "old"), succeeds)
-	r.says(t, "pending", args{"security": true}, "no repository has security advisories")
+	r.says(t, "pending", args{"security": true}, "security state is unknown")
 
 	r.add(t, pkg{"broken", "2", "missing"})
 	r.addWith(t, pkg{"new", "2", ""}, extras{control: "Obsoletes: old < 2\nProvides: old\n"})
@@ -64,12 +65,12 @@ func TestFleetZypperTellsWhatItLeavesOut(t *testing.T) {
 	}
 
 	r.says(t, "upgrade", args{"security": true}, `"changes":[{"name":"ssl"`, `"kept_back":["locked"]`+succeeds)
-	r.says(t, "upgrade", names("broken", "locked"), `"changed":false,"kept_back":["broken","locked"]`+succeeds)
+	r.says(t, "upgrade", names("broken", "locked"), `"changed":false,"kept_back":["broken","locked"]`, "failed: ")
 	r.says(t, "install", names("broken=2"), "failed: ", "nothing provides")
 	r.says(t, "remove", names("locked"), "failed: ", "remove lock")
 	const want = `"changes":[{"name":"new","arch":"noarch","to":"2-1"},{"name":"old","arch":"noarch","from":"1-1"}],` +
 		`"kept_back":["broken","locked","ssl"]` + succeeds
-	r.says(t, "upgrade", names("old").and("dry_run"), `"changes":[{"name":"new"`, `"from":"1-1"}]`+succeeds)
+	r.says(t, "upgrade", names("old").and("dry_run"), `"changes":[{"name":"new"`, `"from":"1-1"}],"warning":"this removes: old"`+succeeds)
 	r.says(t, "upgrade", args{"dry_run": true}, want)
 	r.says(t, "upgrade", args{}, want)
 

@@ -14,7 +14,9 @@ import (
 // A session carries out one order, in one or more transactions.
 type session struct {
 	order
+	machine machine
 	mgr     manager
+	wanted  []string        // wanted has the names as they were given.
 	have    inventory       // after the last transaction; in a dry run, as it would be
 	updates []Update        // the newer versions that an upgrade is asked for
 	touched map[string]bool // the words in the plans and the output of its transactions
@@ -58,9 +60,13 @@ func (s *session) run(ctx context.Context) (planned []Change, err error) {
 			return err
 		})
 		if err == nil {
-			s.have = s.expected(s.have)
+			err = s.checkPlan(planned)
 		}
-		return planned, err
+		if err != nil {
+			return nil, err
+		}
+		s.have = s.expected(s.have)
+		return planned, nil
 	}
 	if again := s.unpackAgain(s.have); s.verb != "remove" && len(again.names) > 0 {
 		if err := s.transact(ctx, again); err != nil {
@@ -106,7 +112,7 @@ func (s *session) repair(ctx context.Context) error {
 func (s *session) choose(ctx context.Context) (t task, work bool, err error) {
 	s.names = slices.DeleteFunc(slices.Clone(s.names), func(name string) bool { return !s.needs(name, s.have) })
 	if s.verb == "upgrade" && s.hasWork(s.have) {
-		o, err := lookForUpdates(ctx, s.mgr, s.wait, s.have, s.security)
+		o, err := s.machine.lookForUpdates(ctx, s.mgr, s.wait, s.have, s.security)
 		if err != nil {
 			return t, false, err
 		}
@@ -140,12 +146,16 @@ const listTime = 3 * time.Second
 
 // transact downloads what a task needs, runs its transaction, and lists the packages again.
 func (s *session) transact(ctx context.Context, t task) error {
-	var started bool
+	var started, mustChange bool
 	err := retryLocked(ctx, s.mgr, s.wait, func(ctx context.Context) error {
 		planned, err := s.mgr.download(ctx, t)
+		if err == nil {
+			err = s.checkPlan(planned)
+		}
 		if err != nil {
 			return err
 		}
+		mustChange = len(planned) > 0 && !t.reinstall
 		planned = Changed{}.with(withStates(planned, s.have, s.have.finished(Package.unconfigured)), s.have).Changes
 		out, err := s.mgr.do(ctx, t)
 		switch {
@@ -166,6 +176,9 @@ func (s *session) transact(ctx context.Context, t task) error {
 		defer cancel()
 	}
 	have, listErr := listSorted(ctx, s.mgr)
+	if err == nil && mustChange && slices.Equal(have, s.have) {
+		err = errors.New(s.mgr.name() + " has made none of its planned changes; it may be configured only to download or test")
+	}
 	if listErr == nil {
 		s.have = have
 	}

@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -60,7 +61,8 @@ func (v inventory) named(word string) inventory {
 func means(word, name, arch string) bool {
 	word, _, _ = strings.Cut(word, "=")
 	rest, ok := strings.CutPrefix(word, name)
-	return ok && (rest == "" || (rest[0] == ':' || rest[0] == '.') && rest[1:] == arch)
+	isNative := arch == "all" && rest == ":"+runtime.GOARCH // apt gives such a package the machine's architecture.
+	return ok && (rest == "" || isNative || (rest[0] == ':' || rest[0] == '.') && rest[1:] == arch)
 }
 
 // state summarises all versions and architectures of a name. An unfinished package takes precedence.

@@ -35,6 +35,7 @@ type solvable struct {
 	Arch       string `xml:"arch,attr"`
 	Version    string `xml:"edition,attr"`
 	OldVersion string `xml:"edition-old,attr"`
+	Repository string `xml:"repository,attr"`
 	Source     struct {
 		Alias string `xml:"alias,attr"`
 	} `xml:"source"`

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-func (z *zypperManager) describeLists() listState {
+func (z *zypperManager) describeLists(context.Context) listState {
 	var repos [][]string
 	for _, alias := range z.listRepos() {
 		repos = append(repos, []string{z.findCache(alias) + "/repodata/repomd.xml", z.findCache(alias) + "/content"})
@@ -73,11 +73,8 @@ func (z *zypperManager) available(ctx context.Context, have inventory, security 
 		return o, err
 	}
 
-	needed, hasPatches, err := z.findFixes(ctx)
+	needed, err := z.findFixes(ctx)
 	o.security, o.updates = true, slices.DeleteFunc(o.updates, func(u Update) bool { return !needed.isLackedBy(u) })
-	if !hasPatches {
-		o.warning = noAdvisories
-	}
 	return o, err
 }
 
@@ -145,10 +142,10 @@ func (z *zypperManager) findReplaced(ctx context.Context, rows []row) (replaced 
 
 // findFixes returns what the needed security patches demand. zypper patch would not do: it hides all other patches
 // behind one for zypper itself, and fails as a whole if one package is locked.
-func (z *zypperManager) findFixes(ctx context.Context) (_ fixes, hasPatches bool, _ error) {
+func (z *zypperManager) findFixes(ctx context.Context) (fixes, error) {
 	needed, err := z.query(ctx, "list-patches", "--category", "security")
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 
 	var names []string
@@ -156,12 +153,11 @@ func (z *zypperManager) findFixes(ctx context.Context) (_ fixes, hasPatches bool
 		names = append(names, patch.Name)
 	}
 	if len(names) == 0 {
-		all, err := z.query(ctx, "search", "--type", "patch")
-		return nil, len(all.Found) > 0, ignoreStatus(err, zypperNotFound)
+		return nil, nil
 	}
 
 	out, err := z.run(ctx, append([]string{"info", "--type", "patch", "--"}, names...)...)
-	return parseFixes(out), true, ignoreStatus(err, zypperSkipped)
+	return parseFixes(out), ignoreStatus(err, zypperSkipped)
 }
 
 func (z *zypperManager) installable(_ context.Context, _ inventory, o offer) (updates, held []Update, _ error) {

@@ -17,6 +17,8 @@ index=main/binary-$arch/Packages
 {
 	cat package/DEBIAN/control
 	printf 'Filename: %s\nSHA256: %s\nSize: %s\n' "$3.deb" "$(digest "$repo/$3.deb")" "$(wc -c <"$repo/$3.deb")"
+	# The C library shows that the suite is the distribution's own.
+	printf '\nPackage: libc6\nVersion: 1\nArchitecture: %s\nFilename: libc6.deb\nSize: 1\n' "$arch"
 } >"$lists/$index"
 {
 	printf 'Suite: stable-security\nCodename: bookworm-security\nDate: %s\nArchitectures: %s\nComponents: main\n' "$(date -Ru)" "$arch"
