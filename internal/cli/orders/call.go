@@ -95,6 +95,7 @@ func (a *app) callCmd() *cobra.Command {
 		"print the lines of a log or a command as they come; stop when the output pipe or terminal is closed; a log "+
 			"is followed for at most 24h")
 	cmd.Flags().StringVar(&f.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
+	a.refuseHelpInCommand(cmd, 2)
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package orders
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,4 +49,54 @@ func (a *app) checkCommandFlags(ctx context.Context, cmd *cobra.Command, first i
 		}
 	}
 	return nil
+}
+
+var errHelpInCommand = errors.New("-h or --help may be meant for the command, so nothing was run")
+
+// helpFlag is the flag --help of a command line that can contain a remote command.
+type helpFlag struct {
+	pflag.Value
+	isInCommand func() bool
+}
+
+func (h helpFlag) Set(text string) error {
+	if h.isInCommand() {
+		return errHelpInCommand
+	}
+	return h.Value.Set(text)
+}
+
+// refuseHelpInCommand makes "df -h" without -- an error. Our help would exit with 0, as if the command had run. first
+// is the index of the command's first word among the arguments.
+func (a *app) refuseHelpInCommand(cmd *cobra.Command, first int) {
+	cmd.InitDefaultHelpFlag()
+	flags := cmd.Flags()
+	help := flags.Lookup("help")
+	help.Value = helpFlag{Value: help.Value, isInCommand: func() bool {
+		return flags.NArg() > first && (cmd.Name() == "run" || isRunMethod(flags.Arg(1)))
+	}}
+
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		switch {
+		case errors.Is(err, errHelpInCommand):
+			return fmt.Errorf("%w; write -- before the command, and dominion's own flags before the --: dominion %s",
+				errHelpInCommand, strings.Join(cli.QuoteWords(a.insertDash(flags, first)), " "))
+		case cmd.Name() == "run":
+			return explainRunFlagError(cmd, err)
+		}
+		return cmd.Parent().FlagErrorFunc()(cmd, err)
+	})
+}
+
+// insertDash returns the typed words with -- before the argument first.
+func (a *app) insertDash(flags *pflag.FlagSet, first int) []string {
+	again := pflag.NewFlagSet("", pflag.ContinueOnError)
+	again.AddFlagSet(flags)
+	for i := range a.Words {
+		_ = again.ParseAll(a.Words[:i+1], func(*pflag.Flag, string) error { return nil }) // A value may be cut off.
+		if again.NArg() > first+1 {
+			return slices.Insert(slices.Clone(a.Words), i, "--")
+		}
+	}
+	return a.Words
 }

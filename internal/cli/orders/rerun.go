@@ -99,8 +99,7 @@ it would skip, and asks for confirmation.`,
 	cmd.Flags().BoolVar(&r.fromFailed, "from-failed", false, "with --steps: each machine begins at the step that failed")
 	cmd.Flags().BoolVar(&r.yes, "yes", false,
 		"with --from-failed, if the fleet has a roster: do not ask for confirmation")
-	cmd.Flags().BoolVar(&r.run.shell, "shell", false,
-		"run COMMAND with /bin/sh (default: as the job did; with a roster, only if you give this flag)")
+	r.run.shell.register(cmd.Flags(), " (default: as the job did; with a roster, only if you give this flag)")
 	cmd.Flags().StringVar(&r.run.process.User, "user", "", "run COMMAND as `USER`, a name or uid")
 	cmd.Flags().StringVar(&r.run.process.Dir, "dir", "", "run COMMAND in the working directory `DIR`")
 	cmd.Flags().BoolVar(&r.run.login, "login", false, "apply the user's limits and /etc/environment to COMMAND")
@@ -145,7 +144,7 @@ func (r *rerun) send(ctx context.Context, o *jobview.Ordering, word string) (out
 	if !r.isPersonal {
 		ctx = consent.WithholdSignature(ctx)
 	}
-	if r.run.shell {
+	if r.run.shell.isOn {
 		o.Request.Method = "command.shell"
 	} else if r.cmd.Flags().Changed("shell") && r.command {
 		o.Request.Method = "command.run"
@@ -186,7 +185,7 @@ func (r *rerun) check(info *client.JobInfo) error {
 		return cli.Usagef("the steps of a job are not kept; give only their file: %s", hint)
 	case info.Method == callargs.MethodScript && (r.isPersonal || r.command || !hasWords):
 		return cli.Usagef("the script of a job must be named again: %s", hint)
-	case r.run.shell && !isRun || given("shell") && isRun && hasWords && !r.command:
+	case r.run.shell.isOn && !isRun || given("shell") && isRun && hasWords && !r.command:
 		return cli.Usagef("--shell is only for a job of dominion run, and needs the command after --")
 	case slices.ContainsFunc(runFields, given) && (!isRun || hasWords && !r.command):
 		return cli.Usagef("--user, --dir, --env, --login and --stdin are only for a job of dominion run, with the " +
@@ -252,7 +251,7 @@ func (r *rerun) arguments(s module.Schema) ([]byte, error) {
 		return r.app.readArgs(r.raw)
 	case r.command && isRunMethod(s.Name):
 		f := r.run
-		f.shell = s.Name == "command.shell"
+		f.shell.isOn = s.Name == "command.shell"
 		_, b, err := f.arguments(r.app.Stdin, r.words)
 		return b, err
 	}

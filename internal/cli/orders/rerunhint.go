@@ -41,7 +41,10 @@ type rerunHint struct {
 func newRerunHint(cmd *cobra.Command, job *client.JobInfo) *rerunHint {
 	h := &rerunHint{cmd: cmd, job: job, method: job.Method, terms: order.TermsOf(job)}
 	if f := cmd.Flags().Lookup("shell"); f != nil && f.Changed && isRunMethod(h.method) {
-		h.method = map[string]string{"true": "command.shell", "false": "command.run"}[f.Value.String()]
+		h.method = "command.shell"
+		if f.Value.String() == "false" {
+			h.method = "command.run"
+		}
 	}
 	return h
 }
@@ -67,7 +70,7 @@ func (h *rerunHint) String() string {
 	case h.method == client.MethodSteps && !h.isTyped("steps"):
 		return h.join(again, []string{"--steps FILE"}, h.typedFlags())
 	case h.fitsRun() && h.method == "command.shell":
-		return h.join(again, h.runFlags(), h.typedFlags(), []string{"--shell --"}, h.commandWords("script"))
+		return h.join(again, h.runFlags(), h.typedFlags(), []string{h.formatShell(), "--"}, h.commandWords("script"))
 	case h.fitsRun() && h.job.Method != h.method:
 		return h.join(again, h.runFlags(), h.typedFlags(), []string{"--shell=false --"}, h.commandWords("argv"))
 	case h.fitsRun():
@@ -97,8 +100,17 @@ func (h *rerunHint) isTyped(flag string) bool { return h.cmd.Flags().Changed(fla
 // fitsRun reports whether a command and the flags of a run can give all arguments.
 func (h *rerunHint) fitsRun() bool {
 	return isRunMethod(h.method) && !slices.ContainsFunc(h.terms.Arguments, func(a order.Argument) bool {
-		return a.Name != "argv" && a.Name != "script" && !slices.Contains(runFields, a.Name)
+		isTypedShell := a.Name == "shell" && h.formatShell() != "--shell"
+		return a.Name != "argv" && a.Name != "script" && !isTypedShell && !slices.Contains(runFields, a.Name)
 	})
+}
+
+// formatShell returns the flag --shell, with a shell only if the operator has typed it.
+func (h *rerunHint) formatShell() string {
+	if h.isTyped("shell") {
+		return formatFlag(h.cmd.Flags().Lookup("shell"))
+	}
+	return "--shell"
 }
 
 // typedFlags returns the typed flags that give no arguments, and --dry-run if the job was one.

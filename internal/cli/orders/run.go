@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -29,7 +30,7 @@ const maxStdin = 400 << 10 // bytes
 
 // runFlags are the flags that become the arguments of command.run or command.shell.
 type runFlags struct {
-	shell   bool
+	shell   shellFlag
 	login   bool
 	process streams.ProcessFlags
 	stdin   string
@@ -120,10 +121,10 @@ func (a *app) runCmd() *cobra.Command {
 		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
 	})
-	cmd.SetFlagErrorFunc(explainRunFlagError)
 	f.register(cmd, &flags, &how)
 	tty.register(cmd)
-	cmd.Flags().BoolVar(&f.shell, "shell", false, "run COMMAND with /bin/sh")
+	f.shell.register(cmd.Flags(), "")
+	a.refuseHelpInCommand(cmd, 1)
 	return cmd
 }
 
@@ -218,9 +219,12 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, error) {
 	m := map[string]any{"argv": command}
 	method := "command.run"
-	if f.shell {
+	if f.shell.isOn {
 		method = "command.shell"
 		m = map[string]any{"script": strings.Join(command, " ")}
+	}
+	if f.shell.program != "" {
+		m["shell"] = f.shell.program
 	}
 	if f.script != nil {
 		method, m = f.script.arguments(command)
@@ -298,8 +302,8 @@ func (a *app) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobv
 	}
 	o.Way = how.Way
 	argv := words[1:]
-	if f.shell {
-		argv = []string{"/bin/sh", "-c", strings.Join(argv, " ")}
+	if f.shell.isOn {
+		argv = []string{cmp.Or(f.shell.program, "/bin/sh"), "-c", strings.Join(argv, " ")}
 	}
 	return streams.OpenTerminal(ctx, a.App, cmd, o, f.process, argv, tty.record)
 }

@@ -16,7 +16,7 @@ func TestRunArguments(t *testing.T) {
 		want   string
 	}{
 		{"plain", runFlags{}, "", "command.run", `{"argv":["echo","<a>"]}`},
-		{"shell", runFlags{shell: true, process: streams.ProcessFlags{Dir: "/x", User: "u"}}, "", "command.shell", `{"dir":"/x","script":"echo <a>","user":"u"}`},
+		{"shell", runFlags{shell: shellFlag{isOn: true}, process: streams.ProcessFlags{Dir: "/x", User: "u"}}, "", "command.shell", `{"dir":"/x","script":"echo <a>","user":"u"}`},
 		{"environment", runFlags{process: streams.ProcessFlags{Env: []string{"A=1=2", "B="}}}, "", "command.run", `{"argv":["echo","<a>"],"env":{"A":"1=2","B":""}}`},
 		{"text", runFlags{stdin: "-"}, "hé\n", "command.run", `{"argv":["echo","<a>"],"stdin":"hé\n"}`},
 		{"bytes", runFlags{stdin: "-"}, "\xff", "command.run", `{"argv":["echo","<a>"],"stdin":{"base64":"/w=="}}`},

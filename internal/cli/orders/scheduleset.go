@@ -99,7 +99,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
-	fl.BoolVar(&f.command.shell, "shell", false, "run the command with /bin/sh -c")
+	f.command.shell.register(fl, "")
 	fl.StringVar(&f.command.process.User, "user", "", "run the command as `USER` (default: the agent's user)")
 	fl.StringVar(&f.command.process.Dir, "dir", "", "run the command in the working directory `DIR` (default /)")
 	fl.StringArrayVar(&f.command.process.Env, "env", nil,
@@ -249,7 +249,8 @@ func (f *scheduleFlags) readWork(
 		dash = -1
 	}
 	c := &f.command
-	hasCommandFlag := c.shell || c.login || c.process.User != "" || c.process.Dir != "" || c.stdin != "" || len(c.process.Env) > 0
+	hasCommandFlag := c.shell.isOn || c.login || c.process.User != "" || c.process.Dir != "" ||
+		c.stdin != "" || len(c.process.Env) > 0
 
 	switch {
 	case (f.file == "") == (len(words) == 0), dash >= 0 && dash != 2:
