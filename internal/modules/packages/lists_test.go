@@ -54,7 +54,8 @@ func TestDnf5SaysWhichRepositoriesAreEnabled(t *testing.T) {
 		"/var/cache/libdnf5/overridden-0123456789abcdef" + lists: "",
 	} {
 		file = m.root + file
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o755)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o755))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,7 +64,8 @@ func TestDnf5SaysWhichRepositoriesAreEnabled(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	d := dnfManager{rpmDatabase: rpmDatabase{tools: tools{m: m}}, dnf: m.root + "/dnf5", dialect: dialectOf(m.root + "/dnf5")}
+	d := dnfManager{rpmDatabase: rpmDatabase{tools: tools{m: m}}, dnf: m.root + "/dnf5"}
+	d.dialect = dialectOf(d.dnf)
 	if got := d.describeLists(t.Context()).formatDate(); got != "2025-01-02" {
 		t.Errorf("the lists are from %s; want 2025-01-02", got)
 	}

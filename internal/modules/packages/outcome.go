@@ -13,7 +13,8 @@ func (v inventory) applyChanges(changes []Change) inventory {
 	v = v.where(Package.present)
 	for _, c := range changes {
 		v = slices.DeleteFunc(v, func(p Package) bool {
-			return p.Name == c.Name && (c.Arch == "" || p.Arch == c.Arch) && plainVersion(p.Version) == plainVersion(c.From)
+			isSame := p.Name == c.Name && (c.Arch == "" || p.Arch == c.Arch)
+			return isSame && plainVersion(p.Version) == plainVersion(c.From)
 		})
 		if c.To != "" {
 			v = append(v, Package{Name: c.Name, Arch: c.Arch, Version: c.To})

@@ -70,7 +70,8 @@ func TestFleetZypperTellsWhatItLeavesOut(t *testing.T) {
 	r.says(t, "remove", names("locked"), "failed: ", "remove lock")
 	const want = `"changes":[{"name":"new","arch":"noarch","to":"2-1"},{"name":"old","arch":"noarch","from":"1-1"}],` +
 		`"kept_back":["broken","locked","ssl"]` + succeeds
-	r.says(t, "upgrade", names("old").and("dry_run"), `"changes":[{"name":"new"`, `"from":"1-1"}],"warning":"this removes: old"`+succeeds)
+	r.says(t, "upgrade", names("old").and("dry_run"), `"changes":[{"name":"new"`,
+		`"from":"1-1"}],"warning":"this removes: old"`+succeeds)
 	r.says(t, "upgrade", args{"dry_run": true}, want)
 	r.says(t, "upgrade", args{}, want)
 

@@ -177,7 +177,7 @@ func (s *session) transact(ctx context.Context, t task) error {
 	}
 	have, listErr := listSorted(ctx, s.mgr)
 	if err == nil && mustChange && slices.Equal(have, s.have) {
-		err = errors.New(s.mgr.name() + " has made none of its planned changes; it may be configured only to download or test")
+		err = errors.New(s.mgr.name() + " has made none of its planned changes; it may be set only to download or test")
 	}
 	if listErr == nil {
 		s.have = have

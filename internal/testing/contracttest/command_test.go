@@ -108,6 +108,22 @@ func commandTable() table {
 				witness: `ls a b`,
 			},
 			{
+				name:   "the -h of a command",
+				line:   `dominion run "$@" m1 --shell touch -h $PWD/f`,
+				method: "command.shell",
+				want:   refused,
+				says:   `--shell -- touch -h`,
+			},
+			{
+				name:    "several lines under strict_orders",
+				given:   `echo '- run: "cd /opt/row\ntouch f"' >s.yaml`,
+				line:    `dominion steps "$@" s.yaml m1`,
+				method:  "command.shell",
+				want:    action,
+				says:    `steps: s.yaml:1: if line 1`,
+				witness: `test -e f`,
+			},
+			{
 				name:    "no signal is ignored",
 				call:    `command.shell 'grep SigIgn /proc/self/status >f' dir=$PWD`,
 				want:    action,

@@ -32,7 +32,8 @@ use() {
 	manager=$1
 	echo "$1" >/srv/manager
 	rm -rf /usr/bin/{apt-get,dnf,zypper} /srv/repos /usr/share/t-* /etc/t-* /etc/os-release \
-		/var/lib/dpkg/info/t-* /var/lib/apt/{lists/*_*,extended_states} /etc/apt/{sources.list,sources.list.d/*,*.d/row} \
+		/var/lib/dpkg/info/t-* /var/lib/apt/{lists/*_*,extended_states} \
+		/etc/apt/{sources.list,sources.list.d/*,*.d/row} \
 		/etc/{yum.,zypp/}repos.d/* /etc/zypp/locks /var/cache/{dnf,zypp}/* /var/lib/{dnf,rpm}/*
 	cp /srv/hidden/status /var/lib/dpkg/
 	cp -a /srv/hidden/rpm /var/lib/

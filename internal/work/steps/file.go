@@ -99,7 +99,8 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 		args, _ := r.list.Steps[i].readCommand() // Another method has none.
 		if line := findIgnoredFailure(args.findShellText()); line > 0 {
 			f.Notes = append(f.Notes, fmt.Sprintf("%s:%d: if line %d of this command fails, the next lines still run, "+
-				"and the step can succeed; begin with the line set -e, or with set +e if you mean that", r.path, n.Line, line))
+				"and the step can succeed; begin with the line set -e, or with set +e if you mean that",
+				r.path, n.Line, line))
 		}
 	}
 	return f, nil
