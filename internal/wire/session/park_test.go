@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/dial"
 )
 
 // A machine keeps a connection with a host that stands by, and has a session at once when
@@ -44,8 +45,7 @@ func TestPark(t *testing.T) {
 		t.Errorf("a machine that spoke: %v", err)
 	}
 
-	// Who has no session takes either.
-	conn := must(Dial(t.Context(), p.addr, ParkTLS(web1, false)))(t)
+	conn := must(Dial(t.Context(), p.addr, ParkTLS(web1, true)))(t)
 	if !Parked(conn) {
 		t.Fatal("the connection is not parked")
 	}
@@ -84,7 +84,10 @@ func TestParkRefused(t *testing.T) {
 	conn.Close()
 
 	by := listen(t, ListenOptions{Fleet: o, Standby: true, Serve: func(_ context.Context, conn *tls.Conn) { _ = Hold(conn, make(chan struct{})) }})
-	conn = must(Dial(t.Context(), by.addr, ParkTLS(web1, false)))(t)
+	if _, err := Dial(t.Context(), by.addr, ParkTLS(web1, false)); !errors.Is(err, dial.ErrStandby) {
+		t.Errorf("a machine that wants a session gets %v from a standby; want ErrStandby", err)
+	}
+	conn = must(Dial(t.Context(), by.addr, ParkTLS(web1, true)))(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := Await(ctx, conn); err == nil {
