@@ -78,8 +78,9 @@ def _prefer_fork() -> None:
     import multiprocessing
 
     # A module may still choose for itself, which is otherwise allowed only once.
-    multiprocessing.set_start_method = functools.partial(multiprocessing.set_start_method, force=True)
-    multiprocessing.set_start_method("fork")
+    choose = functools.partial(multiprocessing.set_start_method, force=True)
+    multiprocessing.set_start_method = choose
+    choose("fork")
 
 
 def load(name: str, files: dict[str, str], unsafe: dict[str, str]) -> FuncModule | None:
