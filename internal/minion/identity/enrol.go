@@ -161,7 +161,10 @@ func (k *Keeper) request(ctx context.Context, addr string, attempts int) (*enrol
 		return nil, err
 	}
 	g, err := k.askWith(ctx, addr, token, token, attempts)
-	if token != "" && call.CodeOf(err) == call.Denied && k.enrolledAt(addr) {
+	// A stored token must not keep an enrolled machine from asking another overlord, where an operator can sign.
+	isStored := k.cfg.Token == "" && k.cfg.TokenFile == ""
+	mayAskWithout := k.enrolledAt(addr) || isStored && len(k.enrolledWith()) > 0
+	if token != "" && call.CodeOf(err) == call.Denied && mayAskWithout {
 		k.log.Info("the overlord refuses the token; asking without it", "address", addr, "error", err)
 		return k.askWith(ctx, addr, "", token, attempts)
 	}

@@ -183,3 +183,21 @@ func TestTokenFile(t *testing.T) {
 		t.Errorf("token = %q; want the one that was given", got)
 	}
 }
+
+func TestStoredTokenDoesNotKeepAMachineFromAnotherOverlord(t *testing.T) {
+	t.Parallel()
+	s := newStation(t).enrolled()
+	WantNil(t, fileToken.Write(s.dir, []byte("of the first overlord")))
+	refusals := 0
+	s.ask = func(_ context.Context, o enrol.Options) (*enrol.Granted, error) {
+		if o.Token != "" {
+			refusals++
+			return nil, call.Errorf(call.Denied, "the token is not known")
+		}
+		return s.grant(time.Now()), nil
+	}
+
+	if _, err := s.request(t.Context(), "127.0.0.2:1", 1); err != nil || refusals != 1 {
+		t.Errorf("%v after %d refusals; want a request without the token after one", err, refusals)
+	}
+}
