@@ -22,6 +22,7 @@ import (
 	"dominion/internal/modules/prune"
 	"dominion/internal/sys/process"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/dial"
 )
 
 // EventStart is open while the agent would not come back after a restart.
@@ -35,6 +36,7 @@ const startCheckEvery = time.Minute
 func (d *daemon) withStartChecker(ctx context.Context) context.Context {
 	ctx = process.WithTracker(ctx, d.programs)
 	ctx = prune.WithHistory(prune.WithOwnFiles(ctx, d.listOwnFiles), &d.copies)
+	ctx = nextstart.WithUnitChecker(ctx)
 	return nextstart.WithChecker(ctx, nextstart.Checker{ListFiles: d.listStartFiles, Check: d.checkNextStart})
 }
 
@@ -118,7 +120,7 @@ func (d *daemon) checkNextStart(ctx context.Context) error {
 		return fmt.Errorf("proxy_login_file: %w", err)
 	}
 	trust, err := next.cfg.checkState(ctx)
-	if err := cmp.Or(err, checkListen(ctx, d.cfg.listen, next.cfg.listen)); err != nil {
+	if err := cmp.Or(err, CheckListen(ctx, d.cfg.listen, next.cfg.listen)); err != nil {
 		return err
 	}
 	return d.checkNextOverlords(ctx, next, trust)
@@ -165,8 +167,8 @@ func (s settings) checkState(ctx context.Context) (*pki.Trust, error) {
 	return identity.LoadTrust(dir, s.Pin)
 }
 
-// checkListen tries a new address to listen on.
-func checkListen(ctx context.Context, current, next string) error {
+// CheckListen tries a new address to listen on.
+func CheckListen(ctx context.Context, current, next string) error {
 	if next == "" || next == current {
 		return nil
 	}
@@ -187,14 +189,18 @@ func (d *daemon) checkNextOverlords(ctx context.Context, next *launch, trust *pk
 	if slices.Equal(d.started.Overlords, next.started.Overlords) && d.cfg.Dialer.Proxy == next.cfg.Dialer.Proxy {
 		return nil
 	}
+	return CheckReach(ctx, "overlords", next.cfg.Overlords, next.cfg.Dialer, trust)
+}
 
+// CheckReach fails if no overlord answers at the addresses in a key of the configuration.
+func CheckReach(ctx context.Context, key string, addresses []string, dialer dial.Dialer, trust *pki.Trust) error {
 	var failure error
-	for _, address := range next.cfg.Overlords {
-		_, err := identity.Meet(ctx, next.cfg.Dialer, trust, address)
+	for _, address := range addresses {
+		_, err := identity.Meet(ctx, dialer, trust, address)
 		if err == nil {
 			return nil
 		}
-		failure = fmt.Errorf("overlords: none answers with the new settings: %s: %w", address, err)
+		failure = fmt.Errorf("%s: none answers with the new settings: %s: %w", key, address, err)
 	}
 	return failure
 }

@@ -1,12 +1,21 @@
 package overlord
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"dominion/internal/minion"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
 	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/store/postgres"
 )
 
 // withStartChecker keeps the agent inside a sub-overlord from restarting it with files that it cannot load.
@@ -33,6 +42,9 @@ func (o *Overlord) checkNextStart(ctx context.Context) (err error) {
 		if next, err = next.Load(nextstart.Locate(ctx, next.File)); err == nil {
 			next, err = next.WithDefaults()
 		}
+		if err == nil {
+			err = o.tryChangedSettings(ctx, next)
+		}
 		if err != nil {
 			return &nextstart.InvalidFile{Path: o.Config.File, Err: err}
 		}
@@ -45,4 +57,43 @@ func (o *Overlord) checkNextStart(ctx context.Context) (err error) {
 		_, err = access.ReadPolicy(policy, next.State)
 	}
 	return err
+}
+
+// tryChangedSettings checks the valid settings that could still keep a sub-overlord from starting, or from its parent.
+func (o *Overlord) tryChangedSettings(ctx context.Context, next settings.Config) error {
+	now := &o.Config
+	if next.Parent != "" && next.Pin != o.Parent.Pin {
+		return fmt.Errorf("pin: this overlord is under the root %s", o.Parent.Pin)
+	}
+	if _, err := os.Stat(filepath.Join(next.State, statedir.Parent)); err != nil {
+		return fmt.Errorf("state: this overlord would lose its identity: %w", err)
+	}
+	if next.Parent != now.Parent || next.ParentDialer().Proxy != now.ParentDialer().Proxy {
+		addresses := strings.Split(cmp.Or(next.Parent, o.Parent.Address), ",")
+		if err := minion.CheckReach(ctx, "parent", addresses, next.ParentDialer(), o.Trust); err != nil {
+			return err
+		}
+	}
+
+	wrongName := next.KeepName(now.Name)
+	return cmp.Or(wrongName, minion.CheckListen(ctx, now.Listen, next.Listen),
+		minion.CheckListen(ctx, now.MetricsListen, next.MetricsListen), tryStore(ctx, now.Store, next.Store))
+}
+
+// tryStore connects to the database by a new URL.
+func tryStore(ctx context.Context, current, next string) error {
+	if next == current {
+		return nil
+	}
+	if next == "" || current == "" {
+		return errors.New("store: the data is in another store, and can move only while this overlord is stopped")
+	}
+
+	database, err := postgres.New(next)
+	if err != nil {
+		return err
+	}
+	pool := database.OpenPool()
+	unreached := pool.PingContext(ctx)
+	return errors.Join(unreached, pool.Close())
 }

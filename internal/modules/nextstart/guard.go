@@ -75,7 +75,7 @@ func (w *watch) findOwnProblem(ctx context.Context) string {
 			realNames = append(realNames, f.standIn, f.path)
 		}
 	}
-	if len(touched) == 0 {
+	if len(touched) == 0 && len(listFiles(ctx)) == len(w.files) { // A new drop-in was not among the files.
 		return ""
 	}
 

@@ -80,6 +80,13 @@ func wantNoRestartIntoBrokenFile(s *site, b *box.Box) {
 	const problem = "would not come back after a restart"
 	before := b.Do("systemctl", "show", "-p", "InvocationID", "m01", "mid")
 	s.root.ends(3, "call mid file.write --dry-run /srv/mid.yaml content=x").tells(problem, "/srv/mid.yaml")
+	for key, value := range map[string]string{
+		"metrics_listen": "192.0.2.99:9100", "store": "postgres://127.0.0.1:1/other", "parent_proxy": "http://127.0.0.1:1",
+	} {
+		s.root.run("call", "mid", "file.write", "--dry-run", "/srv/mid.yaml", "content="+key+": "+value).
+			exits(3).tells(problem)
+	}
+	s.root.run("call", "mid", "file.write", "--dry-run", "/srv/mid.yaml", "content=log_level: debug").exits(0)
 	appended := s.root.run("call", "m01", "file.append", "/srv/m01.yaml", "content=module_push: true").exits(3)
 	copied := s.root.run("copy", s.write("typo.yaml", "module_push: true"), "mid:/srv/mid.yaml").exits(3)
 
