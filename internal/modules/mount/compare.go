@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"maps"
 	"os"
 	"slices"
@@ -19,6 +20,8 @@ const (
 	// mountFlags are the flags that the kernel shows for each mount, and superFlags those of its file system.
 	mountFlags = restrictions | unix.MS_NOATIME | unix.MS_NODIRATIME | unix.MS_NOSYMFOLLOW
 	superFlags = unix.MS_SYNCHRONOUS | unix.MS_LAZYTIME
+	// atimeModes exclude each other.
+	atimeModes = unix.MS_NOATIME | unix.MS_RELATIME | unix.MS_STRICTATIME
 )
 
 var (
@@ -43,12 +46,31 @@ func hasFlags(m *mountinfo.Mount, o options) bool {
 	case strings.HasPrefix(m.Type, "fuse"): // Its programs add restrictions of their own.
 		compared &= o.flags & restrictions
 	}
+	if o.flags&atimeModes != 0 && !strings.HasPrefix(m.Type, "fuse") && shownAtime(m) != chooseAtime(o.flags) {
+		return false
+	}
 	if o.flags&unix.MS_STRICTATIME != 0 { // It overrides noatime.
 		compared &^= unix.MS_NOATIME
 	}
 
 	actual := parseOptions(m.Options).flags | parseOptions(m.Super).flags
 	return actual&compared == o.flags&compared
+}
+
+// chooseAtime returns the one of the atimeModes that the kernel takes from these flags.
+func chooseAtime(set uintptr) string {
+	switch {
+	case set&unix.MS_STRICTATIME != 0:
+		return "strictatime"
+	case set&unix.MS_NOATIME != 0:
+		return "noatime"
+	}
+	return "relatime"
+}
+
+// shownAtime returns the one of the atimeModes that a mount has. The mount table has no word for strictatime.
+func shownAtime(m *mountinfo.Mount) string {
+	return chooseAtime(cmp.Or(parseOptions(m.Options).flags&atimeModes, unix.MS_STRICTATIME))
 }
 
 // compareOptions returns a conflict if the mount table contradicts the options. Otherwise it returns the names of

@@ -153,7 +153,7 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 	case there == nil && remounts:
 		return Changed{}, call.Errorf(call.Failed, "nothing is mounted on %s", point)
 	case remounts:
-		keepRestrictions(there, &in, &o)
+		keepFlags(there, &in, &o)
 	case there != nil:
 		return checkExisting(ctx, p, there, in, o)
 	case !o.mkdir:
@@ -184,16 +184,6 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 		return Changed{How: program}, err
 	}
 	return confirmMount(point, there, in, o, out)
-}
-
-// keepRestrictions adds the flags that a remount would drop although the options do not ask for that.
-func keepRestrictions(there *mountinfo.Mount, in *mountIn, o *options) {
-	for _, word := range splitOptions(there.Options) {
-		if kept := flags[word].set & restrictions &^ o.decided; kept != 0 {
-			in.Options = word + "," + in.Options
-			o.flags |= kept
-		}
-	}
 }
 
 // confirmMount completes the answer from the mount table. before is nil unless this was a remount.
@@ -239,6 +229,9 @@ func (s machine) prepare(in *mountIn) (options, error) {
 		o.data = nil
 	} else if isComplete {
 		o.decided |= restrictions
+		if o.flags&unix.MS_REMOUNT != 0 && !slices.Contains(o.data, "noac") { // In NFS, noac implies sync.
+			o.decided |= superFlags | unix.MS_NOSYMFOLLOW
+		}
 	}
 	return o, nil
 }

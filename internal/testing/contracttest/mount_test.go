@@ -150,6 +150,48 @@ func mountTable() table {
 				witness: `has ro nosuid size=2048k; not has noexec`,
 			},
 			{
+				name:    "a remount keeps other flags",
+				given:   `tmpfs sync,lazytime,nosymfollow,noatime,nodiratime`,
+				call:    `mount.mount /opt/row/m small options=remount,size=2m`,
+				witness: `has size=2048k sync lazytime nosymfollow noatime nodiratime`,
+			},
+			{
+				name:    "a remount to relatime",
+				given:   `tmpfs noatime,nodiratime`,
+				call:    `mount.mount /opt/row/m small options=remount,relatime`,
+				witness: `has relatime nodiratime`,
+			},
+			{
+				name:    "a remount to atime",
+				given:   `tmpfs noatime`,
+				call:    `mount.mount /opt/row/m small options=remount,atime`,
+				witness: `has relatime`,
+			},
+			{
+				name:    "a remount to strictatime",
+				given:   `tmpfs relatime`,
+				call:    `mount.mount /opt/row/m small options=remount,strictatime`,
+				witness: `prints rw findmnt -no VFS-OPTIONS m`,
+			},
+			{
+				name:    "a remount by the program",
+				given:   `tmpfs sync,noatime`,
+				call:    `mount.mount /opt/row/m small options=remount,relatime,private`,
+				witness: `has sync relatime`,
+			},
+			{
+				name:    "a remount drops what fstab lacks",
+				given:   `tmpfs sync; entry defaults`,
+				call:    `mount.mount /opt/row/m options=remount`,
+				witness: `not has sync`,
+			},
+			{
+				name:    "a remount overrides noatime of fstab",
+				given:   `tmpfs noatime; entry noatime`,
+				call:    `mount.mount /opt/row/m options=remount,relatime`,
+				witness: `has relatime`,
+			},
+			{
 				name:    "a remount of a bind mount",
 				given:   `mkdir a m; mount --bind a m`,
 				call:    `mount.mount /opt/row/m /opt/row/a options=remount,bind,ro`,
