@@ -1,6 +1,7 @@
 package user
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -30,7 +31,7 @@ type AddIn struct {
 
 func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (out Warned, err error) {
 	if out.Changed, err = m.createAccount(ctx, env, in); err == nil {
-		out.Warning = m.warnOfLeftovers(in)
+		out.Warning = cmp.Or(m.warnOfLeftovers(in), m.warnOfShell(in.Shell))
 	}
 	return out, err
 }

@@ -9,8 +9,6 @@ import (
 	"math/big"
 	"slices"
 	"strings"
-
-	"dominion/internal/text/lazyregexp"
 )
 
 var errCut = errors.New("its data is cut off or damaged; copy the whole line of the .pub file")
@@ -21,10 +19,6 @@ var keyFields = map[string]int{
 	"ssh-rsa": 2, "ssh-dss": 4, "ssh-ed25519": 1, "sk-ssh-ed25519@openssh.com": 2,
 	"ecdsa-sha2-nistp256": 2, "ecdsa-sha2-nistp384": 2, "ecdsa-sha2-nistp521": 2, "sk-ecdsa-sha2-nistp256@openssh.com": 3,
 }
-
-// keyOption matches the first option of a line (sshd(8)), and the comma after it.
-var keyOption = lazyregexp.New(`^(?i:restrict|cert-authority|(?:no-)?(?:(?:agent|port|x11)-forwarding|pty|user-rc|touch-required|verify-required)|` +
-	`(?:command|environment|expiry-time|from|permitlisten|permitopen|principals|tunnel)="(?:\\"|[^"])*")(?:,|$)`)
 
 // parseNewKey parses a text that must hold exactly one key that sshd can use. The error names the line.
 func parseNewKey(text string) (key, error) {
@@ -78,18 +72,6 @@ func (k key) hasKeyInComment() bool {
 		}
 	}
 	return false
-}
-
-// checkOptions returns an error for options that make sshd ignore the line.
-func checkOptions(options string) error {
-	for options != "" {
-		option := keyOption().FindString(options)
-		if option == "" {
-			return fmt.Errorf(`sshd does not take the option at %.40q; write options as in restrict,from="192.0.2.1"`, options)
-		}
-		options = options[len(option):]
-	}
-	return nil
 }
 
 // check returns an error if sshd cannot use the key's data. Of a type that is newer than this code, it only

@@ -1,9 +1,12 @@
 package user
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -35,7 +38,22 @@ type ModifyIn struct {
 	DryRun    bool   `json:"dry_run" doc:"only show what would change"`
 }
 
-func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
+func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (out Warned, err error) {
+	if out.Changed, err = m.changeAccount(ctx, env, in); err == nil {
+		out.Warning = m.warnOfShell(in.Shell)
+	}
+	return out, err
+}
+
+// warnOfShell returns a warning if a shell is given and cannot be run, or else "".
+func (m machine) warnOfShell(shell string) string {
+	if _, err := exec.LookPath(m.Root + shell); shell != "" && err != nil {
+		return "the shell " + shell + " is missing or not executable, so logins fail"
+	}
+	return ""
+}
+
+func (m machine) changeAccount(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
 	u, s, err := m.secret(in.Name)
 	if err != nil {
 		return Changed{}, err
@@ -155,7 +173,36 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 	if i >= 0 && !in.Shared && int64(u.UID) != in.UID {
 		return call.Errorf(call.Failed, "uid %d belongs to user %s", in.UID, users[i].Name)
 	}
-	return nil
+	return m.checkNewUID(ctx, u, in)
+}
+
+// checkNewUID returns an error if files in the home would keep the old uid. usermod silently skips a home that
+// belongs to neither the old nor the new uid.
+func (m machine) checkNewUID(ctx context.Context, u account.User, in ModifyIn) error {
+	home := cmp.Or(in.Home, u.Home)
+	if in.MoveHome {
+		home = u.Home
+	}
+	if in.UID < 0 || in.UID == int64(u.UID) || home == "/" { // System accounts have / in place of a home.
+		return nil
+	}
+	if !m.isForeign(home, u.UID) || !m.isForeign(home, uint32(in.UID)) {
+		return nil
+	}
+
+	return filepath.WalkDir(m.Root+home+"/", func(path string, _ fs.DirEntry, _ error) error {
+		if info, err := os.Lstat(path); err == nil && owner(info) == u.UID {
+			return call.Errorf(call.Failed, "%q would keep the old uid, because %s belongs to another user; "+
+				"give the files the new uid first", path, home)
+		}
+		return context.Cause(ctx)
+	})
+}
+
+// isForeign reports whether a home exists and belongs to another uid.
+func (m machine) isForeign(home string, uid uint32) bool {
+	info, err := os.Stat(m.Root + home)
+	return err == nil && owner(info) != uid
 }
 
 // checkMove returns an error if the home cannot be moved. usermod notices that only after it has changed the account,

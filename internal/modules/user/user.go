@@ -162,6 +162,11 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 	if u.UID == 0 {
 		return out, call.Errorf(call.Failed, "user %s has uid 0, and is not removed", u.Name)
 	}
+	checksOwner := in.Home && !in.Force
+	if in.DryRun && checksOwner && m.isForeign(u.Home, u.UID) {
+		return out, call.Errorf(call.Failed, "the account would be removed, but not %s, which belongs to another user",
+			u.Home)
+	}
 	if !in.DryRun {
 		var args []string
 		if in.Home {
@@ -194,7 +199,7 @@ type Notice struct {
 	Warning string `json:"warning,omitempty" doc:"says why logins may not behave as you expect"`
 }
 
-// Warned is the answer of add, lock, unlock and password.
+// Warned is the answer of add, modify, lock, unlock and password.
 type Warned struct {
 	Changed
 	Notice

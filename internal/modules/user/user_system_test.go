@@ -51,6 +51,12 @@ type args map[string]any
 
 func TestFleetUser(t *testing.T) {
 	root := accounttest.Root(t)
+	bin := root.Root + "/bin"
+	for _, shell := range []string{"/sh", "/zsh"} {
+		if err := firstErr(os.MkdirAll(bin, 0o755), os.Symlink("/bin/sh", bin+shell)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	do := does(t, machine{Machine: root})
 	const alice = "alice:x:1000:1000:"
 	for _, test := range []struct {

@@ -36,7 +36,9 @@ func userTable() table {
 		prepare:   prepareAccounts,
 		reset:     resetAccounts,
 		keeps:     `grep -vE '^(ann|bob):' /etc/passwd /etc/shadow`,
-		rows:      slices.Concat(userAddRows(), userChangeRows(), passwordRows(), keyAddRows(), keyRemoveRows()),
+		rows: slices.Concat(
+			userAddRows(), userChangeRows(), passwordRows(), keyAddRows(), keyOptionRows(), keyRemoveRows(),
+		),
 	}
 }
 
@@ -129,6 +131,26 @@ func userAddRows() []row {
 			call:  `user.add ann group=staff`,
 			want:  refused,
 			says:  "another primary group",
+		},
+		{
+			name:    "a uid with files in a home of root",
+			given:   `give_key a $KEYS; chown root ~ann`,
+			call:    `user.modify ann uid=2001`,
+			says:    `would keep the old uid`,
+			witness: `takes_key ann a`,
+			want:    refused,
+		},
+		{
+			name:    "a uid without files in a home of root",
+			given:   `chown -R root ~ann`,
+			call:    `user.modify ann uid=2001`,
+			witness: `prints 2001 id -u ann`,
+		},
+		{
+			name:    "a missing shell",
+			call:    `user.modify ann shell=/bin/nosh`,
+			says:    `"warning":"the shell /bin/nosh`,
+			witness: `prints /bin/nosh field passwd ann 7`,
 		},
 		{
 			name: "a taken uid",
@@ -247,6 +269,13 @@ func userChangeRows() []row {
 			given:   `rm -r ~ann`,
 			call:    `user.remove ann home=true`,
 			witness: `not id ann`,
+		},
+		{
+			name:  "a dry run with a home of root",
+			given: `chown root ~ann`,
+			call:  `user.remove ann home=true dry_run=true`,
+			says:  `would be removed, but not /home/ann`,
+			want:  refusedLate,
 		},
 		{
 			name:    "a home of root",

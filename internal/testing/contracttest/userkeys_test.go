@@ -1,5 +1,7 @@
 package contracttest
 
+import "strings"
+
 func keyAddRows() []row {
 	return []row{
 		{
@@ -219,4 +221,41 @@ func keyRemoveRows() []row {
 			witness: `not takes_key ann a`,
 		},
 	}
+}
+
+// keyOptionRows log in over TCP, because sshd checks the networks of from only if the client has an address.
+func keyOptionRows() (rows []row) {
+	const (
+		listen = `systemd-run -u row-sshd systemd-socket-activate -l 127.0.0.1:2299 -a --inetd /usr/sbin/sshd -i
+			await bash -c ': </dev/tcp/127.0.0.1/2299'; give_key a $KEYS; `
+		login = `ssh -F none -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
+			-i /srv/a -p 2299 ann@127.0.0.1 true; `
+		stop    = `systemctl stop row-sshd; systemctl reset-failed`
+		unusual = `expiry-time="20990231",Expiry-Time="20990101235961utc",environment="1_a=",tunnel="ANY",` +
+			`from="127.0/8,!10.0.0.0/8,::1/128,*.example,a/b,10.0.0.1/255.0.0.0",permitlisten="80",` +
+			`permitlisten="a:*",permitopen="[::1]:ssh",permitopen="a/1",permitopen=":+1"`
+	)
+	for _, options := range []string{
+		`expiry-time="2099-01-01"`, `expiry-time="20991301"`, `from="127.0.0.1/24"`, `from="*,10.0.0.0/33"`,
+		`from="*,10/8"`, `from="*,"`, `from="*",from="*"`, `permitopen="db1"`, `permitopen="::1:22"`,
+		`permitlisten="0"`, `environment="A-B=c"`, `tunnel="tun0"`, `principals="ann"`, `permitopen="a:SSH"`,
+	} {
+		line := `'` + options + `'" $(</srv/a.pub)"`
+		rows = append(rows, row{
+			name:    "the options " + strings.ReplaceAll(options, "/", " "),
+			given:   listen + `echo ` + line + ` >$KEYS; not ` + login + `give_key a $KEYS`,
+			call:    `user.key_add ann key=` + line,
+			want:    refused,
+			says:    "sshd does not take",
+			witness: login,
+			undo:    stop,
+		})
+	}
+	return append(rows, row{
+		name:    "the options in unusual forms",
+		given:   listen + `echo 'ssh 22/tcp' >>/etc/services`,
+		call:    `user.key_add ann key='` + unusual + `'" $(</srv/a.pub)"`,
+		witness: `grep permitopen $KEYS; ` + login,
+		undo:    stop,
+	})
 }
