@@ -85,6 +85,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 		return io.ReadAll(io.NewSectionReader(draft.File, 0, nextstart.MaxFile))
 	})
 	out.Changed = out.Created || out.SHA256 != old || d.differs(e.info)
+	out.Warning = e.warnOfLinks(out.Changed)
 	if !out.Changed || in.DryRun {
 		return out, nil
 	}

@@ -115,6 +115,7 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	}
 	other := large || !bytes.Equal(old, content)
 	out.Changed = out.Created || other || d.differs(e.info)
+	out.Warning = e.warnOfLinks(out.Changed)
 	if (show.Diff || show.DryRun) && other && !large && !textdiff.IsPrivate(ctx) {
 		out.Diff, out.DiffCut = textdiff.Unified(e.place.Path(), old, content)
 	}
@@ -129,6 +130,17 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 		return Result{}, err
 	}
 	return out, nil
+}
+
+// warnOfLinks returns a warning if a change separates the file from its other hard links, or else "".
+func (e *edit) warnOfLinks(changed bool) string {
+	if !changed || e.old == nil || place.Links(e.info) < 2 {
+		return ""
+	}
+	if isMounted, _ := e.place.IsMountPoint(); isMounted { // Such a file is written in place.
+		return ""
+	}
+	return "the other hard links of " + e.place.Path() + " keep the old file"
 }
 
 func (d resolvedAccess) draftAs() place.As { return place.As{Mode: d.mode, UID: d.uid, GID: d.gid} }
@@ -252,6 +264,7 @@ func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; above %d, appending needs in_place", e.place.Path(), e.info.Size(), maxCopy)
 	}
 	out := Result{Changed: len(in.Content) > 0}
+	out.Warning = e.warnOfLinks(out.Changed)
 	h := sha256.New()
 	fill := func(to io.Writer) error {
 		r := place.Reading(ctx, e.old)

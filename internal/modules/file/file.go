@@ -35,7 +35,7 @@ var Module = module.Module{
 		"belong to root or the agent's user, and nobody else can write to them. Devices, FIFOs and sockets are " +
 		"never opened. A file is replaced atomically. The new file keeps the owner, group and mode of the old " +
 		"one, except for the setuid and setgid bits. It also keeps the extended attributes, if the file system " +
-		"allows that.",
+		"allows that. Other hard links keep the old file, and the answer's `warning` says so.",
 	Methods: []module.Method{
 		module.Func("stat", "Shows the metadata of a file, directory or link.", module.Read, stat, module.MethodOptions{}),
 		module.Func("list", "Lists a directory.", module.Read, list, module.MethodOptions{}),

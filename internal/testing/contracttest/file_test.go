@@ -42,6 +42,13 @@ func fileContentRows() []row {
 			keeps:   `cat f`,
 		},
 		{
+			name:    "other hard links",
+			given:   `printf old >f; ln f g`,
+			call:    `file.write /opt/row/f new`,
+			says:    `"warning":"the other hard links`,
+			witness: `has new f; has old g`,
+		},
+		{
 			name:    "a shared directory",
 			given:   `install -d -g tape -m 2775 d; setfacl -dm u:bin:r,o::- d`,
 			call:    `file.write /opt/row/d/f new`,
