@@ -11,7 +11,17 @@ import (
 // withPhased makes each version of apt show a phased update as the candidate.
 const withPhased = "-oAPT::Get::Always-Include-Phased-Updates=true"
 
-func (a *aptManager) available(ctx context.Context, _ inventory, security bool) (offer, error) {
+// pinned is the reason of a security fix that apt's preferences keep from being the candidate.
+const pinned = "pinned"
+
+func (u Update) isPinned() bool { return u.Reason == pinned }
+
+// sameCandidate reports whether both updates lead to apt's candidate for one package.
+func (u Update) sameCandidate(v Update) bool {
+	return u.samePackage(v) && !u.isPinned() && !v.isPinned()
+}
+
+func (a *aptManager) available(ctx context.Context, have inventory, security bool) (offer, error) {
 	apt, err := process.Find("apt")
 	if err != nil {
 		return offer{}, err
@@ -25,10 +35,22 @@ func (a *aptManager) available(ctx context.Context, _ inventory, security bool) 
 		return o, err
 	}
 	sources := parseSecuritySources(out)
-	newer, err := a.newerVersions(ctx, o.updates)
+	var installed []Update
+	for _, p := range have.where(Package.present) {
+		installed = append(installed, Update{Name: p.Name, Arch: p.Arch, From: p.Version})
+	}
+	newer, err := a.newerVersions(ctx, installed)
 	o.updates = slices.DeleteFunc(o.updates, func(u Update) bool {
 		return !slices.ContainsFunc(newer.of(u).sources, func(s string) bool { return sources[s] })
 	})
+
+	for _, u := range installed {
+		hidden := newer.of(u).hidden
+		if i := slices.IndexFunc(hidden, func(h Update) bool { return sources[h.Origin] }); i >= 0 {
+			u.To, u.Reason = hidden[i].To, pinned
+			o.updates = append(o.updates, u)
+		}
+	}
 	return o, err
 }
 
@@ -50,12 +72,13 @@ func (a *aptManager) installable(ctx context.Context, have inventory, o offer) (
 		return nil, nil, err
 	}
 	if o.security {
-		updates = slices.DeleteFunc(updates, func(u Update) bool { return !slices.ContainsFunc(o.updates, u.samePackage) })
+		updates = slices.DeleteFunc(updates, func(u Update) bool { return !slices.ContainsFunc(o.updates, u.sameCandidate) })
 	}
-	held = slices.DeleteFunc(slices.Clone(o.updates), func(u Update) bool { return slices.ContainsFunc(updates, u.samePackage) })
+	held = slices.DeleteFunc(slices.Clone(o.updates), func(u Update) bool { return slices.ContainsFunc(updates, u.sameCandidate) })
 	newer, err := a.newerVersions(ctx, held)
 	for i, u := range held {
 		switch {
+		case u.isPinned():
 		case have.named(u.Name).has(Package.held):
 			held[i].Reason = "hold"
 		case newer.of(u).phased:
@@ -76,7 +99,7 @@ func (a *aptManager) narrow(ctx context.Context, t task, updates []Update) (task
 	possible, err := a.upgrades(ctx, withPhased, "--with-new-pkgs", "upgrade")
 	t.names = nil
 	for _, u := range possible {
-		if slices.ContainsFunc(updates, u.samePackage) {
+		if slices.ContainsFunc(updates, u.sameCandidate) {
 			t.names = append(t.names, u.Name+":"+u.Arch)
 		}
 	}
@@ -136,6 +159,7 @@ func parseSecuritySources(out string) map[string]bool {
 type newer struct {
 	sources []string // of all of them: a later version from another suite has the security fix too
 	phased  bool     // the candidate goes to only a share of all machines
+	hidden  []Update // the versions above both, once for each source
 }
 
 // newerByName has the keys NAME, and NAME:ARCH for a foreign architecture.
@@ -170,8 +194,8 @@ func (a *aptManager) newerVersions(ctx context.Context, updates []Update) (newer
 //	 *** 3.0.11-1 100
 func parseVersionTables(out string) newerByName {
 	all := newerByName{}
-	var name, candidate string
-	var between bool
+	var name, candidate, version string
+	var above, between bool
 	for line := range strings.Lines(out) {
 		first, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		n := all[name]
@@ -180,15 +204,19 @@ func parseVersionTables(out string) newerByName {
 			name, candidate, between = strings.TrimSuffix(first, ":"), "", false
 			n = newer{}
 		case first == "Candidate:":
-			candidate = rest
+			candidate, above = rest, true
 		case strings.HasPrefix(line, "       "):
 			if between {
 				n.sources = append(n.sources, rest)
+			} else if above {
+				n.hidden = append(n.hidden, Update{To: version, Origin: rest})
 			}
 		case first == "***":
-			between = false
+			above, between = false, false
 		case first == candidate:
-			between, n.phased = true, strings.Contains(rest, "(phased ")
+			above, between, n.phased = false, true, strings.Contains(rest, "(phased ")
+		default:
+			version = first
 		}
 		all[name] = n
 	}

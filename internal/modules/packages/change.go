@@ -92,7 +92,7 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	if o.verb == "upgrade" { // A mistyped name must not look like a patched machine.
 		s.out.warn("not installed", slices.DeleteFunc(slices.Clone(s.names), s.have.satisfies))
 	}
-	before := s.have
+	before, requested := s.have, s.have.where(Package.present).where(s.covers)
 	planned, err := s.run(ctx)
 	if errors.Is(err, process.ErrStillRunning) {
 		return s.out, err
@@ -113,6 +113,14 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	if err == nil {
 		out.KeptBack = s.keptBack(changes)
 		err = s.checkOutcome(ctx, before, out)
+	}
+	if err == nil && o.verb == "install" {
+		out.MarkedManual, err = s.markRequested(ctx, requested)
+		out.MarkedManual = slices.DeleteFunc(out.MarkedManual, func(word string) bool {
+			// apt marks by itself what it changes, so only a dry run would list that.
+			return slices.ContainsFunc(changes, func(c Change) bool { return means(word, c.Name, c.Arch) })
+		})
+		out.Changed = out.Changed || len(out.MarkedManual) > 0
 	}
 	return out, s.explain(err, out.Held, s.have)
 }

@@ -26,6 +26,7 @@ type dialect struct {
 	noExcludes []string // options that lift excludes and version locks
 	check      string   // the command that lists updates
 	advisories string   // the command that lists advisories
+	manual     string   // the subcommand of mark for a manually installed package
 	obsoletes  []string // the command that lists replacements, if check leaves them out
 	repolist   []string // the command that lists repositories, if their files do not tell
 }
@@ -35,13 +36,14 @@ func dialectOf(file string) dialect {
 	if target, err := filepath.EvalSymlinks(file); err == nil && filepath.Base(target) == "dnf5" {
 		return dialect{
 			noExcludes: []string{"--setopt=disable_excludes=*"}, check: "check-upgrade", advisories: "advisory",
-			obsoletes: []string{"list", "--obsoletes"}, repolist: []string{"repolist"},
+			obsoletes: []string{"list", "--obsoletes"}, repolist: []string{"repolist"}, manual: "user",
 		}
 	}
 	return dialect{
 		options:    []string{"--setopt=exit_on_lock=1", "--setopt=strict=1", "--color=never"},
 		showTable:  []string{"--setopt=debuglevel=2"},
 		noExcludes: []string{"--disableexcludes=all", "--disableplugin=versionlock"}, check: "check-update", advisories: "updateinfo",
+		manual: "install",
 	}
 }
 
@@ -115,7 +117,11 @@ func (d *dnfManager) locked(err error) bool {
 }
 
 func (d *dnfManager) available(ctx context.Context, have inventory, security bool) (offer, error) {
-	updates, err := d.updates(ctx, have, security, d.noExcludes...)
+	options := slices.Clone(d.noExcludes)
+	if security { // A preferred repository hides the fixes that others have for its packages.
+		options = append(options, "--setopt=*.priority=99")
+	}
+	updates, err := d.updates(ctx, have, security, options...)
 	return offer{updates: updates, security: security}, err
 }
 

@@ -43,7 +43,9 @@ var Module = module.Module{
 		module.Func("pending", "Lists installed packages that have a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
 		module.Func("verify", "Finds files that differ from their installed packages. It reads every file.", module.Read, here.verify, long),
 		module.Func("install", "Installs missing packages and their dependencies. apt also removes packages that "+
-			"conflict with them, with a warning; no_remove=true forbids that.", module.Change, here.install, long),
+			"conflict with them, with a warning; no_remove=true forbids that. With apt and dnf, a named package that "+
+			"is present as a dependency is marked as manually installed, so that it is not removed automatically. "+
+			"zypper has no command for that.", module.Change, here.install, long),
 		module.Func("upgrade", "Upgrades packages to the newest version. It fails if a package that you name is "+
 			"kept back, and warns if one is not installed.", module.Change, here.upgrade, long),
 		module.Func("remove", "Removes packages, and those that depend on them.", module.Destroy, here.remove, long),
@@ -129,7 +131,7 @@ type Update struct {
 	From       string `json:"from" doc:"the version that is installed"`
 	To         string `json:"to" doc:"the newest version"`
 	Origin     string `json:"origin,omitempty" doc:"the source of the new version, as the manager names it"`
-	Reason     string `json:"reason,omitempty" doc:"only in the list held: why an upgrade skips this update. It is hold (apt-mark hold, or zypper addlock); phased (a phased update that has not reached this machine yet); dependencies (they cannot be met or, with zypper, the update has another vendor or a lower priority); or excluded (by dnf's configuration, or a version lock of dnf 4)"`
+	Reason     string `json:"reason,omitempty" doc:"only in the list held: why an upgrade skips this update. It is hold (apt-mark hold, or zypper addlock); phased (a phased update that has not reached this machine yet); dependencies (they cannot be met or, with zypper, the update has another vendor or a lower priority); pinned (apt's preferences hide a security fix); or excluded (by dnf's configuration, a version lock of dnf 4, or a repository priority that hides a security fix)"`
 	ReplacedBy string `json:"replaced_by,omitempty" doc:"the package that replaces (obsoletes) this one; the field to then has the version of that package"`
 }
 
@@ -171,10 +173,12 @@ type Changed struct {
 	Changed  bool     `json:"changed" doc:"whether anything was done, or would be"`
 	Changes  []Change `json:"changes,omitempty" doc:"the changes, by name; at most 6000"`
 	Held     []string `json:"held,omitempty" doc:"packages that were not changed because they are on hold (release them with apt-mark unhold); at most 500"`
-	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
+	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased, pinned or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
 	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
 	Note     string   `json:"note,omitempty" doc:"what is still running after the call has timed out or was cancelled"`
 	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown. It also names the packages that are removed as a side effect, and those that an upgrade names but that are not installed"`
+
+	MarkedManual []string `json:"marked_manual,omitempty" doc:"named packages that were present as dependencies, and whose only change is that they are now marked as manually installed"`
 }
 
 // Change is one package that changed.

@@ -141,6 +141,30 @@ func TestFleetDnfSkips(t *testing.T) {
 	r.says(t, "install", names("old.tool", "other").and("refresh"), "failed: ", "old.tool")
 }
 
+func TestFleetDnfKeepsRequestedDependency(t *testing.T) {
+	t.Parallel()
+	night.Only(t)
+	r := dnfRepo(t)
+	r.add(t, pkg{"ssl", "1", ""})
+	r.add(t, pkg{"web", "1", "ssl"})
+	r.says(t, "install", names("web"), succeeds)
+	r.says(t, "install", names("ssl"), `"changed":true,"marked_manual":["ssl.noarch"]`+succeeds)
+	r.says(t, "install", names("ssl"), `"changed":false`+succeeds)
+	r.says(t, "remove", names("web"), succeeds)
+	r.says(t, "installed", names("ssl"), `"all":true`)
+}
+
+func TestFleetDnfPriorityHidesNoFix(t *testing.T) {
+	t.Parallel()
+	night.Only(t)
+	r, own := dnfRepo(t), dnfRepo(t)
+	own.add(t, pkg{"ssl", "1", ""})
+	r.addWith(t, pkg{"ssl", "2", ""}, extras{security: true})
+	appendTo(t, r.dir+"/dnf.conf", "[own]\nname=own\ngpgcheck=0\npriority=10\nbaseurl=file://"+own.dir+"/repo\n")
+	r.says(t, "install", names("ssl"), `"to":"1-1"`, succeeds)
+	r.says(t, "pending", args{"security": true}, `"updates":[],"held":[{"name":"ssl"`)
+}
+
 // At night, the tests of apt run with apt 3 too.
 func TestFleetDebian13(t *testing.T) {
 	night.Only(t)
@@ -160,7 +184,7 @@ func TestFleetDnf5(t *testing.T) {
 	b.Do("ln", "-sf", "dnf5", "/usr/bin/dnf") // as on Fedora
 	for _, name := range []string{
 		"Packages/dnf", "EndsEarly/dnf", "UnreachableMirror/dnf", "Security/dnf", "DnfSkips", "ProvidedNames/dnf",
-		"AmazonLinuxSaysThatItIsFrozen",
+		"AmazonLinuxSaysThatItIsFrozen", "DnfKeepsRequestedDependency", "DnfPriorityHidesNoFix",
 	} {
 		b.DoTest("TestFleet" + name)
 	}

@@ -132,7 +132,8 @@ func (s *session) choose(ctx context.Context) (t task, work bool, err error) {
 func (s *session) keptBack(changes []Change) []string {
 	var names []string
 	for _, u := range s.updates {
-		if !s.have.named(u.Name).has(Package.held) && !slices.ContainsFunc(changes, func(c Change) bool { return c.Name == u.Name }) {
+		isTaken := u.Reason == "" && slices.ContainsFunc(changes, func(c Change) bool { return c.Name == u.Name })
+		if !isTaken && !s.have.named(u.Name).has(Package.held) {
 			names = append(names, u.Name)
 		}
 	}

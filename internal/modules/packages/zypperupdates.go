@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,13 @@ func (z *zypperManager) available(ctx context.Context, have inventory, security 
 
 	needed, err := z.findFixes(ctx)
 	o.security, o.updates = true, slices.DeleteFunc(o.updates, func(u Update) bool { return !needed.isLackedBy(u) })
+	for _, u := range o.updates { // An upgrade may stop short of the fix, as at a preferred repository's version.
+		fixed := cmp.Or(needed[u.Name+"."+u.Arch], needed[u.Name])
+		if u.Reason == "" && u.ReplacedBy == "" && needed.isLackedBy(Update{Name: u.Name, Arch: u.Arch, From: u.To}) {
+			u.To, u.Reason = fixed, "dependencies"
+			o.updates = append(o.updates, u)
+		}
+	}
 	return o, err
 }
 

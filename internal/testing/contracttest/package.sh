@@ -106,6 +106,7 @@ index_rpms() {
 	createrepo_c -q --no-database .
 	[ ! -e updateinfo.xml ] || modifyrepo_c updateinfo.xml repodata
 	printf '[%s]\nname=The %s\ngpgcheck=0\nbaseurl=file://%s\n' "$1" "$1" "$PWD" | tee /etc/{yum.,zypp/}repos.d/"$1".repo
+	[ ! -e options ] || tee -a /etc/{yum.,zypp/}repos.d/"$1".repo <options
 }
 
 # publish enables the repositories, and fetches their lists.
@@ -127,6 +128,26 @@ hold() {
 	dnf) echo "exclude=$1" >>/etc/dnf/dnf.conf ;;
 	zypper) zypper -n addlock "$1" ;;
 	esac
+}
+
+# pull NAME: installs a package and its dependencies with the manager.
+pull() {
+	publish
+	"${manager/apt/apt-get}" install -y "$1"
+	rm -f /etc/apt/sources.list
+}
+
+list_automatic() {
+	case $manager in
+	apt) apt-mark showauto ;;
+	dnf) dnf -q --disableexcludes=all repoquery --installed --qf '%{name} %{reason}' | sed -n 's/ .*dependency//p' ;;
+	esac | xargs
+}
+
+# prefer NAME: the manager takes a package only from the repository "own".
+prefer() {
+	printf 'Package: %s\nPin: release a=own\nPin-Priority: 1001\n' "$1" >/etc/apt/preferences.d/row
+	echo priority=10 >/srv/repos/own/options
 }
 
 list_installed() {

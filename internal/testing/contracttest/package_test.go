@@ -228,6 +228,28 @@ func listInstallRows() []row {
 			want: refused,
 			says: `releasever=latest`,
 		}),
+		withManagers("apt dnf", row{
+			name:    "marked automatic",
+			given:   `offer t-a 1; offer t-c 1; offer t-b 1 'Requires: t-a, t-c'; pull t-b`,
+			call:    `package.install t-a`,
+			want:    changed,
+			says:    `"marked_manual":["t-a`,
+			witness: `prints t-c list_automatic`,
+		}),
+		withManagers("apt dnf", row{
+			name:    "marked automatic and held",
+			given:   `offer t-a 1; offer t-c 1; offer t-b 1 'Requires: t-a, t-c'; pull t-b; hold t-a`,
+			call:    `package.install t-a`,
+			want:    changed,
+			witness: `prints t-c list_automatic`,
+		}),
+		withManagers("apt dnf", row{
+			name:    "marked automatic, in another version",
+			given:   `offer t-a 1; offer t-c 1; offer t-b 1 'Requires: t-a, t-c'; pull t-b; offer t-a 2`,
+			call:    `package.install t-a=2-1`,
+			want:    changed,
+			witness: `installed t-a=2 t-b=1 t-c=1; prints t-c list_automatic`,
+		}),
 	)
 }
 
@@ -350,6 +372,14 @@ func listUpgradeRows() []row {
 			want: refusedLate,
 			says: `none of its planned changes`,
 		}),
+		withManagers("apt dnf", row{
+			name: "marked automatic",
+			given: `offer t-a 1; offer t-c 1; offer t-b 1 'Requires: t-a, t-c'; pull t-b
+				offer t-a 2; offer t-b 2 'Requires: t-a'`,
+			call:    `package.upgrade t-a t-b`,
+			want:    changed,
+			witness: `installed t-a=2 t-b=2 t-c=1; prints 't-a t-c' list_automatic`,
+		}),
 	)
 }
 
@@ -413,6 +443,34 @@ func listSecurityRows() []row {
 			want:    unchanged,
 			says:    `mark no security fixes`,
 			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is unknown`,
+		}),
+		withManagers("apt dnf zypper", row{
+			name: "a priority hides a fix",
+			given: `offer glibc 1; repo=own have t-a 1; offer_fix base t-a 3; repo=base-security offer kernel 1
+				prefer t-a`,
+			call: `package.upgrade security=true`,
+			want: unchanged,
+			says: `"kept_back":["t-a"]`,
+			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is pending
+				dominion call -o jsonl m1 package.pending security=true | grep '"held":.*"to":"3-1"'`,
+		}),
+		withManagers("apt dnf", row{
+			name: "a priority hides a fix behind an update",
+			given: `offer glibc 1; repo=own have t-a 1; offer_fix base t-a 3; repo=base-security offer kernel 1
+				repo=own offer t-a 2; prefer t-a`,
+			call:    `package.upgrade t-a security=true`,
+			want:    refused,
+			says:    `does not upgrade t-a`,
+			witness: `installed t-a=1`,
+		}),
+		withManagers("zypper", row{
+			name: "a priority hides a fix behind an update",
+			given: `offer glibc 1; repo=own have t-a 1; offer_fix base t-a 3; repo=base-security offer kernel 1
+				repo=own offer t-a 2; prefer t-a`,
+			call:    `package.upgrade t-a security=true`,
+			want:    failed,
+			says:    `does not upgrade t-a`,
+			witness: `installed t-a=2`,
 		}),
 	)
 }
