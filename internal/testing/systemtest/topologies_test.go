@@ -22,7 +22,7 @@ import (
 const (
 	returnTime = 2 * time.Minute                    // Every machine answers within this time after an outage.
 	breakTime  = session.DeadAfter + 25*time.Second // No session, and no connection through a balancer, outlasts this.
-	restartSec = 2 * time.Second                    // The overlord's unit waits this long after an exit.
+	crashPause = 2 * time.Second                    // The overlord's unit waits this long after an exit.
 
 	balancerAddress = "dc1.example.org:443"
 	lanNames        = hubAddress + " dc1.example.org proxy.example.org\n" +
@@ -257,7 +257,9 @@ func (f *lanFleet) awaitAnswers(after string) {
 	f.t.Logf("figure: all answer %s after %s", time.Since(began).Round(time.Second), after)
 }
 
-func (s *site) isActive() bool { return s.root.run("overlord", "health", "--ready").cmd.ProcessState.Success() }
+func (s *site) isActive() bool {
+	return s.root.run("overlord", "health", "--ready").cmd.ProcessState.Success()
+}
 
 // findActive returns the index of the active host, once each host is active or stands by.
 func (f *lanFleet) findActive() (active int) {
@@ -285,7 +287,7 @@ func (f *lanFleet) restartHost() {
 func (f *lanFleet) killHost() {
 	host := f.hosts[f.findActive()]
 	host.overlord.kill()
-	time.Sleep(restartSec)
+	time.Sleep(crashPause)
 	host.launch()
 }
 
