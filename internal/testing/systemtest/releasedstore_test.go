@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -52,6 +53,11 @@ func testStoredWork(t *testing.T, released string, flags ...string) {
 	m01.awaitSaid(timed, cancelled)
 	low1.awaitSaid(timed)
 	lists := []string{"rule list", "node show n0001", "group show web", "cert list", "hook list --config " + config}
+	alerted("kept")
+	s.until("no alert waits", func() bool {
+		hooks := s.root.do("hook list -o json --config " + config).out.String()
+		return !regexp.MustCompile(`"waiting": ?[1-9]`).MatchString(hooks)
+	})
 	before := s.values(lists)
 
 	for _, d := range []*daemon{m01, low1, low.overlord, s.overlord} {
