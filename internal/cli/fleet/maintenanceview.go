@@ -8,6 +8,7 @@ import (
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/maintenance"
 	"dominion/target"
@@ -64,13 +65,25 @@ func (m *maintaining) showChange(c admin.MaintenanceChange) error {
 	case m.end && len(c.Periods) == 0:
 		return m.a.Text("there was no maintenance to end\n")
 	case m.end:
-		return m.a.Text("ended the maintenance of %s\n", m.a.Fold(c.Periods.ListMachines()))
+		return m.showEnded(c)
 	case m.cancel && len(c.Periods) == 0:
 		return m.a.Text("there was no such planned maintenance; for one that has begun, write remove\n")
 	case m.cancel:
 		return m.a.Text("cancelled the planned maintenance of %s\n", m.a.Fold(c.Periods.ListMachines()))
 	}
 	return m.showBegun(c)
+}
+
+// showEnded prints as ended only the machines that are free now.
+func (m *maintaining) showEnded(c admin.MaintenanceChange) error {
+	var text string
+	if free := nameset.Of(c.Periods.ListMachines()...).Without(c.Staying); free.Len() > 0 {
+		text = "ended the maintenance of " + m.a.Fold(free.List()) + "\n"
+	}
+	if c.Staying.Len() > 0 {
+		text += "still in another maintenance: " + m.a.Fold(c.Staying.List()) + "\n"
+	}
+	return m.a.Text("%s", text)
 }
 
 func (m *maintaining) showBegun(c admin.MaintenanceChange) error {

@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/maintenance"
 	"dominion/internal/work/mistake"
@@ -30,6 +31,7 @@ type Maintainer struct {
 // MaintenanceChange is the outcome of a Maintainer's work.
 type MaintenanceChange struct {
 	Periods   maintenance.Table // Periods were begun, planned or ended.
+	Staying   nameset.Set       // Staying has the machines that another period keeps in maintenance after an end.
 	Notes     []string          // Notes are lines about earlier periods. They are not escaped.
 	Jobs      []string          // Jobs start nothing more on the machines.
 	Unreached []*apipb.Unreached
@@ -176,7 +178,10 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 	if !isAsTyped {
 		out.Notes = DescribePeriods("ended", out.Periods)
 	}
-	out.Notes = append(out.Notes, DescribePeriods("kept", m.before.SelectMachines(e.Machines).Without(out.Periods))...)
+	kept := m.before.SelectMachines(e.Machines).Without(out.Periods)
+	out.Notes = append(out.Notes, DescribePeriods("kept", kept)...)
+	hasBegun := func(_ string, p maintenance.Period) bool { return !p.IsPlanned }
+	out.Staying = nameset.Of(kept.Select(hasBegun).ListMachines()...)
 	return out, nil
 }
 
