@@ -15,6 +15,7 @@ import (
 	"dominion/internal/text/errkind"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/dial"
+	"dominion/internal/wire/mapchoice"
 )
 
 // errorMapper converts Connect's errors to *call.Error.
@@ -37,6 +38,9 @@ func (m errorMapper) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			var stop context.CancelFunc
 			ctx, stop = context.WithTimeoutCause(ctx, limit, &brokenError{m.silent(limit)})
 			defer stop()
+		}
+		if choice := mapchoice.Of(ctx); choice != "" {
+			req.Header().Set(mapchoice.Header, choice)
 		}
 		resp, err := next(ctx, req)
 		if err != nil {

@@ -21,6 +21,7 @@ import (
 	"dominion/internal/front/ui"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/mapchoice"
 )
 
 // App is one run of the program: its standard streams, and the flags that every command takes.
@@ -87,6 +88,7 @@ func (a *App) Main(ctx context.Context, args []string) int {
 		a.name, args = cutOldName(root.ValidArgs, args)
 	}
 	if n := a.Program.named(a.name); n.Root != nil {
+		ctx = mapchoice.With(ctx, mapchoice.File) // Func's programs know only the map's file.
 		if root = n.Root(a); n.Words != nil {
 			args = n.Words(root, args)
 		}

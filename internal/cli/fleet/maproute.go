@@ -18,6 +18,7 @@ import (
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
+	"dominion/internal/wire/mapchoice"
 	"dominion/target"
 )
 
@@ -179,7 +180,7 @@ are some.`,
 		Args: cli.Args(0, 1, "a map's file or nothing"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		old, err := conn.Map(ctx)
+		old, err := conn.Map(mapchoice.With(ctx, mapchoice.File))
 		if err != nil {
 			return err
 		}

@@ -242,6 +242,7 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 			return o, err
 		}
 	}
+	mapped = o.Delegate
 	err := l.down.exclude(ctx, conn, l.target, &o, l.tell)
 	return o, err
 }

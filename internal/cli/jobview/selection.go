@@ -3,12 +3,14 @@ package jobview
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/order"
+	"dominion/internal/wire/mapchoice"
 )
 
 // Selection has the flags of a command that names machines as an order does, but only tells the overlord about them.
@@ -35,15 +37,20 @@ func ResolveNames(
 		return nil, err
 	}
 	sender := order.Sender{Conn: conn, Face: &View{App: a, Name: cmd.CommandPath(), Bar: a.Bar()}}
-	found, err := sender.Resolve(ctx, &r)
+	found, err := sender.Resolve(mapchoice.With(ctx, mapchoice.Live), &r) // No order travels, so no map limits it.
 	if err != nil {
 		return nil, err
 	}
-	if names = found.Names; r.Options.Where == "" && len(found.Unknown) > 0 {
+	names, found.Conflicts = slices.Concat(found.Names, found.Conflicts), nil // What is set belongs to the name.
+	if r.Options.Where == "" {
 		// A machine below a sub-overlord counts if it is spelled out, so the advice to add --delegate would be wrong.
-		names, found.Hints = slices.Concat(names, found.Unknown), nil
-		slices.Sort(names)
+		names = append(names, found.Unknown...)
+		found.Hints = slices.DeleteFunc(found.Hints, func(hint string) bool {
+			name, _, _ := strings.Cut(hint, ": ")
+			return slices.Contains(found.Unknown, name)
+		})
 	}
+	slices.Sort(names)
 	sender.TellMissed(found, &r.Options)
 	if len(names) == 0 {
 		return nil, cli.ExitWith(cli.ExitNoMatch, "no known machine matches "+target)
