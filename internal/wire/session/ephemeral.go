@@ -1,5 +1,7 @@
 package session
 
+import "path"
+
 // MethodEphemeral tells the parent of the ephemeral machines below a sub-overlord: EphemeralArgs, answered by
 // EphemeralResult. Each session begins with the whole list, and then has the changes.
 const MethodEphemeral = "session.ephemeral"
@@ -10,6 +12,8 @@ type EphemeralArgs struct {
 	IsLast   bool               `json:"last,omitempty"`  // IsLast finishes it: machines that it has not named are gone.
 	Machines []EphemeralMachine `json:"machines,omitempty"`
 	Gone     []string           `json:"gone,omitempty"` // Gone has paths such as rack1/web7.
+	// HasNews says that the permanent machines may have changed, so that the parent asks with MethodMap.
+	HasNews bool `json:"news,omitempty"`
 }
 
 // EphemeralMachine is a new or changed machine. Its times are milliseconds.
@@ -21,7 +25,11 @@ type EphemeralMachine struct {
 	SinceMs     int64  `json:"since_ms"`
 	IsSuccessor bool   `json:"successor,omitempty"`
 	IsOffline   bool   `json:"offline,omitempty"`
+	HasStopped  bool   `json:"stopped,omitempty"` // HasStopped reports whether its agent has said goodbye.
 }
+
+// Path returns Via with the name. It tells apart machines of one name.
+func (m EphemeralMachine) Path() string { return path.Join(m.Via, m.Name) }
 
 // EphemeralResult names the machines that must not be retired.
 type EphemeralResult struct {
