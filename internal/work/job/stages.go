@@ -206,6 +206,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case !r.claimTurn():
 			r.hold(ctx, time.Time{})
 		default:
+			r.announceLaterStage(w)
 			until := later(back, r.findReturnEnd(time.Time{}))
 			if time.Now().Before(until) && !r.awaitStageSessions(ctx, w, until) {
 				continue
@@ -214,6 +215,19 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 				return
 			}
 		}
+	}
+}
+
+// A stageWatcher is a wire that may refuse machines when their stage is about to begin.
+type stageWatcher interface{ BeforeStage(machines []string) }
+
+// announceLaterStage leaves out the first stage, because a canary that does not run proves nothing.
+func (r *Run) announceLaterStage(w wire) {
+	r.mu.Lock()
+	next := r.rolling.state.Begun
+	r.mu.Unlock()
+	if watcher, ok := w.(stageWatcher); ok && next > 0 {
+		watcher.BeforeStage(r.Plan.Rollout.Stages[next].Names)
 	}
 }
 
