@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/mapchoice"
 	"dominion/target"
 )
 
@@ -134,7 +135,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	if r.Msg.Delegate {
 		resolve = a.o.routes.ResolveByMap
 	}
-	out, err := resolve(ctx, r.Msg)
+	out, err := resolve(mapchoice.With(ctx, r.Header().Get(mapchoice.Header)), r.Msg)
 	if err != nil {
 		return nil, err
 	}
@@ -159,11 +160,8 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	hints := o.routes.Hints(ctx, q.Target, res.Unknown)
-	if len(hints)+len(res.Names)+len(res.Unknown) == 0 {
-		e, _, _ := o.targets.Parse(q) // Select has parsed it.
-		hints = o.routes.HintBelow(ctx, e)
-	}
+	e, _, _ := o.targets.Parse(q) // Select has parsed it.
+	hints := o.routes.Hints(ctx, q.Target, e, res.Unknown)
 	return &apipb.ResolveResponse{
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
 		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),

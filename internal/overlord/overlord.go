@@ -18,6 +18,7 @@ import (
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/ephemeral"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
@@ -278,6 +279,10 @@ func open(ctx context.Context, cfg settings.Config, log *slog.Logger, ln net.Lis
 	}
 	if err := o.hosts.AwaitStore(ctx, ln); err != nil {
 		return nil, err
+	}
+	o.Directory = directory.NewKeeper(&o.Config, &o.Fleet, o.Storage)
+	for _, part := range o.parts {
+		o.Directory.Follow(part.Life)
 	}
 	if err := o.OpenClock(ctx); err != nil {
 		return nil, err

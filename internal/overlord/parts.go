@@ -89,33 +89,31 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.events = events.New(co, o.targets)
 	o.alerts = alerts.New(co, o.access, o.targets, o.events)
 	o.rules = rules.New(co, o.access, o.targets)
-	o.schedules = scheduler.New(co, scheduler.Parts{Access: o.access, Events: o.events, Methods: m, Routes: o.routes})
+	missed := cleanups.New(co, o.access, o.events)
+	o.schedules = scheduler.New(co, scheduler.Parts{
+		Access: o.access, Events: o.events, Methods: m, Routes: o.routes, Cleanups: missed,
+	})
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
-	o.jobs.Cleanups = cleanups.New(co, o.access, o.events)
-	o.schedules.Cleanups = o.jobs.Cleanups
+	o.jobs.Cleanups = missed
 	o.rosters = rosters.New(co, rosters.Parts{
-		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs, Routes: o.routes,
+		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs,
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})
 	o.schedules.AdmitApproval = o.rosters.AdmitSchedule
 	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected
-	o.machines = machines.New(co, o.access, o.routes, o.jobs)
-	o.machines.TellSchedules = o.schedules.TellOfMaintenance
+	o.machines = machines.New(co, o.access, o.jobs, o.schedules.TellOfMaintenance)
 	o.streams = streams.New(co, o.jobs)
 	o.jobs.OnStart = o.streams.NoteStart
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
-	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
+	o.hosts = hosts.New(co, o.access, m, o.serveSession)
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events, o.hosts.ListForNode)
 	o.certs = certs.New(co, certs.Parts{
-		Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
+		Access: o.access, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
 	})
-	o.ephemeral = ephemeral.New(co, ephemeral.Parts{
-		Certs: o.certs, Jobs: o.jobs, Presence: o.presence, Routes: o.routes,
-		Forgetters: []func(context.Context, []string) error{o.schedules.Forget, o.rosters.Forget},
-	})
+	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence})
 	o.tree = tree.New(co, tree.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
@@ -123,7 +121,6 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.recovery = recovery.New(co, recovery.Parts{Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Presence: o.presence, Tree: o.tree})
 
 	// The only calls from a part to a later one.
-	o.events.ListVisibleSubs = o.routes.ListVisibleSubs
 	o.routes.ListOwnProblems = o.listOwnProblems
 	o.jobs.Cleanups.Sources = []func() []cleanups.Running{o.jobs.ListRunningSteps, o.schedules.ListRunningSteps}
 	o.targets.OnGroupChange = o.jobs.Review

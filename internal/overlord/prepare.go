@@ -43,6 +43,9 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.loadFleet(ctx); err != nil {
 		return err
 	}
+	if err := o.routes.LoadDirectory(ctx); err != nil {
+		return err
+	}
 	o.hosts.WarnOfPolicy()
 	for _, part := range o.parts {
 		if part.Load == nil {
@@ -71,7 +74,8 @@ func (o *Overlord) prepareRegistrar() error {
 		Banned:   func(id pki.Identity) string { return o.Storage.Restore().Banned[id.String()] },
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted, OnReplaced: o.jobs.StopReplaced,
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
-		Vacate: o.ephemeral.Vacate, Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
+		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.ephemeral.IsTakenBelow,
+		Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
 	})
 	if err != nil {
 		return err

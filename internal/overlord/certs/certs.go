@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/hosts"
@@ -42,7 +41,6 @@ type Manager struct {
 // Parts are the parts of the overlord that a grant or a revocation affects. All are required.
 type Parts struct {
 	Access    *access.Control
-	Cluster   *cluster.Keeper
 	Events    *events.Keeper
 	Hosts     *hosts.Host
 	Jobs      *jobs.Manager

@@ -37,6 +37,8 @@ const (
 	isReturning = "the overlord has just started, so it may be about to reconnect; try again in two minutes"
 	isEphemeral = "ephemeral, so it is retired by itself; a removal would keep its pool from reusing the name"
 	isBelow     = "below a sub-overlord; remove it there"
+	isUnknown   = "no machine of that name is enrolled at this overlord"
+	isResting   = "in maintenance, so it may be offline on purpose; give its name alone"
 	isGone      = "already removed"
 )
 
@@ -126,6 +128,8 @@ func (cm *Manager) chooseRemovals(
 			w.leftOut.add(name, isHosted)
 		case r.Offline && cm.IsEphemeral(name):
 			w.leftOut.add(name, isEphemeral)
+		case r.Offline && cm.Storage.Maintenance().Covers(name, time.Now()):
+			w.leftOut.add(name, isResting)
 		case r.Offline && !since.After(cm.Started) && time.Since(cm.Started) < returnTime:
 			w.leftOut.add(name, isReturning)
 		default:
@@ -141,32 +145,36 @@ func (cm *Manager) chooseRemovals(
 	return append(chosen, revoked...), err
 }
 
-// chooseRevoked returns those of the names outside the fleet that were once this overlord's machines. The others keep
-// their groups and labels: they may live below a sub-overlord, or be about to enrol.
+// chooseRevoked returns those of the names outside the fleet that have left something to remove.
 func (cm *Manager) chooseRevoked(ctx context.Context, names []string, w *removing) (chosen []string, _ error) {
-	if len(names) == 0 {
-		return nil, nil
-	}
-	var below []string
-	for _, sub := range cm.Fleet.Subs() {
-		below = append(below, cm.Routes.MachinesBelow(sub)...)
-	}
-	below = nameset.Sort(below)
-
 	for _, name := range names {
-		certs, err := cm.Storage.DB.CertsOf(ctx, string(pki.Minion), name)
-		switch {
+		switch why, err := cm.judgeFormerMachine(ctx, pki.Identity{Role: pki.Minion, Name: name}); {
 		case err != nil:
 			return nil, err
-		case nameset.Contains(below, name):
-			w.leftOut.add(name, isBelow)
-		case len(certs) == 0:
-			w.failed.add(name, "no machine of that name is enrolled at this overlord")
-		default:
+		case why == "":
 			chosen = append(chosen, name)
+		case why == isBelow:
+			w.leftOut.add(name, why)
+		default:
+			w.failed.add(name, why)
 		}
 	}
 	return chosen, nil
+}
+
+// judgeFormerMachine returns why a name without a valid certificate keeps its groups and labels, or "" if its machine
+// is known to be gone. Any other may live below a sub-overlord, or be about to enrol.
+func (cm *Manager) judgeFormerMachine(ctx context.Context, id pki.Identity) (why string, _ error) {
+	d := cm.Directory.Now()
+	certs, err := cm.Storage.DB.CertsOf(ctx, string(id.Role), id.Name)
+	switch places := d.Find(id.Name); {
+	case len(places) > 0 && places[0].Via != "":
+		return isBelow, err
+	case len(places) > 0: // It has the other role.
+	case len(certs) > 0 || d.HasLeft(id.Name):
+		return "", err
+	}
+	return isUnknown, err
 }
 
 // findOfflineSince returns since when a machine without a session is known to be offline. cert makes it a member.
@@ -187,7 +195,7 @@ func (cm *Manager) noteEffects(ctx context.Context, w *removing, m enrol.Removal
 		loses = cm.affectedBy(ctx, m.Identity, m.Revocation)
 	}
 	loses.Groups, loses.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
-	if m.Err == nil || len(loses.Groups)+len(loses.Labels) > 0 {
+	if m.Err == nil || len(loses.Groups)+len(loses.Labels) > 0 || cm.Directory.Last().HasLeft(name) {
 		w.loses[name] = loses
 		return nil
 	}

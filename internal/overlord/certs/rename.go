@@ -3,7 +3,6 @@ package certs
 import (
 	"context"
 	"encoding/json"
-	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/input"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/enrol"
@@ -103,7 +103,7 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked poli
 	}
 	if isTaken, err := cm.Routes.IsInTree(ctx, r.New); err != nil {
 		return err
-	} else if isNode || isTaken {
+	} else if isNode || isTaken || cm.Directory.Last().IsRetired(r.New) && cm.Storage.IsPinned(r.New) {
 		return call.Errorf(call.Conflict, "another machine or a node has the name %s", r.New)
 	}
 	var others []string
@@ -154,11 +154,9 @@ func (cm *Manager) grantRename(ctx context.Context, r storage.Rename, csr []byte
 // copyMemberships gives the new name the groups, labels and maintenance of the old one.
 func (cm *Manager) copyMemberships(ctx context.Context, r storage.Rename) error {
 	c, to := operatorOf(r), []string{r.New}
-	for group, members := range cm.Storage.Groups.Fixed() {
-		if slices.Contains(members, r.Old) && !slices.Contains(members, r.New) {
-			if _, err := cm.Storage.SetGroup(ctx, c, group, to, apipb.SetGroupRequest_ADD); err != nil {
-				return err
-			}
+	for _, group := range nameset.Subtract(cm.Storage.ListGroupsOf(r.Old), cm.Storage.ListGroupsOf(r.New)) {
+		if _, err := cm.Storage.SetGroup(ctx, c, group, to, apipb.SetGroupRequest_ADD); err != nil {
+			return err
 		}
 	}
 	labels := []storage.LabelChange{{Machines: to, Set: cm.Storage.Labels.Of(r.Old)}}

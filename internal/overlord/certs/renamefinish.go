@@ -8,8 +8,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -76,6 +78,9 @@ func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 		asking, stop := context.WithTimeout(ctx, 10*time.Second)
 		defer stop()
 		err = cm.Parent.Agent.Ask(asking, session.MethodRename, session.RenameArgs{Job: r.Job, Done: true}, new(struct{}))
+	}
+	if err == nil && !hasSuccessor {
+		err = cm.Directory.Announce(ctx, directory.Change{Kind: directory.Renamed, Names: nameset.Of(r.Old), NewName: r.New})
 	}
 	if err == nil && !hasSuccessor {
 		err = cm.removeName(ctx, r, r.Old, describeRenamed(r))

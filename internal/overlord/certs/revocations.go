@@ -14,8 +14,10 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/sys/retry"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -51,8 +53,17 @@ func (cm *Manager) OnGranted(id pki.Identity) {
 		cm.Fleet.Enrolled(id.Name)
 	case pki.Overlord:
 		cm.Fleet.EnrolledSub(id.Name)
+	default:
+		return
 	}
-	cm.Cluster.InventoryChanged()
+	cm.announce(directory.Arrived, id.Name)
+}
+
+// announce tells all parts of a change that stands whether or not they can follow it.
+func (cm *Manager) announce(kind directory.Kind, names ...string) {
+	if err := cm.Directory.Announce(cm.Life, directory.Change{Kind: kind, Names: nameset.Of(names...)}); err != nil {
+		cm.Log.Error("a part has not followed a machine", "step", kind, "error", err)
+	}
 }
 
 // DropRevoked forgets those of ids that are no longer members, and ends their sessions whichever
@@ -63,7 +74,6 @@ func (cm *Manager) DropRevoked(ids []pki.Identity) {
 		return
 	}
 	cm.Jobs.Review()
-	cm.Cluster.InventoryChanged()
 }
 
 func (cm *Manager) forgetFormerMembers(ids []pki.Identity) error {
@@ -84,6 +94,7 @@ func (cm *Manager) forgetFormerMembers(ids []pki.Identity) error {
 			for _, s := range slices.Backward(sessions) {
 				s.Close(call.Revoked, "the certificate was revoked")
 			}
+			cm.announce(directory.Left, id.Name)
 		}
 	}
 	return nil

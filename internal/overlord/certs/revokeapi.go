@@ -17,15 +17,16 @@ import (
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/input"
 	"dominion/internal/text/mask"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/stream"
-	"dominion/internal/work/maintenance"
 	"dominion/target"
 )
 
@@ -172,7 +173,7 @@ func (cm *Manager) affectedBy(ctx context.Context, id pki.Identity, v enrol.Revo
 		}
 	}
 	if id.Role == pki.Overlord {
-		out.Machines = target.Fold(cm.Routes.MachinesBelow(id.Name))
+		out.Machines = cm.Directory.Now().ListBelow(id.Name).String()
 	}
 	return out
 }
@@ -184,15 +185,9 @@ func isOf(cert *x509.Certificate, id pki.Identity) bool {
 }
 
 // groupsToLeave returns a machine's fixed groups. A node keeps its primary group, for its scripts.
-func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string) {
+func (cm *Manager) groupsToLeave(ctx context.Context, name string) []string {
 	node, _ := cm.Storage.DB.Node(ctx, name) // most machines are not nodes
-	for group, members := range cm.Storage.Groups.Fixed() {
-		if group != node.Group && slices.Contains(members, name) {
-			out = append(out, group)
-		}
-	}
-	slices.Sort(out)
-	return out
+	return slices.DeleteFunc(cm.Storage.ListGroupsOf(name), func(group string) bool { return group == node.Group })
 }
 
 // forgetMachine removes a revoked machine from the groups and labels in loses, so that the next machine of its name
@@ -232,8 +227,8 @@ func (cm *Manager) forgetMachines(
 		return nil
 	}
 
-	isTheirs := func(machine string, _ maintenance.Period) bool { return loses[machine] != nil }
-	if err := cm.Storage.EndMaintenance(ctx, c.Actor(), "the machine was removed", isTheirs); err != nil {
+	removal := directory.Change{Kind: directory.Removed, Names: nameset.Of(names...), Actor: c.Actor()}
+	if err := cm.Directory.Announce(ctx, removal); err != nil {
 		return err
 	}
 	return cm.Storage.DB.Update(ctx, func(tx *store.Tx) error {
@@ -262,9 +257,14 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 		known = known || len(out.Jobs)+len(out.Schedules) > 0
 	} else {
 		out.Groups, out.Labels = cm.groupsToLeave(ctx, id.Name), cm.Storage.Labels.Of(id.Name)
-		_, err := cm.Storage.DB.Minion(ctx, id.Name)
-		_, enrolled := cm.Fleet.State(id.Name) // It is in the fleet under the other role.
-		known = !enrolled && (known || err == nil || len(out.Groups)+len(out.Labels) > 0)
+		switch why, err := cm.judgeFormerMachine(ctx, id); {
+		case err != nil:
+			return nil, err
+		case why == isBelow:
+			return nil, call.Errorf(call.NoMatch, "%s is %s", id.Name, why)
+		default:
+			known = why == ""
+		}
 	}
 	if !known {
 		return nil, notFound

@@ -146,6 +146,9 @@ func TestDryRunShowsWhatDependsOnACertificate(t *testing.T) {
 		if out := o.revoke(&revocation{DryRunName: "alice", Role: "operator"}); len(out.Jobs) != 2 || out.Streams != 1 {
 			t.Errorf("alice: %v; want both jobs and the open request", out)
 		}
+		if err := o.Routes.LoadDirectory(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		if out := o.revoke(&revocation{DryRunName: "dc1", Role: "overlord"}); out.Machines != "far1" {
 			t.Errorf("dc1: %v; want the machine below it", out)
 		}

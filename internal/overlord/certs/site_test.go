@@ -19,7 +19,6 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
@@ -66,7 +65,7 @@ func newSite(t *testing.T) *site {
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
 	cm := New(co, Parts{
-		Access: ac, Cluster: cluster.New(co, ac), Events: events.New(co, tr), Hosts: hosts.New(co, ac, m, rt, nil),
+		Access: ac, Events: events.New(co, tr), Hosts: hosts.New(co, ac, m, nil),
 		Jobs: jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Methods: m, Routes: rt, Rules: rules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
 	})

@@ -9,13 +9,13 @@ import (
 	"context"
 	"net/http"
 	"sync"
-	"time"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
 )
 
@@ -32,20 +32,19 @@ type Keeper struct {
 	// cost no query.
 	affected sync.Map
 	summary  summary
-	recorded string         // recorded is summary.machines as the audit log has it. The caller of SumUp owns it.
-	followed map[int64]bool // followed has the times of the renames that followRenames has dealt with.
+	recorded string // recorded is summary.machines as the audit log has it. The caller of SumUp owns it.
 }
 
 // New returns a Keeper.
 func New(co *core.Core, ac *access.Control, ek *events.Keeper) *Keeper {
-	return &Keeper{Core: co, access: ac, events: ek, followed: make(map[int64]bool)}
+	return &Keeper{Core: co, access: ac, events: ek}
 }
 
 // Part adds the events of missing cleanup to the daemon.
 func (k *Keeper) Part() core.Part {
 	return core.Part{
-		Load:  k.loadAffected,
-		Tasks: []core.Task{core.Every(time.Second, "move the events of renamed machines", k.followRenames)},
+		Life: directory.Hooks{directory.Renamed: k.moveEvents},
+		Load: k.loadAffected,
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewCleanupServiceHandler(k, options))
 		},

@@ -7,28 +7,14 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 )
 
-// followRenames raises the open events of renamed machines again under their new names.
-func (k *Keeper) followRenames(ctx context.Context) error {
-	isUnfinished := func(r storage.Rename) bool { return r.Stage != storage.RenameDone }
-	done := slices.DeleteFunc(slices.Clone(k.Storage.Renames()), isUnfinished)
-	for _, r := range done {
-		if _, isTaken := k.Fleet.State(r.Old); isTaken || k.followed[r.At.UnixNano()] {
-			continue
-		}
-		if err := k.moveEvents(ctx, r.Old, r.New); err != nil {
-			return err
-		}
-		k.followed[r.At.UnixNano()] = true
-	}
-	return nil
-}
-
-func (k *Keeper) moveEvents(ctx context.Context, old, renamed string) error {
+// moveEvents raises the open events of a renamed machine again under its new name.
+func (k *Keeper) moveEvents(ctx context.Context, c directory.Change) error {
+	old, renamed := c.Names.List()[0], c.NewName
 	var news []store.Event
 	for _, prefix := range closable {
 		history, err := k.Storage.DB.EventsAbout(ctx, events.OwnSource, old, prefix)

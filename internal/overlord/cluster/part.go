@@ -1,18 +1,21 @@
 package cluster
 
 import (
+	"context"
 	"net/http"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/wire/session"
 )
 
 // Part adds the cluster data to the daemon.
 func (k *Keeper) Part() core.Part {
 	return core.Part{
+		Life:         directory.Hooks{directory.Arrived: k.followMembers, directory.Left: k.followMembers},
 		Load:         k.Load,
 		Run:          k.Run,
 		Arrived:      k.Arrived,
@@ -21,4 +24,9 @@ func (k *Keeper) Part() core.Part {
 			mux.Handle(apipbconnect.NewClusterServiceHandler(k, options))
 		},
 	}
+}
+
+func (k *Keeper) followMembers(context.Context, directory.Change) error {
+	k.InventoryChanged()
+	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"dominion/api/apierr"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/settings"
@@ -44,6 +45,7 @@ type Core struct {
 	Trust     *pki.Trust
 	Registrar *enrol.Registrar
 	Storage   *storage.Storage
+	Directory *directory.Keeper
 	Clock     *wallclock.Watch // see TrustedTime
 	Parent    *Parent          // nil at the top
 

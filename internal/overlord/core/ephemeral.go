@@ -3,41 +3,17 @@ package core
 import (
 	"slices"
 
-	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
 )
 
-// FindEphemeral returns an ephemeral machine at any level. Via is empty for one that is enrolled here.
-func (co *Core) FindEphemeral(name string) (storage.EphemeralState, bool) {
-	if m, ok := co.Storage.Ephemeral.Own(name); ok {
-		return storage.EphemeralState{
-			After: m.After, Since: m.Since, IsSuccessor: m.IsSuccessor, IsOffline: co.Fleet.Session(name) == nil,
-		}, true
-	}
-
-	m, ok := co.Storage.Ephemeral.Below(name)
-	if !ok {
-		return m, false
-	}
-	if _, isEnrolledHere := co.Fleet.State(name); isEnrolledHere {
-		return storage.EphemeralState{}, false
-	}
-	return m, true
-}
-
-// IsEphemeral reports whether FindEphemeral has a machine.
-func (co *Core) IsEphemeral(name string) bool {
-	_, ok := co.FindEphemeral(name)
-	return ok
-}
+// IsEphemeral reports whether a machine at any level is ephemeral.
+func (co *Core) IsEphemeral(name string) bool { return co.Directory.FindEphemeral(name).IsEphemeral }
 
 // SelectOfflineEphemeral returns those of some names that belong to ephemeral machines that are known to be offline.
 func (co *Core) SelectOfflineEphemeral(names []string) (offline []string) {
-	if co.Storage.Ephemeral.IsEmpty() {
-		return nil
-	}
+	d := co.Directory.Now()
 	for _, name := range names {
-		if m, _ := co.FindEphemeral(name); m.IsOffline && !co.Storage.Ephemeral.IsAwaited(name) {
+		if co.Directory.FindEphemeral(name).IsOffline && !co.Storage.Ephemeral.IsAwaited(name) && !d.IsPermanent(name) {
 			offline = append(offline, name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/wire/session"
 )
 
@@ -30,6 +31,8 @@ type Part struct {
 	Admit func(context.Context, *session.Session) error
 	// Arrived is told of each new session. It must not block.
 	Arrived func(*session.Session)
+	// Life says what the part does when a machine at any level arrives, is renamed, leaves or has a successor.
+	Life directory.Hooks
 
 	// Notices returns the lines for dominion status; a problem also opens an event. It is called every second, so
 	// it answers from memory or from a small file. After a start it may lack a problem until each of the Tasks has

@@ -12,6 +12,7 @@ import (
 	"dominion/audit"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/storage"
@@ -58,6 +59,7 @@ func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults
 	must(t, err)
 	co.Storage, err = storage.Open(store.WithInjector(t.Context(), faults), cfg, dir, co.Keys, co.Log, nil)
 	must(t, err)
+	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage)
 	must(t, co.OpenClock(t.Context()))
 	return co, func() { must(t, errors.Join(co.Storage.Close(), dir.Close())) }
 }

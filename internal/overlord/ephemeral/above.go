@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
@@ -17,7 +18,7 @@ import (
 const (
 	// pageBytes keeps a page below call.MaxArgs.
 	pageBytes = 400 << 10
-	rowBytes  = 120 // rowBytes bounds a machine's bytes beside its name and path.
+	rowBytes  = 140 // rowBytes bounds a machine's bytes beside its name and path.
 	// askEvery is how often a sub-overlord with offline machines asks which of them are in maintenance above.
 	askEvery = 4 * time.Second
 )
@@ -28,6 +29,7 @@ type above struct {
 
 	session  time.Time                           // session is the start of the session that told belongs to.
 	told     map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
+	tree     *directory.Directory                // tree is the directory at the time of told.
 	isTooOld bool
 	asked    time.Time
 }
@@ -52,15 +54,17 @@ func (k *Keeper) report(ctx context.Context) error {
 		return nil
 	}
 
-	now := k.listSubtree()
+	now, tree := k.listSubtree(), k.Directory.Now()
+	hasNews := a.told == nil || !tree.HasSamePermanent(a.tree)
 	pages := listChanges(a.told, now)
 	hasOffline := slices.ContainsFunc(slices.Collect(maps.Values(now)), func(m session.EphemeralMachine) bool {
 		return m.IsOffline
 	})
-	if len(pages) == 0 && hasOffline && time.Since(a.asked) >= askEvery {
+	if len(pages) == 0 && (hasNews || hasOffline && time.Since(a.asked) >= askEvery) {
 		pages = []session.EphemeralArgs{{}}
 	}
 	for _, page := range pages {
+		page.HasNews = hasNews
 		if err := k.sendPage(ctx, page); err != nil {
 			a.told = nil // The parent may have taken the page.
 			if a.isTooOld = call.CodeOf(err) == call.NotFound; a.isTooOld {
@@ -69,7 +73,7 @@ func (k *Keeper) report(ctx context.Context) error {
 			return err
 		}
 	}
-	a.told = now
+	a.told, a.tree = now, tree
 	return nil
 }
 
@@ -93,7 +97,7 @@ func (k *Keeper) sendPage(ctx context.Context, page session.EphemeralArgs) error
 
 // listSubtree returns the ephemeral machines here and below, by their key.
 func (k *Keeper) listSubtree() map[string]session.EphemeralMachine {
-	all := k.below.listForParent()
+	all := k.Directory.ListReports()
 	for _, m := range k.Storage.Ephemeral.ListOwn() {
 		state, isInFleet := k.Fleet.State(m.Name)
 		if !isInFleet { // It was revoked.
@@ -101,7 +105,7 @@ func (k *Keeper) listSubtree() map[string]session.EphemeralMachine {
 		}
 		all[m.Name] = session.EphemeralMachine{
 			Name: m.Name, AfterMs: m.After.Milliseconds(), SinceMs: m.Since.UnixMilli(), IsSuccessor: m.IsSuccessor,
-			IsOffline: state.Session == nil && !k.Storage.Ephemeral.IsAwaited(m.Name),
+			IsOffline: state.Session == nil && !k.Storage.Ephemeral.IsAwaited(m.Name), HasStopped: state.HasStopped(),
 		}
 	}
 	return all

@@ -60,7 +60,7 @@ func (k *Keeper) recordLocked(ctx context.Context, name string, leaf *x509.Certi
 			return err
 		}
 		k.Certs.Events.CloseAllOf(name)
-		if err := k.forget(ctx, []string{name}); err != nil {
+		if err := k.announceRetired(ctx, name); err != nil {
 			return err
 		}
 	}

@@ -12,8 +12,10 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/machine/label"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
 )
@@ -65,18 +67,21 @@ func TestParentNoticesWhatChangedWhileItWasDown(t *testing.T) {
 		sub.tell(began, "gone", "reused", "stays")
 		s.setLabel("gone", "reused", "stays")
 
-		s.check(s.loadBelow(s.t.Context()))
+		s.check(s.Directory.Load(s.t.Context()))
 		whole := maps.Clone(sub.told)
 		delete(whole, "gone")
 		whole["reused"] = session.EphemeralMachine{Name: "reused", AfterMs: 60_000, SinceMs: began.UnixMilli() + 1}
 		must(s.receive(s.t.Context(), sub.session, listChanges(nil, whole)[0]))
-		s.wantLabelled("stays")
+		s.wantLabelled("gone stays")
 		if s.IsEphemeral("gone") || !s.IsEphemeral("reused") {
 			s.t.Error("the parent's list is not that of the sub-overlord")
 		}
 
 		s.Fleet.Forget("low")
-		s.check(s.reviewBelow(s.t.Context()))
+		s.check(s.Directory.Settle(s.t.Context(), time.Now().Add(storage.RetiredKept-time.Hour)))
+		s.wantLabelled("gone stays")
+		s.check(s.Directory.Load(s.t.Context()))
+		s.check(s.Directory.Settle(s.t.Context(), time.Now().Add(storage.RetiredKept+time.Hour)))
 		s.wantLabelled("")
 	})
 }
@@ -91,7 +96,7 @@ func TestLongListArrivesInPages(t *testing.T) {
 		sub.tell(time.Now(), "former")
 		sub.told = nil
 		sub.tell(time.Now(), names...)
-		if places, _ := s.Storage.Ephemeral.ListPlaces(); len(places) != len(names) || s.IsEphemeral("former") {
+		if places := s.Directory.Now().ListBelow("low").List(); len(places) != len(names) || s.IsEphemeral("former") {
 			s.t.Errorf("the parent has %d machines; want the %d of the list", len(places), len(names))
 		}
 	})
@@ -100,19 +105,19 @@ func TestLongListArrivesInPages(t *testing.T) {
 func TestSubOverlordCannotClaimTheMachinesOfOthers(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.Fleet.Enrolled("own")
-		s.check(delegation.Save(s.Routes.MapPath(), must(delegation.Parse([]byte("honest: {mapped: {}}\n")))))
+		s.Directory.SetFile(directory.NewRoutes(must(delegation.Parse([]byte("honest: {mapped: {}}\n"))), nameset.Of()))
 		honest, hostile := s.addSub("honest"), s.addSub("hostile")
-		honest.tell(time.Now(), "e1")
+		honest.tell(time.Now(), "e1", "plain")
 		s.setLabel("e1", "mapped", "own")
 
-		hostile.tell(time.Now(), "e1", "mapped", "own")
-		if places, clashes := s.Storage.Ephemeral.ListPlaces(); len(places) > 0 || len(clashes) != 1 {
-			s.t.Errorf("the claims give the places %v and the clashes %q; want only a clash of e1", places, clashes)
+		hostile.tell(time.Now(), "e1", "mapped", "own", "plain")
+		if d := s.Directory.Now(); d.ListRefused().String() != "e1,mapped,own" || d.Conflicts.String() != "plain" {
+			s.t.Errorf("%s are refused, and %s in conflict; want only plain in conflict", d.ListRefused(), d.Conflicts)
 		}
 		hostile.tell(time.Now())
 		s.wantLabelled("e1 mapped own")
-		if m, _ := s.FindEphemeral("e1"); m.Via.String() != "honest" {
-			s.t.Errorf("e1 is below %s; want it below honest again", m.Via)
+		if m := s.Directory.FindEphemeral("plain"); m.Via != "honest" {
+			s.t.Errorf("plain is below %s; want it below honest again", m.Via)
 		}
 
 		machine, _ := sessiontest.Link(s.t, "minion/own", new(fleetpb.Hello), nil)
@@ -150,7 +155,7 @@ func FuzzReportOfEphemeralMachines(f *testing.F) {
 			t.Fatalf("the error is %v", err)
 		}
 		for _, m := range put {
-			keys = append(keys, keyOf(m))
+			keys = append(keys, m.Path())
 		}
 		for _, key := range keys {
 			if !strings.HasPrefix(key, "low/") {

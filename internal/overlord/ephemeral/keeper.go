@@ -1,7 +1,7 @@
 // Package ephemeral retires machines that come and go, and tells a sub-overlord's parent of them.
 //
 // A token marks a machine as ephemeral (package enrol), and its own overlord retires it. The overlords above hear of
-// each change, so that they route orders to the machine without a new map, and take its labels away in the end.
+// each change, and put it into their directories.
 package ephemeral
 
 import (
@@ -15,9 +15,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/presence"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/wire/session"
 )
 
@@ -44,22 +42,20 @@ type Keeper struct {
 // Parts are the components that a Keeper needs. All are required.
 type Parts struct {
 	Certs    *certs.Manager
-	Jobs     *jobs.Manager
 	Presence *presence.Watcher
-	Routes   *routes.Router
-	// Forgetters drop what other parts remember of some sorted machines that were retired.
-	Forgetters []func(context.Context, []string) error
 }
 
 // New returns a Keeper.
-func New(co *core.Core, parts Parts) *Keeper { return &Keeper{Core: co, Parts: parts} }
+func New(co *core.Core, parts Parts) *Keeper {
+	return &Keeper{Core: co, Parts: parts, below: below{listed: make(map[string]map[string]bool)}}
+}
 
 // Part adds ephemeral machines to the daemon.
 func (k *Keeper) Part() core.Part {
 	return core.Part{
 		Load: func(ctx context.Context) error {
 			k.loadReturns()
-			return errors.Join(k.loadBelow(ctx), k.loadOutages(ctx))
+			return k.loadOutages(ctx)
 		},
 		Admit:   k.admit,
 		Notices: k.listNotices,
@@ -74,7 +70,7 @@ func (k *Keeper) Part() core.Part {
 
 // tend does the work of one second.
 func (k *Keeper) tend(ctx context.Context) error {
-	return errors.Join(k.Storage.LoadEphemeral(ctx), k.reviewBelow(ctx), k.settleAssumed(ctx), k.retireOverdue(ctx))
+	return errors.Join(k.Storage.LoadEphemeral(ctx), k.settleAssumed(ctx), k.retireOverdue(ctx))
 }
 
 func (k *Keeper) listNotices() []*apipb.Notice {

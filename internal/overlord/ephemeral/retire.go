@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
@@ -15,7 +16,6 @@ import (
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
-	"dominion/internal/work/maintenance"
 )
 
 const (
@@ -109,6 +109,7 @@ func (k *Keeper) retireLocked(ctx context.Context, due []storage.Retirement) err
 	names, ids := make([]string, len(due)), make([]pki.Identity, len(due))
 	for i, r := range due {
 		names[i], ids[i] = r.Name, pki.Identity{Role: pki.Minion, Name: r.Name}
+		due[i].IsNameShared = len(k.Directory.Now().Find(r.Name)) > 1
 	}
 	slices.Sort(names)
 	defer k.clocks.release(names)
@@ -118,17 +119,17 @@ func (k *Keeper) retireLocked(ctx context.Context, due []storage.Retirement) err
 	}
 	k.Storage.Ephemeral.WhileLeaving(names, func() { k.Certs.DropRevoked(ids) }) // That also reviews the jobs.
 	k.Log.Info("machines retired", "machines", phrase.FoldedNames(names))
-	return k.forget(ctx, names)
+	return k.announceRetired(ctx, names...)
 }
 
-// forget drops what is left of some sorted machines at any level, so that no successor inherits it.
-func (k *Keeper) forget(ctx context.Context, names []string) error {
-	isTheirs := func(machine string, _ maintenance.Period) bool { return nameset.Contains(names, machine) }
-	err := k.Storage.EndMaintenance(ctx, k.Actor(), "the machine was retired", isTheirs)
-	for _, forget := range k.Forgetters {
-		err = errors.Join(err, forget(ctx, names))
-	}
-	return err
+// announceRetired tells all parts of own machines.
+func (k *Keeper) announceRetired(ctx context.Context, names ...string) error {
+	return k.Directory.Announce(ctx, directory.Change{Kind: directory.Retired, Names: nameset.Of(names...)})
+}
+
+// IsTakenBelow reports whether the directory would refuse a name to a new ephemeral machine of this overlord.
+func (k *Keeper) IsTakenBelow(name string) bool {
+	return !k.Directory.Last().MayClaim(directory.Machine{Name: name, IsEphemeral: true})
 }
 
 // publishOffline explains in the status why some machines are not connected, and are no problem.

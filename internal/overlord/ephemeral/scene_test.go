@@ -9,8 +9,6 @@ import (
 
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -43,8 +41,7 @@ func newScene(t *testing.T) *scene {
 	co := coretest.Open(t)
 	co.Fleet.Load(nil, nil)
 	ac := access.New(co, nil)
-	rt := routes.New(co, ac, nil)
-	s := &scene{t: t, access: ac, Keeper: New(co, Parts{Routes: rt, Jobs: jobs.New(co, ac, nil, nil, rt, nil)})}
+	s := &scene{t: t, access: ac, Keeper: New(co, Parts{})}
 	co.Registrar = must(enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),
 		Glob: func(pattern string) (func(string) bool, error) {
@@ -58,7 +55,7 @@ func newScene(t *testing.T) *scene {
 			return nil
 		},
 	}))
-	s.check(s.loadBelow(t.Context()))
+	s.check(s.Directory.Load(t.Context()))
 	return s
 }
 

@@ -139,7 +139,7 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	if err != nil {
 		return nil, "", err
 	}
-	known := slices.Clone(ek.Fleet.Names())
+	known := slices.Clone(ek.Directory.Now().Names.List())
 	for _, folded := range lists {
 		if len(known) < call.MaxMachines {
 			some, _ := target.Unfold(folded) // a sub-overlord may have sent anything

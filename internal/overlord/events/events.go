@@ -41,8 +41,6 @@ const (
 // dominion.v1.EventService.
 type Keeper struct {
 	*core.Core
-	// ListVisibleSubs returns the sub-overlords that lead to the caller's machines. The owner sets it.
-	ListVisibleSubs func(context.Context) []string
 
 	Hooks *hook.Runner
 

@@ -18,7 +18,7 @@ func (ek *Keeper) selectVisible(ctx context.Context, rows []store.Event) (visibl
 	if view.HasAll(policy.Facts) {
 		return rows
 	}
-	subs := sync.OnceValue(func() []string { return ek.ListVisibleSubs(ctx) })
+	subs := sync.OnceValue(func() []string { return ek.Directory.Last().ListVisibleSubs(view) })
 	for _, e := range rows {
 		names := []string{e.Machine}
 		if e.Machines != "" {

@@ -28,8 +28,9 @@ type Fleet struct {
 	// older has the open sessions that a newer one with the same key has replaced. Each may be another machine's.
 	older map[string][]*session.Session
 
-	version      uint64
-	cloneVersion uint64
+	version       uint64
+	cloneVersion  uint64
+	memberVersion uint64
 }
 
 // State describes one minion. Fleet.mu guards it.
@@ -84,6 +85,7 @@ func (f *Fleet) Load(names []string, dial map[string]string) {
 		f.known[n] = &State{Reason: NotBackYet, DialAddress: dial[n]}
 	}
 	f.names = slices.Sorted(maps.Keys(f.known))
+	f.memberVersion++
 }
 
 // Enrolled registers a machine. It replaces a sub-overlord of the same name.
@@ -105,6 +107,7 @@ func (f *Fleet) EnrolledSub(name string) {
 		f.subs = make(map[string]struct{})
 	}
 	f.subs[name] = struct{}{}
+	f.memberVersion++
 	f.version++
 }
 
@@ -142,6 +145,7 @@ func (f *Fleet) addLocked(name string) *State {
 		f.known[name] = m
 		i, _ := slices.BinarySearch(f.names, name)
 		f.names = slices.Insert(slices.Clone(f.names), i, name)
+		f.memberVersion++
 	}
 	return m
 }
@@ -159,6 +163,7 @@ func (f *Fleet) Forget(name string) (left *session.Session) {
 		delete(f.subs, name)
 		f.forgetCloneLocked(name)
 		f.names = slices.Sorted(maps.Keys(f.known))
+		f.memberVersion++
 	}
 	return left
 }
@@ -289,6 +294,13 @@ func (f *Fleet) Version() uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.version
+}
+
+// MemberVersion grows whenever Names or Subs may have changed.
+func (f *Fleet) MemberVersion() uint64 {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.memberVersion
 }
 
 // Sessions returns every session. A cloned name has several.

@@ -19,10 +19,8 @@ import (
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
-	"dominion/internal/overlord/targets"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
@@ -92,7 +90,7 @@ type testHost struct {
 func hostOf(t *testing.T, co *core.Core) *testHost {
 	log := new(logBuffer)
 	co.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	return &testHost{Host: New(co, access.New(co, nil), nil, nil, nil), t: t, log: log}
+	return &testHost{Host: New(co, access.New(co, nil), nil, nil), t: t, log: log}
 }
 
 // freshHost returns a host before its first start.
@@ -125,7 +123,7 @@ func activeHost(t *testing.T) *testHost {
 	var err error
 	h.methods, err = methods.New(co)
 	must(t, err)
-	h.routes, h.faults = routes.New(co, h.access, targets.New(co, h.access)), faults
+	h.faults = faults
 	h.Registrar, err = enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),
 		Overlord: co.Config.Name, Glob: func(pattern string) (func(string) bool, error) {

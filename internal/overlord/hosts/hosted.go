@@ -13,7 +13,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
@@ -35,9 +34,7 @@ type hosted struct {
 	standbys sync.Map // netip.Addr of hosts that fetched the keys
 
 	mu       sync.Mutex
-	machines []string         // sorted
-	mapStamp routes.FileStamp // of the map that subs is from
-	subs     []string
+	machines []string // sorted
 }
 
 // hostNames returns the names that an agent on a host of this overlord is likely to have.
@@ -86,27 +83,12 @@ func (hs *Host) hostAddresses() map[netip.Addr]bool {
 	return own
 }
 
-// subsInMap returns the sub-overlords at any depth. The caller holds hosted.mu.
-func (hs *Host) subsInMap() []string {
-	h := &hs.hosted
-	if stamp, err := routes.StampOf(hs.routes.MapPath()); err == nil && stamp != h.mapStamp {
-		h.mapStamp, h.subs = stamp, nil
-		m, _ := hs.routes.ReadMap() // orders report a map that cannot be read
-		for _, n := range m.All() {
-			if len(n.Below) > 0 && n.Name != hs.Config.Name {
-				h.subs = append(h.subs, n.Name)
-			}
-		}
-	}
-	return h.subs
-}
-
 // FindHosted returns the machines on overlords' hosts. After a change it saves them and logs warnings.
 func (hs *Host) FindHosted() []string {
 	h := &hs.hosted
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now, names, own := slices.Clone(hs.subsInMap()), hostNames(hs.Config), hs.hostAddresses()
+	now, names, own := slices.Clone(hs.Directory.Now().ListOverlords().List()), hostNames(hs.Config), hs.hostAddresses()
 	for _, name := range slices.Concat(h.machines, names) {
 		if m, enrolled := hs.Fleet.State(name); enrolled && (m.Session == nil || slices.Contains(names, name)) {
 			now = append(now, name)

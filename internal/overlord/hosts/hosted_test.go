@@ -81,7 +81,7 @@ func TestMachinesOnOverlordsHostsAreFound(t *testing.T) {
 	} {
 		h.connect(name, from)
 	}
-	h.write("map", []byte("{mid: {web1: {}}, web2: {}}"))
+	h.Fleet.EnrolledSub("mid")
 	want := []string{"alias", "away", "looped", "mid", "on-first", "on-standby"}
 	if got, saved := h.FindHosted(), readHosted(h.Dir.Path()); !slices.Equal(got, want) || !slices.Equal(saved, want) {
 		t.Errorf("FindHosted() = %q, and it saved %q; want %q", got, saved, want)

@@ -11,7 +11,6 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/routes"
 )
 
 // Host is the local host of an overlord that may have several.
@@ -22,7 +21,6 @@ type Host struct {
 
 	access  *access.Control
 	methods *methods.Catalogue
-	routes  *routes.Router
 	serve   func(*tls.Conn)
 
 	hosted      hosted
@@ -37,6 +35,6 @@ type Host struct {
 }
 
 // New returns a Host. serve runs the session of a machine that has waited for the takeover.
-func New(co *core.Core, ac *access.Control, m *methods.Catalogue, rt *routes.Router, serve func(*tls.Conn)) *Host {
-	return &Host{Core: co, access: ac, methods: m, routes: rt, serve: serve}
+func New(co *core.Core, ac *access.Control, m *methods.Catalogue, serve func(*tls.Conn)) *Host {
+	return &Host{Core: co, access: ac, methods: m, serve: serve}
 }

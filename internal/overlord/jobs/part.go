@@ -8,12 +8,14 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/wire/session"
 )
 
 // Part adds the stopping, watching and history of jobs to the daemon.
 func (jm *Manager) Part() core.Part {
 	return core.Part{
+		Life:    directory.Hooks{directory.Retired: jm.stopRetired},
 		Load:    jm.LoadStops,
 		Notices: jm.Notices,
 		Tasks: []core.Task{

@@ -9,6 +9,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
@@ -292,4 +293,13 @@ func awaitUntil(ctx context.Context, limit time.Duration, done func() bool) {
 	for !done() && await.Sleep(ctx, 5*time.Millisecond) == nil {
 		continue
 	}
+}
+
+// BeforeStage refuses the ephemeral machines that have shut down since a rollout began, so that it goes on.
+func (r *Running) BeforeStage(machines []string) { r.refuse(r.jm.judge.RefuseStopped(machines)) }
+
+// stopRetired stops the work that waits for retired machines.
+func (jm *Manager) stopRetired(_ context.Context, c directory.Change) error {
+	jm.Storage.Ephemeral.WhileLeaving(c.Names.List(), jm.Review)
+	return nil
 }

@@ -11,6 +11,7 @@ import (
 // The reasons that concern ephemeral machines.
 var (
 	ErrRetired   = call.Errorf(call.Denied, "the machine was retired")
+	ErrStopped   = call.Errorf(call.Denied, "the ephemeral machine has shut down")
 	ErrSuccessor = call.Errorf(call.Denied, "the order is older than this machine, which has taken over the name")
 	ErrListed    = call.Errorf(call.Denied,
 		"the schedule lists this name, but is older than the ephemeral machine; use a pattern, or sign it again")
@@ -28,18 +29,26 @@ func (j *Judge) refuseRetired(w *Work, machines []string) Refusal {
 
 // refuseSuccessors keeps work that was signed for a name from an ephemeral machine that came later.
 func (j *Judge) refuseSuccessors(w *Work, machines []string) Refusal {
-	if w.Signed.IsZero() || j.Storage.Ephemeral.IsEmpty() {
+	if w.Signed.IsZero() || !j.Directory.HasEphemeral() {
 		return Refusal{}
 	}
 
 	latest := time.Now().Add(call.Tolerance) // A later enrolment is from a wrong clock.
 	isYounger := func(name string) bool {
-		m, ok := j.FindEphemeral(name)
-		return ok && m.Since.After(w.Signed) && m.Since.Before(latest) && (m.IsSuccessor || w.Kind == Schedule)
+		m := j.Directory.FindEphemeral(name)
+		since := time.UnixMilli(m.SinceMs)
+		return since.After(w.Signed) && since.Before(latest) && (m.IsSuccessor || w.Kind == Schedule)
 	}
 	if w.Kind == Schedule {
 		isListed := func(name string) bool { return nameset.Contains(w.Listed, name) && isYounger(name) }
 		return Refusal{Machines: filter(machines, isListed), Why: ErrListed}
 	}
 	return Refusal{Machines: filter(machines, isYounger), Why: ErrSuccessor}
+}
+
+// RefuseStopped returns those of some machines that are ephemeral, and have said goodbye. That is no Ground, because
+// it holds only for calls that have not been sent: a reboot says goodbye too.
+func (j *Judge) RefuseStopped(machines []string) Refusal {
+	hasStopped := func(name string) bool { return j.Directory.FindEphemeral(name).HasStopped }
+	return Refusal{Machines: nameset.Sort(filter(machines, hasStopped)), Why: ErrStopped}
 }

@@ -44,7 +44,9 @@ func (p LabelPreview) PreviewSetLabels(
 	_, hidden := caller.ViewOf(ctx).Split(policy.Facts, changed)
 	return connect.NewResponse(&apipb.PreviewLabelsResponse{
 		Preview: compareLabels(before, after, hidden),
-		Outcome: &apipb.SetLabelsResponse{Changed: target.Fold(changed), Unknown: target.Fold(s.routes.Unknown(names))},
+		Outcome: &apipb.SetLabelsResponse{
+			Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
+		},
 	}), nil
 }
 

@@ -31,7 +31,7 @@ func (s *Service) Labels(
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
 	if r.Msg.Machines == "" {
-		names = s.Storage.Labels.Machines()
+		names = s.Directory.Last().OmitRetired(s.Storage.Labels.Machines())
 	}
 	machines := make(map[[2]string][]string)
 	for _, name := range names {
@@ -70,7 +70,7 @@ func (s *Service) SetLabels(
 	}
 	s.jobs.Review()
 	return connect.NewResponse(&apipb.SetLabelsResponse{
-		Changed: target.Fold(changed), Unknown: target.Fold(s.routes.Unknown(names)),
+		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
 	}), nil
 }
 

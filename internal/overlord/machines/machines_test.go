@@ -44,7 +44,8 @@ func newService(t *testing.T) *Service {
 
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
-	return New(co, ac, rt, jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac)))
+	noSchedules := func(context.Context, []string) []*apipb.Unreached { return nil }
+	return New(co, ac, jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac)), noSchedules)
 }
 
 func as(t *testing.T, name string) context.Context {

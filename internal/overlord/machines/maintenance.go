@@ -1,6 +1,7 @@
 package machines
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
@@ -51,8 +53,8 @@ func (s *Service) BeginMaintenance(
 	if err != nil {
 		return nil, err
 	}
-	if unknown := s.routes.Unknown(names); len(unknown) > 0 {
-		return nil, call.Errorf(call.NoMatch, "%s: neither enrolled here nor in the map, so no maintenance has begun",
+	if unknown := s.Directory.Now().SelectUnknown(names); len(unknown) > 0 {
+		return nil, call.Errorf(call.NoMatch, "%s: not enrolled, so no maintenance has begun",
 			foldShort(unknown))
 	}
 	length := time.Duration(min(r.Msg.LengthMs, uint64(maintenance.Longest.Milliseconds())+1)) * time.Millisecond
@@ -71,8 +73,8 @@ func (s *Service) BeginMaintenance(
 	}
 	out := &apipb.BeginMaintenanceResponse{Maintenance: storage.DescribePeriod(period, names)}
 	out.Jobs, out.Unreached = s.jobs.StopForMaintenance(ctx, names)
-	if s.TellSchedules != nil && !period.Since.After(time.Now()) {
-		out.Unreached = append(out.Unreached, s.TellSchedules(ctx, nameset.Sort(slices.Clone(names)))...)
+	if !period.Since.After(time.Now()) {
+		out.Unreached = append(out.Unreached, s.tellSchedules(ctx, nameset.Sort(slices.Clone(names)))...)
 	}
 	return connect.NewResponse(out), nil
 }
@@ -134,4 +136,10 @@ func (s *Service) Notices() []*apipb.Notice {
 	}
 	text := foldShort(names) + "; see: dominion maintenance list"
 	return []*apipb.Notice{{Subject: "maintenance", Level: apipb.NoticeInfo, Text: text}}
+}
+
+// dropMaintenance finishes and cancels the periods of machines that are gone for good.
+func (s *Service) dropMaintenance(ctx context.Context, c directory.Change) error {
+	isTheirs := func(machine string, _ maintenance.Period) bool { return c.Names.Has(machine) }
+	return s.Storage.EndMaintenance(ctx, cmp.Or(c.Actor, s.Actor()), "the machine was "+string(c.Kind), isTheirs)
 }

@@ -8,11 +8,13 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 )
 
 // Part adds labels and maintenance to the daemon.
 func (s *Service) Part() core.Part {
 	return core.Part{
+		Life:    directory.Hooks{directory.Succeeded: s.dropMaintenance, directory.Removed: s.dropMaintenance},
 		Notices: s.Notices,
 		Tasks: []core.Task{
 			core.Every(time.Second, "read the labels", s.ReloadLabels),

@@ -187,7 +187,9 @@ func (sv *Service) describe(ctx context.Context, keep []string) (out *apipb.Reco
 		return nil, err
 	}
 	sv.mu.Lock()
-	unheard := slices.DeleteFunc(slices.Collect(maps.Keys(members)), func(name string) bool { return sv.heard[name] })
+	unheard := slices.DeleteFunc(slices.Collect(maps.Keys(members)), func(name string) bool {
+		return sv.heard[name] || len(sv.heard) > 0 && sv.IsEphemeral(name) // Those of a backup may be long gone.
+	})
 	out.Heard, out.Unheard = target.Fold(slices.Collect(maps.Keys(sv.heard))), target.Fold(unheard)
 	sv.mu.Unlock()
 	out.Kept, err = findKept(out, keep)

@@ -21,7 +21,6 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/certs"
-	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
@@ -67,9 +66,9 @@ func newSite(t *testing.T) *site {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
-	ek, hs, jm := events.New(co, tr), hosts.New(co, ac, m, rt, nil), jobs.New(co, ac, m, tr, rt, files.New(co, ac))
+	ek, hs, jm := events.New(co, tr), hosts.New(co, ac, m, nil), jobs.New(co, ac, m, tr, rt, files.New(co, ac))
 	cm := certs.New(co, certs.Parts{
-		Access: ac, Cluster: cluster.New(co, ac), Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,
+		Access: ac, Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,
 		Rules:     rules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
 	})

@@ -24,6 +24,7 @@ import (
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/enrol"
+	"dominion/internal/wire/mapchoice"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -205,7 +206,7 @@ func (a API) resolve(ctx context.Context, expr string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	mapped, _ := a.Routes.ResolveByMap(ctx, r) // There may be no map.
+	mapped, _ := a.Routes.ResolveByMap(mapchoice.With(ctx, mapchoice.Live), r) // Select has reported a bad target.
 	below, _ := target.Unfold(mapped.GetNames())
 	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(found.Names, found.Unknown, below))))
 	if len(names) == 0 {

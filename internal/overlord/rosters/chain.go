@@ -26,7 +26,6 @@ import (
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/trust/policy"
@@ -46,7 +45,6 @@ type Parts struct {
 	Events *events.Keeper
 	Files  *files.Service
 	Jobs   *jobs.Manager
-	Routes *routes.Router
 	// IsScheduleSet reports whether a schedule was set with the evidence of a request.
 	IsScheduleSet func(request string) bool
 	// FindRemoval returns when a schedule was removed. The time is zero if it is unknown or was set again.

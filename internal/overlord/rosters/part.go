@@ -9,12 +9,14 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/wire/session"
 )
 
 // Part adds the roster and the requests for an approval to the daemon.
 func (k *Keeper) Part() core.Part {
 	return core.Part{
+		Life:           directory.Hooks{directory.Retired: k.forgetPeers, directory.Removed: k.forgetPeers},
 		Notices:        k.Notices,
 		RestoreEffects: k.listRestoreEffects,
 		Tasks:          []core.Task{core.Every(time.Second, "tend the roster and its requests", k.Tend)},

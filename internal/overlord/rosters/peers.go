@@ -175,7 +175,7 @@ func (k *Keeper) askBranch(ctx context.Context, sub string) (below []roster.Hold
 	case subs.TooOld:
 		state = roster.State{IsTooOld: true}
 	}
-	return []roster.Holders{{State: state, Machines: target.Fold(k.Routes.MachinesBelow(sub))}}
+	return []roster.Holders{{State: state, Machines: k.Directory.Now().ListBelow(sub).String()}}
 }
 
 // maxStates limits the answer of one sub-overlord.

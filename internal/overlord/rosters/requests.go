@@ -137,14 +137,7 @@ func withoutWork(m *apipb.ApprovalRequest) *apipb.ApprovalRequest {
 }
 
 // listKnown returns the sorted machines of the whole tree.
-func (k *Keeper) listKnown() []string {
-	known := slices.Clone(k.Fleet.Names())
-	for _, sub := range k.Fleet.Subs() {
-		known = append(known, k.Routes.MachinesBelow(sub)...)
-	}
-	slices.Sort(known)
-	return slices.Compact(known)
-}
+func (k *Keeper) listKnown() []string { return k.Directory.Now().Names.List() }
 
 // assess sets a request's state, and who may answer it, by a version. It fails if no approval can help.
 func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.Request, error) {

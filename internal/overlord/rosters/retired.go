@@ -1,12 +1,16 @@
 package rosters
 
-import "context"
+import (
+	"context"
 
-// Forget drops the last known roster of machines that were retired.
-func (k *Keeper) Forget(_ context.Context, machines []string) error {
+	"dominion/internal/overlord/directory"
+)
+
+// forgetPeers drops the last known roster of machines that are gone.
+func (k *Keeper) forgetPeers(_ context.Context, c directory.Change) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, name := range machines {
+	for _, name := range c.Names.List() {
 		if p := k.peers[name]; p != nil && p.session.Err() != nil {
 			delete(k.peers, name)
 		}

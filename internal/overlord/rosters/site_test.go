@@ -75,11 +75,11 @@ func (s *site) start(co *core.Core) {
 	ac := access.New(co, catalogue)
 	resolver := targets.New(co, ac)
 	p := Parts{
-		Access: ac, Events: events.New(co, resolver), Files: files.New(co, ac), Routes: routes.New(co, ac, resolver),
+		Access: ac, Events: events.New(co, resolver), Files: files.New(co, ac),
 		IsScheduleSet: func(string) bool { return true },
 		FindRemoval:   func(string) time.Time { return time.Time{} },
 	}
-	p.Jobs = jobs.New(co, ac, catalogue, resolver, p.Routes, p.Files)
+	p.Jobs = jobs.New(co, ac, catalogue, resolver, routes.New(co, ac, resolver), p.Files)
 	s.Keeper = New(co, p)
 	p.Jobs.AdmitOrder = s.AdmitOrder
 	s.must(p.Events.Open(s.t.Context()))

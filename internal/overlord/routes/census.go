@@ -75,7 +75,7 @@ func (rt *Router) takeCensus(ctx context.Context, ask session.MapArgs) (*census,
 		}
 	}
 	for i, name := range c.names {
-		_, keys[i].isEphemeral = rt.Storage.Ephemeral.Own(name)
+		keys[i].isEphemeral = rt.Storage.Ephemeral.Has(name)
 	}
 	c.numberClasses(keys)
 	return c, nil

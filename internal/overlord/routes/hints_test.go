@@ -30,10 +30,19 @@ func TestOrderByTheMapNamesWhatItMisses(t *testing.T) {
 		found := &apipb.MapResponse{Map: apimap.Encode(built), BuiltMs: 1}
 		coretest.WriteFile(t, top.Core, fileMapFound, string(must(proto.Marshal(found))))
 
+		mid.join("db1", nil, nil)
+		coretest.SetGroup(t, top.Core, "spared", "web3")
+		coretest.SetGroup(t, top.Core, "below", "web1")
+		coretest.SetGroup(t, mid.Core, "below", "db1")
+		must(top.summary())
+
+		const unheard = "the machines below offline are not known yet"
 		const lacks, fix = "left out, because the map lacks them: ", "; run: dominion map build --append"
 		for target, want := range map[string][]string{
-			"*":         {lacks + "web2" + fix, lacks + "the machines below mid" + fix},
-			"db*":       {lacks + "the machines below mid" + fix},
+			"*":         {lacks + "db1,web[2,3]" + fix, unheard},
+			"*!@spared": {lacks + "db1,web2" + fix, unheard},
+			"@below":    {lacks + "db1" + fix, unheard},
+			"db*":       {lacks + "db1" + fix, unheard},
 			"web1":      nil,
 			"web1,web2": nil, // The order reports web2 as unknown.
 		} {

@@ -8,7 +8,6 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/machine/where"
-	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -23,7 +22,7 @@ func (rt *Router) foldLabels(cond *where.Expr, above map[string]label.Set) (sess
 		return out, nil
 	}
 	uses, all := cond.Labels()
-	names := slices.AppendSeq(rt.Storage.Labels.Machines(), maps.Keys(above))
+	names := slices.AppendSeq(rt.Directory.Last().OmitRetired(rt.Storage.Labels.Machines()), maps.Keys(above))
 	slices.Sort(names)
 	machines := make(map[[2]string][]string)
 	for _, name := range slices.Compact(names) {
@@ -110,16 +109,7 @@ func (rt *Router) membersAmong(ctx context.Context, group string, below []string
 // membersBelow returns the members of a group for the parent. A group by labels also has machines further down.
 func (rt *Router) membersBelow(ctx context.Context, group string) ([]string, error) {
 	if live := rt.Storage.LiveGroup(group); live != nil && live.ByLabels() {
-		return rt.membersAmong(ctx, group, rt.Storage.Labels.Machines())
+		return rt.membersAmong(ctx, group, rt.Directory.Last().OmitRetired(rt.Storage.Labels.Machines()))
 	}
 	return rt.targets.Members(ctx, group)
-}
-
-// Unknown returns the names that are neither enrolled here nor in the map.
-func (rt *Router) Unknown(names []string) []string {
-	names = nameset.Subtract(names, rt.Fleet.Names())
-	if ix, err := rt.fleetIndex(); err == nil {
-		names = nameset.Subtract(names, ix.Names())
-	}
-	return names
 }

@@ -24,12 +24,15 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/mapchoice"
 )
 
 // Router builds the map, and looks up machines and their routes in it. It serves dominion.v1.MapService.
@@ -46,9 +49,9 @@ type Router struct {
 	matches  lruCache[matchKey, match] // of recent expressions
 	building sync.Mutex                // held while a map is built
 
-	notices atomic.Pointer[notedGaps] // The newest survey sets them.
+	notices atomic.Pointer[[]*apipb.Notice] // CheckMap sets them.
 
-	knownNames atomic.Pointer[map[string]knownNames] // knownNames is from the newest survey too, by path.
+	knownNames atomic.Pointer[map[string]knownNames] // knownNames is from the newest survey, by path.
 }
 
 // New returns a Router, which loads the map on first use.
@@ -57,29 +60,39 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
 }
 
 // Map implements MapServiceHandler.
-func (rt *Router) Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error) {
-	m, out, err := rt.currentMap()
-	if errors.Is(err, fs.ErrNotExist) {
-		err = errNoMap()
-	}
-	if err == nil {
-		out.Map, err = rt.showEphemeral(m, out.Map)
+func (rt *Router) Map(
+	_ context.Context, r *connect.Request[apipb.MapRequest],
+) (*connect.Response[apipb.MapResponse], error) {
+	choice, out := r.Header().Get(mapchoice.Header), new(apipb.MapResponse)
+	routes, err := rt.findRoutes(nil, choice)
+	if err == nil && !rt.isLive(choice) {
+		_, out, err = rt.currentMap()
 	}
 	if err != nil {
 		return nil, err
 	}
+	out.Map = encodeRoutes(routes, out.Map)
 	return connect.NewResponse(out), nil
+}
+
+// encodeRoutes returns a map for an operator, with the conflicts and cuts of its build. built may be nil.
+func encodeRoutes(routes *directory.Routes, built *apipb.FleetMap) *apipb.FleetMap {
+	out := apimap.Encode(routes.Map)
+	if built != nil {
+		out.Conflicts, out.Cuts = built.Conflicts, built.Cuts
+	}
+	for _, name := range routes.Barred.Without(nameset.Of(apimap.Conflicts(out)...)).List() {
+		out.Conflicts = append(out.Conflicts, &apipb.MapConflict{Name: name})
+	}
+	return out
 }
 
 // currentMap returns the map in force, with the findings of its build unless the file was edited since.
 // Without a map the error is fs.ErrNotExist.
 func (rt *Router) currentMap() (delegation.Map, *apipb.MapResponse, error) {
-	m, err := rt.ReadMap()
-	if err != nil {
-		return m, nil, err
-	}
+	m, mapErr := rt.ReadMap()
 	found, err := rt.readBuildFindings()
-	if err != nil {
+	if err := cmp.Or(err, mapErr); err != nil {
 		return m, nil, err
 	}
 	if known, err := apimap.Decode(found.GetMap()); err == nil && found.GetBuiltMs() > 0 {
@@ -152,6 +165,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 		probe = b.rt.NewPingingProbe(func(text string) { b.say(true, "%s", text) })
 	}
 	wait := cmp.Or(time.Duration(min(b.req.TimeoutMs, 1<<40))*time.Millisecond, delegation.DefaultTimeout)
+	began := time.Now()
 	m, err := delegation.Build(ctx, limitProbeSilence(probe, wait), delegation.Options{
 		Name: b.rt.Config.Name, Fingerprint: pki.FingerprintOf(b.rt.Keys.Server.Load().Leaf),
 		Timeout: probeWaits * wait,
@@ -160,6 +174,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	if err != nil {
 		return nil, err
 	}
+	b.rt.Directory.SetSites(listSites(m, m.Index(), nil), began)
 	conflicts := delegation.Conflicts(m) // before OnlyAlive: silent machines count too
 	if b.req.OnlyAlive {
 		for path, n := range m.All() {
@@ -187,7 +202,8 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	if err := b.finish(ctx, c, m, pb); err != nil {
 		return nil, err
 	}
-	return b.rt.showEphemeral(m, pb)
+	routes, err := b.rt.Directory.Now().Complete(directory.NewRoutes(m, nameset.Of(apimap.Conflicts(pb)...)))
+	return encodeRoutes(routes, pb), err
 }
 
 // merge merges the existing map with a fresh one. An unreadable map is replaced instead.
@@ -243,6 +259,9 @@ func (b *mapBuild) finish(ctx context.Context, c caller.Caller, m delegation.Map
 	if err := b.rt.writeMap(m, pb, found); err != nil {
 		return err
 	}
+	if !b.req.Append { // The daily timer appends, and nobody reads its result.
+		b.rt.Directory.NoteBuild()
+	}
 	where, err := filepath.Abs(b.rt.MapPath())
 	if err != nil {
 		where = b.rt.MapPath()
@@ -263,7 +282,8 @@ func (rt *Router) writeMap(m delegation.Map, pb *apipb.FleetMap, found []byte) e
 	}
 	rt.index.forget()
 	rt.notices.Store(nil)
-	return nil
+	_, err := rt.readDirectory()
+	return err
 }
 
 // metaMap holds the newest map in a store that hosts share: the bytes of fileMapFound, an apipb.MapResponse.

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apimap"
@@ -28,6 +29,7 @@ import (
 func TestHostTakesTheMapThatAnotherHostBuilt(t *testing.T) {
 	t.Parallel()
 	s, ctx := newSite(t, "top"), t.Context()
+	s.Fleet.EnrolledSub("mid")
 	put := func(text string) {
 		check(t, s.Storage.DB.Update(ctx, func(tx *store.Tx) error { return metatest.Set(ctx, tx, "map", text) }))
 	}
@@ -38,8 +40,9 @@ func TestHostTakesTheMapThatAnotherHostBuilt(t *testing.T) {
 	}
 	wantBelow := func(when string, want ...string) {
 		t.Helper()
-		if check(t, s.LoadStoredMap(ctx)); !slices.Equal(s.MachinesBelow("mid"), want) {
-			t.Errorf("%s: %q are below mid; want %q", when, s.MachinesBelow("mid"), want)
+		check(t, s.LoadStoredMap(ctx))
+		if got := must(s.readDirectory()).ListBelow("mid").List(); !slices.Equal(got, want) {
+			t.Errorf("%s: %q are below mid; want %q", when, got, want)
 		}
 	}
 	s.Config.Store = "shared"
@@ -94,13 +97,13 @@ func TestUnreadableFilesAreNotTakenForNoMap(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "top")
 	check(t, os.Symlink(fileMap, s.MapPath()))
-	if _, err := s.fleetIndex(); !errors.Is(err, syscall.ELOOP) {
+	if _, err := s.indexOf(nil); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("a map that is a link to itself: %v", err)
 	}
 	check(t, os.Remove(s.MapPath()))
 	coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 	check(t, os.Symlink(fileMapFound, s.mapFoundPath()))
-	if _, err := s.Map(t.Context(), nil); !errors.Is(err, syscall.ELOOP) {
+	if _, err := s.Map(t.Context(), connect.NewRequest(new(apipb.MapRequest))); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("findings that are a link to themselves: %v", err)
 	}
 }
@@ -131,5 +134,5 @@ func TestNamesInConflictStayBarredInAnEditedMap(t *testing.T) {
 	got := slices.Compact(slices.Sorted(slices.Values(s.Clashing(&apipb.CallRequest{Delegate: true}, names))))
 	wantLines(t, "by the map", got, "listed", "omitted")
 	wantLines(t, "without the map", s.Clashing(&apipb.CallRequest{}, names))
-	wantLines(t, "the map's conflicts", apimap.Conflicts(must(s.Map(t.Context(), nil)).Msg.Map), "listed", "omitted")
+	wantLines(t, "the map's conflicts", apimap.Conflicts(must(s.Map(t.Context(), connect.NewRequest(new(apipb.MapRequest)))).Msg.Map), "listed", "omitted")
 }

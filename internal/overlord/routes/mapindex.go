@@ -1,14 +1,13 @@
 package routes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -19,6 +18,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/text/nameset"
+	"dominion/internal/wire/mapchoice"
 )
 
 // The map's files in the state directory.
@@ -32,31 +34,28 @@ const maxMapFound = 512 << 20 // bytes
 // mapIndex caches the contents of the map's files. The zero value is ready.
 type mapIndex struct {
 	mu     sync.Mutex
-	stamps [2]FileStamp // of fileMap and fileMapFound
-	index  *delegation.Index
-	barred []string // names that the last build found with different keys
-
-	known *delegation.Map // It is the map with its findings; nil until loadKnownMap reads it.
-	live  *liveMap        // It is nil without ephemeral machines.
+	stamps [2]fileStamp      // of fileMap and fileMapFound
+	file   *directory.Routes // file is nil if there is no map.
+	err    error             // err says why the files cannot be read. file is the last readable one then.
 }
 
-// FileStamp identifies a version of a file. The zero value means that there is no file.
-type FileStamp struct {
+// fileStamp identifies a version of a file. The zero value means that there is no file.
+type fileStamp struct {
 	size  int64
 	mtime time.Time
 	inode uint64
 }
 
-// StampOf returns the stamp of a file, or the zero stamp if the file does not exist.
-func StampOf(path string) (FileStamp, error) {
+// stampOf returns the stamp of a file, or the zero stamp if the file does not exist.
+func stampOf(path string) (fileStamp, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return FileStamp{}, nil
+		return fileStamp{}, nil
 	}
 	if err != nil {
-		return FileStamp{}, fmt.Errorf("look at the map: %w", err)
+		return fileStamp{}, fmt.Errorf("look at the map: %w", err)
 	}
-	s := FileStamp{size: info.Size(), mtime: info.ModTime()}
+	s := fileStamp{size: info.Size(), mtime: info.ModTime()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		s.inode = st.Ino
 	}
@@ -68,77 +67,58 @@ func (rt *Router) MapPath() string { return filepath.Join(rt.Dir.Path(), fileMap
 
 func (rt *Router) mapFoundPath() string { return filepath.Join(rt.Dir.Path(), fileMapFound) }
 
-// fleetIndex returns the index of this overlord's map, and reloads it if the files have changed. Names
-// that the last build found with different keys are not routed. Without a map the error has code NotFound.
-func (rt *Router) fleetIndex() (*delegation.Index, error) {
-	rt.index.mu.Lock()
-	defer rt.index.mu.Unlock()
-	if err := rt.freshIndex(); err != nil {
-		return nil, err
+// readDirectory returns the directory, with the map's file as it is now. The error concerns only that file.
+func (rt *Router) readDirectory() (*directory.Directory, error) {
+	x := &rt.index
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	mapStamp, mapErr := stampOf(rt.MapPath())
+	foundStamp, foundErr := stampOf(rt.mapFoundPath())
+	if now := [2]fileStamp{mapStamp, foundStamp}; now != x.stamps {
+		m, found, err := rt.currentMap()
+		switch x.stamps, x.err = now, err; {
+		case errors.Is(err, fs.ErrNotExist):
+			x.file, x.err = nil, nil
+		case err == nil:
+			x.file = directory.NewRoutes(m, nameset.Of(apimap.Conflicts(found.GetMap())...))
+		}
 	}
-	if rt.index.index == nil {
-		return nil, errNoMap()
-	}
-	if live, err := rt.findLiveMap(); err != nil {
-		return nil, err
-	} else if live != nil {
-		return live.index, nil
-	}
-	return rt.index.index, nil
+	return rt.Directory.SetFile(x.file), cmp.Or(mapErr, foundErr, x.err)
 }
 
-// knownMap returns the map with the findings of its build, and its index. Without a map the index is nil.
-func (rt *Router) knownMap() (delegation.Map, *delegation.Index, error) {
-	rt.index.mu.Lock()
-	defer rt.index.mu.Unlock()
-	if err := rt.freshIndex(); err != nil || rt.index.index == nil {
-		return delegation.Map{}, nil, err
-	}
-	if err := rt.loadKnownMap(); err != nil {
-		return delegation.Map{}, nil, err
-	}
-	if live, err := rt.findLiveMap(); err != nil {
-		return delegation.Map{}, nil, err
-	} else if live != nil {
-		return live.known, live.index, nil
-	}
-	return *rt.index.known, rt.index.index, nil
-}
-
-// loadKnownMap sets rt.index.known. The caller holds rt.index.mu.
-func (rt *Router) loadKnownMap() error {
-	if rt.index.known != nil {
-		return nil
-	}
-	m, _, err := rt.currentMap()
-	if err == nil {
-		rt.index.known = &m
-	}
-	return err
+// isLive reports whether a request with a choice of package mapchoice goes by the whole directory.
+func (rt *Router) isLive(choice string) bool {
+	return choice == mapchoice.Live || rt.Config.LiveMap && choice != mapchoice.File
 }
 
 func errNoMap() error {
 	return call.Errorf(call.NotFound, "this overlord has no map yet; make one with: dominion map build")
 }
 
-// indexOf returns the index of a map that came with a request, or fleetIndex if text is empty.
-func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
-	if len(text) == 0 {
-		return rt.fleetIndex()
+// findRoutes returns the routes of a map that came with a request, or this overlord's if text is empty. Without a map
+// the error has the code NotFound.
+func (rt *Router) findRoutes(text []byte, choice string) (*directory.Routes, error) {
+	switch d, err := rt.readDirectory(); {
+	case len(text) > 0:
+		return rt.parseRoutes(text, cmp.Or(d.File, new(directory.Routes)).Barred)
+	case rt.isLive(choice):
+		return d.Live()
+	case err != nil || d.File == nil:
+		return nil, cmp.Or(err, errNoMap())
+	default:
+		return d.ByFile()
 	}
+}
+
+func (rt *Router) parseRoutes(text []byte, barred nameset.Set) (*directory.Routes, error) {
 	m, err := delegation.Parse(text)
+	if err == nil {
+		m, err = rt.ownMap(m)
+	}
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the map that came with the request: %v", err)
 	}
-	if m, err = rt.ownMap(m); err != nil {
-		return nil, call.Errorf(call.Invalid, "the map that came with the request: %v", err)
-	}
-	rt.index.mu.Lock()
-	defer rt.index.mu.Unlock()
-	if err := rt.freshIndex(); err != nil {
-		rt.Log.Warn("own map not read; conflicts are those known before", "error", err)
-	}
-	return m.Index(rt.index.barred...), nil
+	return &directory.Routes{Index: m.Index(barred.List()...)}, nil
 }
 
 // ownMap makes this overlord the root of a parsed map. It does not appear again below itself.
@@ -153,37 +133,7 @@ func (rt *Router) ownMap(m delegation.Map) (delegation.Map, error) {
 func (x *mapIndex) forget() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.stamps = [2]FileStamp{}
-}
-
-// freshIndex reloads the files if they have changed. The caller holds rt.index.mu.
-func (rt *Router) freshIndex() error {
-	var now [2]FileStamp
-	for i, path := range []string{rt.MapPath(), rt.mapFoundPath()} {
-		var err error
-		if now[i], err = StampOf(path); err != nil {
-			return err
-		}
-	}
-	if now == rt.index.stamps {
-		return nil
-	}
-	found, err := rt.readBuildFindings()
-	if err != nil {
-		return err
-	}
-	barred := apimap.Conflicts(found.GetMap())
-	rt.index.barred = barred
-	var index *delegation.Index
-	if now[0] != (FileStamp{}) {
-		m, err := rt.ReadMap()
-		if err != nil {
-			return err
-		}
-		index = m.Index(barred...)
-	}
-	rt.index.stamps, rt.index.index, rt.index.known = now, index, nil
-	return nil
+	x.stamps = [2]fileStamp{}
 }
 
 // ReadMap reads the map's file. If it is missing, the error is fs.ErrNotExist.
@@ -217,19 +167,4 @@ func (rt *Router) readBuildFindings() (*apipb.MapResponse, error) {
 		return nil, call.Errorf(call.Failed, "read %s: %v; rebuild the map: dominion map build", rt.mapFoundPath(), err)
 	}
 	return out, nil
-}
-
-// MachinesBelow returns the machines that the map has below a sub-overlord, or nil without a map.
-func (rt *Router) MachinesBelow(sub string) []string {
-	m, err := rt.ReadMap()
-	if err != nil {
-		return nil
-	}
-	names := make(map[string]bool)
-	for path, n := range m.All() {
-		if n.Name != sub && slices.Contains(path, sub) {
-			names[n.Name] = true
-		}
-	}
-	return slices.Sorted(maps.Keys(names))
 }

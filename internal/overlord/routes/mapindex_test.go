@@ -24,18 +24,18 @@ func TestFleetIndex(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
 	o.Config.Name = "top"
-	if _, err := o.fleetIndex(); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
+	if _, err := o.indexOf(nil); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
 		t.Errorf("without a map: %v", err)
 	}
 	coretest.WriteFile(t, o.Core, fileMap, "---\ndc1:\n    web1: {}\n    top: {web9: {}}\nmail1: {}\n")
-	ix, err := o.fleetIndex()
+	ix, err := o.indexOf(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(ix.Names(), " "); got != "dc1 mail1 web1" {
 		t.Errorf("names %q; want those without the overlord itself", got)
 	}
-	if again, err := o.fleetIndex(); err != nil || again != ix {
+	if again, err := o.indexOf(nil); err != nil || again != ix {
 		t.Errorf("the file is read again, or not at all: %v", err)
 	}
 	found, err := proto.Marshal(&apipb.MapResponse{Map: &apipb.FleetMap{Conflicts: []*apipb.MapConflict{{Name: "web1"}}}})
@@ -43,7 +43,7 @@ func TestFleetIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	coretest.WriteFile(t, o.Core, fileMapFound, string(found))
-	if ix, err = o.fleetIndex(); err != nil {
+	if ix, err = o.indexOf(nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, routed := ix.Route("web1"); routed {
@@ -63,7 +63,7 @@ func TestFleetIndex(t *testing.T) {
 		t.Errorf("a map that is none: %v", err)
 	}
 	coretest.WriteFile(t, o.Core, fileMap, "- web1\n")
-	if _, err := o.fleetIndex(); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), o.MapPath()+": line 1") {
+	if _, err := o.indexOf(nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), o.MapPath()+": line 1") {
 		t.Errorf("a file that is no map: %v", err)
 	}
 	if theirs, err = o.indexOf([]byte("web1: {}\n")); err != nil {
@@ -74,11 +74,11 @@ func TestFleetIndex(t *testing.T) {
 	if err := os.Remove(o.MapPath()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := o.fleetIndex(); call.CodeOf(err) != call.NotFound {
+	if _, err := o.indexOf(nil); call.CodeOf(err) != call.NotFound {
 		t.Errorf("without a map again: %v", err)
 	}
 	coretest.WriteFile(t, o.Core, fileMapFound, "\x00\x00")
-	if _, err := o.fleetIndex(); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), fileMapFound) {
+	if _, err := o.indexOf(nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), fileMapFound) {
 		t.Errorf("with damaged findings: %v", err)
 	}
 }

@@ -134,7 +134,8 @@ func (rt *Router) describe(ctx context.Context, names []string) ([]session.MapMa
 		if !ok {
 			continue
 		}
-		m := session.MapMachine{Name: name, Overlord: st.Sub, Alive: st.Session != nil, Ephemeral: rt.IsEphemeral(name)}
+		m := session.MapMachine{Name: name, Overlord: st.Sub, Alive: st.Session != nil}
+		m.Ephemeral = rt.Storage.Ephemeral.Has(name)
 		if m.Alive {
 			m.Fingerprint = pki.FingerprintOf(st.Session.PeerCert())
 		} else {

@@ -1,7 +1,6 @@
 package routes
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -9,20 +8,24 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
 
 // Part adds the map and the views of the whole tree to the daemon.
 func (rt *Router) Part() core.Part {
 	return core.Part{
-		Load: func(ctx context.Context) error {
-			if err := rt.LoadStoredMap(ctx); err != nil {
-				rt.Log.Warn("going on with this host's own map", "error", err, "next", "dominion map build")
+		Run: rt.followSites,
+		Arrived: func(s *session.Session) {
+			if s.Peer().Role == pki.Overlord {
+				rt.Directory.Refresh()
 			}
-			return nil
 		},
 		Notices: rt.Notices,
-		Tasks:   []core.Task{core.Every(time.Minute, "compare the map with the tree", rt.CheckMap)},
+		Tasks: []core.Task{
+			core.Every(time.Second, "store the directory", rt.settleDirectory),
+			core.Every(time.Minute, "compare the map with the tree", rt.CheckMap),
+		},
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodMap, rt.MapBelow),
 			core.AnswerParent(session.MethodGroups, rt.GroupsBelow),

@@ -15,6 +15,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/wire/session"
+	"dominion/target"
 )
 
 func TestParentsBadQuestionIsRefused(t *testing.T) {
@@ -153,12 +154,17 @@ func TestScopeOfAnOrderHasItsRoutes(t *testing.T) {
 func TestHintsExplainUnknownNames(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "top")
-	wantLines(t, "without a tree", s.Hints(t.Context(), "*", []string{"web1"}))
+	listHints := func(expr string, unknown []string) []string {
+		must(s.readDirectory())
+		return s.Hints(t.Context(), expr, must(target.Parse(expr)), unknown)
+	}
+	wantLines(t, "without a tree", listHints("*", []string{"web1"}))
 	s.Fleet.EnrolledSub("mid")
 	coretest.SetGroup(t, s.Core, "web", "web1")
 	coretest.WriteFile(t, s.Core, fileMap, "{own, mid: {web1}}")
-	wantLines(t, "names", s.Hints(t.Context(), "own,web,web1", []string{"own", "web", "web1"}),
+	wantLines(t, "names", listHints("own,web,web1", []string{"own", "web", "web1"}),
 		"web: it is a group; did you mean @web?", "web1: it is below mid: add --delegate")
-	wantLines(t, "all", s.Hints(t.Context(), "*", nil),
+	wantLines(t, "a pattern", listHints("w*", nil), "left out, because they are below sub-overlords: web1; add --delegate")
+	wantLines(t, "all", listHints("*", nil),
 		"'*' leaves out the machines below mid; for the whole fleet add --delegate")
 }

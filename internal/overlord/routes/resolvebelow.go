@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/api/apipb"
@@ -12,7 +13,9 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/mapchoice"
 	"dominion/internal/work/job"
 	"dominion/target"
 )
@@ -29,15 +32,13 @@ func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	ix, err := rt.indexOf(r.Map)
+	routes, err := rt.findRoutes(r.Map, mapchoice.Of(ctx))
 	if err != nil {
 		return nil, err
 	}
-	g := rt.newGroupsFinder(ix)
-	if len(r.Map) == 0 {
-		g.barred = rt.barredNames()
-	}
-	key := matchKey{r.Target, r.Exclude, ix}
+	g := rt.newGroupsFinder(routes.Index)
+	g.barred = routes.Barred.List()
+	key := matchKey{r.Target, r.Exclude, routes.Index}
 	plain := !q.Narrow && cond == nil && caller.ViewOf(ctx).HasAll(policy.Names)
 	var m match
 	found := false
@@ -53,10 +54,16 @@ func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*a
 		}
 	}
 	out, err := rt.respond(m, g, r.Limit)
-	if err == nil && len(r.Map) == 0 {
-		out.Hints = rt.hintAtStaleMap(ctx, q.Target, e, m.unknown)
+	if err != nil || len(r.Map) > 0 {
+		return out, err
 	}
-	return out, err
+
+	out.Hints = g.nameLeftOut(ctx, e, cond, routes, m)
+	unheard := caller.ViewOf(ctx).Select(policy.Names, rt.Directory.Last().Unheard.List())
+	if len(unheard) > 0 && strings.ContainsAny(q.Target, "*?@") {
+		out.Hints = append(out.Hints, "the machines below "+phrase.ReadableNames(unheard)+" are not known yet")
+	}
+	return out, nil
 }
 
 // respond returns the answer for a match that g has found, unless it has more machines than limit.
@@ -85,7 +92,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 	}
 	g.barred = g.view.Select(policy.Names, g.barred)
 	env := target.Env{Known: g.view.Select(policy.Names, g.ix.Names()), Group: g.group}
-	res, err := e.Resolve(env)
+	res, err := g.rt.Directory.Last().Resolve(e, env)
 	if err != nil {
 		return match{}, call.Errorf(call.Invalid, "%v%s", err, g.silentSuffix(err))
 	}
@@ -125,10 +132,11 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 func (rt *Router) ScopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
 	var ix *delegation.Index
 	if r.Delegate {
-		var err error
-		if ix, err = rt.indexOf(r.Map); err != nil {
+		routes, err := rt.findRoutes(r.Map, "")
+		if err != nil {
 			return job.Whom{}, nil, err
 		}
+		ix = routes.Index
 	}
 	return rt.scopes.of(scopeKey{names: r.Names, index: ix}, func() (w job.Whom, err error) {
 		if w.Names, err = target.Unfold(r.Names); err != nil {
@@ -146,27 +154,12 @@ func (rt *Router) Clashing(r *apipb.CallRequest, names []string) []string {
 	if !r.Delegate || len(names) == 0 {
 		return nil
 	}
-	var out []string
-	if ix, err := rt.indexOf(r.Map); err == nil {
-		out = ix.Unrouted(names)
+	routes, err := rt.findRoutes(r.Map, "")
+	if err != nil { // ScopeOf has reported it.
+		return nil
 	}
-	for _, name := range rt.barredNames() {
-		if slices.Contains(names, name) {
-			out = append(out, name)
-		}
-	}
-	return out
-}
-
-// barredNames returns the names that the last build found with different keys, sorted. The map's file
-// omits such a name unless it has machines below it.
-func (rt *Router) barredNames() []string {
-	rt.index.mu.Lock()
-	defer rt.index.mu.Unlock()
-	if live, _ := rt.findLiveMap(); live != nil { // The caller has met any error with the index.
-		return live.barred
-	}
-	return rt.index.barred
+	isRouted := func(name string) bool { return !routes.Barred.Has(name) }
+	return append(routes.Index.Unrouted(names), slices.DeleteFunc(slices.Clone(names), isRouted)...)
 }
 
 // conflicts returns the unrouted names that e matches, sorted; matched holds its matches in the map.

@@ -34,7 +34,10 @@ func TestResolveBelow(t *testing.T) {
 		code call.Code
 		says string
 	}{
-		{"everything", &apipb.ResolveRequest{Target: "*"}, &apipb.ResolveResponse{Names: "db1,dc[1,2],mail1,ns1,rack1,web[1,2]", Conflicts: "web[8,9]"}, 0, ""},
+		{"everything", &apipb.ResolveRequest{Target: "*"}, &apipb.ResolveResponse{
+			Names: "db1,dc[1,2],mail1,ns1,rack1,web[1,2]", Conflicts: "web[8,9]",
+			Hints: []string{"left out, because the map lacks them: stray; run: dominion map build --append"},
+		}, 0, ""},
 		{"a glob", &apipb.ResolveRequest{Target: "WEB*", Exclude: "web2"}, &apipb.ResolveResponse{Names: "web1", Conflicts: "web[8,9]"}, 0, ""},
 		{"names", &apipb.ResolveRequest{Target: "db1,stray,web8"}, &apipb.ResolveResponse{Names: "db1", Unknown: "stray", Conflicts: "web8"}, 0, ""},
 		{"the limit is of those that are reached", &apipb.ResolveRequest{Target: "web*", Limit: 2}, &apipb.ResolveResponse{Names: "web[1,2]", Conflicts: "web[8,9]"}, 0, ""},

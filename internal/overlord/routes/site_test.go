@@ -22,6 +22,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/delegation"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/coretest"
@@ -250,4 +251,12 @@ func (s *site) summary() (*connect.Response[apipb.TreeSummary], error) {
 
 func (s *site) byMap(target, where string) (*apipb.ResolveResponse, error) {
 	return s.ResolveByMap(s.t.Context(), &apipb.ResolveRequest{Target: target, Where: where})
+}
+
+func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
+	routes, err := rt.findRoutes(text, "")
+	if err != nil {
+		return nil, err
+	}
+	return routes.Index, nil
 }

@@ -4,9 +4,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/delegation"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/coretest"
 	"dominion/internal/wire/session"
 )
 
@@ -30,11 +31,11 @@ func TestLimitedViewGetsNoTextOfASubOverlord(t *testing.T) {
 }
 
 func TestSilentSubOverlordClearsNoGapOfTheMap(t *testing.T) {
-	rt := &Router{Core: new(core.Core)}
+	t.Parallel()
+	rt := newSite(t, "top")
 	rt.Config.Delegate = true
-	below := []delegation.Node{{Name: "site", Overlord: true}}
-	known := delegation.Map{Self: delegation.Node{Name: "top", Below: below}}
-	mapped := known.Index()
+	rt.Fleet.EnrolledSub("site")
+	coretest.WriteFile(t, rt.Core, fileMap, "{site}")
 
 	for _, step := range []struct {
 		name string
@@ -45,9 +46,10 @@ func TestSilentSubOverlordClearsNoGapOfTheMap(t *testing.T) {
 		{"a restart of site", delegation.Node{Problem: "offline"}, 1},
 		{"the machine's removal", delegation.Node{}, 0},
 	} {
-		step.site.Name, step.site.Overlord = "site", true
+		step.site.Name, step.site.Overlord, step.site.Life = "site", true, delegation.Alive
 		live := delegation.Map{Self: delegation.Node{Name: "top", Below: []delegation.Node{step.site}}}
-		rt.noteGaps(newSurvey(live, known, mapped, map[string]*report{"": {}, "site": {}}))
+		rt.Directory.SetSites(listSites(live, live.Index(), nil), time.Now())
+		rt.noteGaps()
 		if got := rt.Notices(); len(got) != step.want {
 			t.Errorf("after %s: %v; want %d notices", step.name, got, step.want)
 		}

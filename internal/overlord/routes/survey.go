@@ -12,6 +12,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/subs"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -34,7 +35,7 @@ type surveyOptions struct {
 }
 
 // survey is the tree as the overlords report it now. Behind an overlord that did not answer it has the machines of
-// the map. A machine from a census has only its class until fetchDetails asks for more.
+// the directory. A machine from a census has only its class until fetchDetails asks for more.
 type survey struct {
 	prober  *prober
 	tree    delegation.Map
@@ -44,11 +45,6 @@ type survey struct {
 	subs    []*station         // Parents come first.
 	shared  map[string]bool    // These names occur more than once, so their keys matter.
 	spare   []place            // spare is memory for the first place of each name.
-
-	mapped   *delegation.Index // It is the index of the map, or nil if there is none.
-	mapErr   error             // It says why an existing map cannot be read.
-	unmapped map[string]bool   // The map has no true place of these names.
-	gaps     gaps
 }
 
 // report is one overlord's answer.
@@ -81,7 +77,7 @@ type station struct {
 type place struct {
 	at   *station
 	node *delegation.Node
-	said *session.MapMachine // It is nil if only the map knows the machine.
+	said *session.MapMachine // It is nil if only the directory knows the machine.
 
 	index int // index is that of said in the station's report.
 }
@@ -120,7 +116,7 @@ func (rt *Router) surveyTree(ctx context.Context, opt surveyOptions) (*survey, e
 			return nil, err
 		}
 		if !hasAsked {
-			rt.noteGaps(s)
+			rt.Directory.SetSites(listSites(s.tree, s.ix, s.reports), p.end.Add(-opt.total))
 			rt.rememberNames(s)
 			return s, nil
 		}
@@ -141,7 +137,7 @@ type prober struct {
 	spent    map[string]int   // It counts bytes by direct sub-overlord.
 }
 
-// buildSurvey asks the overlords that it has not asked before, and joins all answers with the map.
+// buildSurvey asks the overlords that it has not asked before, and joins all answers with the directory.
 func (p *prober) buildSurvey(ctx context.Context) (*survey, error) {
 	live, err := delegation.Build(ctx, p.probe, delegation.Options{
 		Name: p.rt.Config.Name, Fingerprint: pki.FingerprintOf(p.rt.Keys.Server.Load().Leaf),
@@ -150,10 +146,9 @@ func (p *prober) buildSurvey(ctx context.Context) (*survey, error) {
 		return nil, err
 	}
 
-	known, mapped, mapErr := p.rt.knownMap()
-	s := newSurvey(live, known, mapped, p.reports)
-	s.prober, s.mapErr = p, mapErr
-	s.gaps.gone = slices.DeleteFunc(slices.Clone(s.gaps.gone), p.rt.IsEphemeral) // Their report is on its way.
+	known, _ := p.rt.readDirectory() // The summary reports an unreadable map.
+	s := newSurvey(live, known, p.reports)
+	s.prober = p
 	return s, nil
 }
 
@@ -293,49 +288,42 @@ func (p *prober) spend(branch string, n int) error {
 	return nil
 }
 
-// newSurvey joins the overlords' answers and the map. mapped is the index of known, or nil without a map.
-func newSurvey(live, known delegation.Map, mapped *delegation.Index, reports map[string]*report) *survey {
+// newSurvey joins the overlords' answers and the directory.
+func newSurvey(live delegation.Map, known *directory.Directory, reports map[string]*report) *survey {
 	count := 0
 	for _, r := range reports {
 		count += len(r.machines)
 	}
 	s := &survey{
-		tree: live, reports: reports, mapped: mapped, shared: make(map[string]bool),
-		places: make(map[string][]place, count), unmapped: make(map[string]bool),
-		spare: make([]place, count),
+		tree: live, reports: reports, shared: make(map[string]bool),
+		places: make(map[string][]place, count),
+		spare:  make([]place, count),
 	}
 	for _, cut := range live.Cuts {
 		s.shared[cut.Path[len(cut.Path)-1]] = true
 	}
 	s.addStation(&station{node: &s.tree.Self, report: reports[""]}, known)
 	s.ix = s.tree.Index()
-	s.gaps = s.findGaps()
 	return s
 }
 
 // addStation adds the machines below an overlord, at every level. It completes the survey's own copy of the tree.
-func (s *survey) addStation(at *station, known delegation.Map) {
-	was, inMap := known.Find(at.path...)
-	if at.report == nil && inMap {
-		at.node.Below = s.recallNodes(was.Below)
-	}
+func (s *survey) addStation(at *station, known *directory.Directory) {
 	var said []session.MapMachine
 	if at.report != nil {
 		said = at.report.machines
-	}
-	var mapped []delegation.Node
-	if inMap {
-		mapped = was.Below
+	} else {
+		claims, _ := known.ListClaims(at.via)
+		for _, m := range claims {
+			at.node.Below = append(at.node.Below, m.ToNode())
+		}
 	}
 
-	index := 0 // All three lists are sorted, so one pass joins them.
+	index := 0 // Both lists are sorted, so one pass joins them.
 	for i := range at.node.Below {
 		n := &at.node.Below[i]
 		for index < len(said) && said[index].Name < n.Name {
 			index++
-		}
-		for len(mapped) > 0 && mapped[0].Name < n.Name {
-			mapped = mapped[1:]
 		}
 
 		p := place{at: at, node: n, index: index}
@@ -345,7 +333,7 @@ func (s *survey) addStation(at *station, known delegation.Map) {
 		if p.rank() == 0 {
 			at.connected++
 		}
-		s.addPlace(p, len(mapped) > 0 && mapped[0].Name == n.Name)
+		s.addPlace(p)
 		if !n.Overlord {
 			continue
 		}
@@ -363,31 +351,13 @@ func (s *survey) addStation(at *station, known delegation.Map) {
 	}
 }
 
-// recallNodes copies one level of the map. A machine may have moved and got a new key since the build, so only a
-// name that was in conflict then keeps its key.
-func (s *survey) recallNodes(nodes []delegation.Node) []delegation.Node {
-	out := make([]delegation.Node, len(nodes))
-	for i, n := range nodes {
-		out[i] = delegation.Node{Name: n.Name, Overlord: n.Overlord || len(n.Below) > 0}
-		if _, routed := s.mapped.Route(n.Name); !routed {
-			out[i].Fingerprint = n.Fingerprint
-		}
-	}
-	return out
-}
-
-// addPlace keeps a place unless the same machine has a better one. isMapped says that the map has this place too.
-func (s *survey) addPlace(p place, isMapped bool) {
+// addPlace keeps a place unless the same machine has a better one.
+func (s *survey) addPlace(p place) {
 	all := s.places[p.node.Name]
 	if len(all) > 0 {
 		s.shared[p.node.Name] = true
 	} else if len(s.spare) > 0 {
 		all, s.spare = s.spare[:0:1], s.spare[1:]
-	}
-	if isMapped {
-		delete(s.unmapped, p.node.Name)
-	} else if len(all) == 0 && s.mapped != nil {
-		s.unmapped[p.node.Name] = true
 	}
 
 	i := slices.IndexFunc(all, func(q place) bool {
@@ -428,7 +398,7 @@ func (s *survey) answered(hop string) bool {
 	return ok && n.Life == delegation.Alive && n.Problem == ""
 }
 
-// IsInTree reports whether a machine at any level has a name. Unlike the map, it knows the newest ones.
+// IsInTree reports whether a machine at any level has a name. It asks the sub-overlords.
 func (rt *Router) IsInTree(ctx context.Context, name string) (bool, error) {
 	s, err := rt.surveyTree(ctx, surveyOptions{wait: listWait, total: listWait})
 	return err == nil && len(s.places[name]) > 0, err

@@ -150,7 +150,7 @@ func TestPingReachesEveryLevel(t *testing.T) {
 			pong("twin", "", call.UnknownName, false, detailClash+"; see: dominion machines --delegate"))
 		wantLines(t, "hints", got.Hints,
 			"dead,low,old did not report the members of its groups: machines may be missing",
-			"no answer from bare, and the map has nothing below: machines may be missing")
+			"no answer from bare, and no machine is known below: machines may be missing")
 
 		// A machine that hangs must not cost the answers of the others when the parent has little time.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -231,7 +231,7 @@ func TestFaultOfTheStoreIsNoShortList(t *testing.T) {
 	t.Parallel()
 	s, ctx := newSite(t, "top"), t.Context()
 	s.Fleet.Enrolled("a1")
-	s.Config.Delegate = true
+	s.Fleet.EnrolledSub("mid")
 	s.setLiveGroup("debian", "*", `facts.os == "debian"`)
 	coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 	page := func() (session.MapResult, error) {
@@ -250,11 +250,10 @@ func TestFaultOfTheStoreIsNoShortList(t *testing.T) {
 		}
 	}
 	s.faults.FailAll("routes.(*Router).describe")
-	fails(errOf(page()), errOf(s.summary()), errOf(s.list(nil)), errOf(s.ping(&apipb.PingRequest{Target: "*"})),
-		s.CheckMap(ctx))
+	fails(errOf(page()), errOf(s.summary()), errOf(s.list(nil)), errOf(s.ping(&apipb.PingRequest{Target: "*"})))
 	s.faults.FailAll("storage.(*Storage).Minions")
 	fails(errOf(s.list(nil)))
-	if got, err := page(); err != nil || got.Detailed || len(got.Machines) != 1 {
+	if got, err := page(); err != nil || got.Detailed || len(got.Machines) != 2 {
 		t.Errorf("a page without the machines' rows: %+v, %v; want names and states", got, err)
 	}
 	s.faults.FailAll("targets.(*Resolver).EvaluateGroup")

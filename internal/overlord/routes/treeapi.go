@@ -10,7 +10,6 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
@@ -35,7 +34,7 @@ type TreeAPI struct{ *Router }
 func (a TreeAPI) Summary(
 	ctx context.Context, _ *connect.Request[apipb.TreeSummaryRequest],
 ) (*connect.Response[apipb.TreeSummary], error) {
-	if _, err := a.fleetIndex(); call.CodeOf(err) == call.NotFound && len(a.Fleet.Subs()) == 0 && !a.Config.Delegate {
+	if len(a.Fleet.Subs()) == 0 && len(a.noteGaps().listNotices(false)) == 0 {
 		return connect.NewResponse(&apipb.TreeSummary{}), nil // there is nothing to count or compare
 	}
 	s, err := a.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal})
@@ -48,10 +47,9 @@ func (a TreeAPI) Summary(
 
 // summarize counts a survey's machines. detailed says that the survey asked for details.
 func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb.TreeSummary {
-	g := s.gaps
-	out := &apipb.TreeSummary{
-		Notices: a.mapNotices(s, g, true), Missing: target.Fold(g.missing), Conflicts: target.Fold(g.conflicts),
-	}
+	g := a.noteGaps()
+	out := &apipb.TreeSummary{Notices: g.listNotices(true), Missing: g.Missing.String()}
+	out.Conflicts = target.Fold(s.ix.Unrouted(s.ix.Names()))
 	for _, places := range s.places {
 		out.Below += uint64(len(places))
 	}

@@ -121,7 +121,7 @@ func (s *survey) listBlindSpots(silent string) (out []string) {
 	}
 	if len(unmapped) > 0 {
 		out = append(out, "no answer from "+truncate.Marked(target.Fold(unmapped), maxNoticeNames)+
-			", and the map has nothing below: machines may be missing")
+			", and no machine is known below: machines may be missing")
 	}
 	return out
 }

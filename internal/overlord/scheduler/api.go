@@ -187,12 +187,9 @@ func (k *Keeper) checkIsTop() error {
 
 // admitLocked checks the rights and the serial number. old may be nil.
 func (k *Keeper) admitLocked(ctx context.Context, e, old *entry) error {
-	known := nameset.Subtract(k.Fleet.Names(), slices.Sorted(slices.Values(k.Fleet.Subs())))
-	for _, sub := range k.Fleet.Subs() {
-		known = slices.Concat(known, k.below[sub], k.Routes.MachinesBelow(sub))
-	}
-	slices.Sort(known)
-	machines := caller.ViewOf(ctx).Select(policy.Names, e.Among(slices.Compact(known)))
+	d := k.Directory.Now()
+	known := d.Names.Without(d.ListOverlords()).With(k.judged...)
+	machines := caller.ViewOf(ctx).Select(policy.Names, e.Among(known.List()))
 	if err := k.admitSteps(ctx, e, machines); err != nil {
 		return err
 	}

@@ -96,7 +96,7 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, sub := range incomplete {
-		undecided = slices.Concat(undecided, k.below[sub], k.Routes.MachinesBelow(sub))
+		undecided = slices.Concat(undecided, k.below[sub], k.Directory.Last().ListBelow(sub).List())
 	}
 	next.undecided = nameset.Sort(undecided)
 	if err != nil {

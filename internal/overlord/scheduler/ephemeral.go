@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"dominion/internal/overlord/directory"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/target"
@@ -16,8 +17,8 @@ const whyAbsent = "the machine is ephemeral, and was not there for this run"
 
 // isExcusedAsEphemeral reports whether an ephemeral machine is offline, or may have got the schedule only after a slot.
 func (k *Keeper) isExcusedAsEphemeral(name string, slot time.Time) bool {
-	m, ok := k.FindEphemeral(name)
-	return ok && (m.IsOffline || slot.Sub(m.Since) < reportTime)
+	m := k.Directory.FindEphemeral(name)
+	return m.IsOffline || slot.Sub(time.UnixMilli(m.SinceMs)) < reportTime
 }
 
 // signedAt returns when the overlord got the schedule. Version 0.3.0 did not store that.
@@ -30,7 +31,7 @@ func (e *entry) signedAt() time.Time {
 
 // listLiteralNames returns the sorted names that the schedule's target spells out, if any machine is ephemeral.
 func (k *Keeper) listLiteralNames(e *entry) []string {
-	if k.Storage.Ephemeral.IsEmpty() {
+	if !k.Directory.HasEphemeral() {
 		return nil
 	}
 	expr, err := target.Parse(e.Target)
@@ -41,14 +42,14 @@ func (k *Keeper) listLiteralNames(e *entry) []string {
 	return found.Unknown
 }
 
-// Forget drops what is remembered of the runs of some sorted machines, which were retired.
-func (k *Keeper) Forget(ctx context.Context, machines []string) error {
+// forgetRuns drops what is remembered of the runs of retired machines.
+func (k *Keeper) forgetRuns(ctx context.Context, c directory.Change) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	maps.DeleteFunc(k.begun, func(key problemKey, _ begunRun) bool { return nameset.Contains(machines, key.machine) })
+	maps.DeleteFunc(k.begun, func(key problemKey, _ begunRun) bool { return c.Names.Has(key.machine) })
 
 	var withHistory []string
-	for _, name := range machines {
+	for _, name := range c.Names.List() {
 		for _, e := range k.entries {
 			delete(e.newest, name)
 		}

@@ -55,8 +55,6 @@ type Keeper struct {
 	ListProtected func(context.Context) []string
 	// AdmitApproval refuses evidence whose approvals no longer count. It may be nil.
 	AdmitApproval func(e *roster.Evidence, signed, removed time.Time) error
-	// Cleanups gets the results of runs. It may be nil.
-	Cleanups *cleanups.Keeper
 
 	judge  *judge.Judge
 	sender *delivery.Sender
@@ -106,6 +104,8 @@ type Parts struct {
 	Events  *events.Keeper
 	Methods *methods.Catalogue
 	Routes  *routes.Router
+	// Cleanups gets the results of runs. It may be nil.
+	Cleanups *cleanups.Keeper
 }
 
 // tree holds the last words of the neighbours, which count while they are away, and what outlasts versions.

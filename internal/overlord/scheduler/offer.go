@@ -101,7 +101,7 @@ func (k *Keeper) excuseOldPeer(s *session.Session) {
 	name, below := s.Peer().Name, ""
 	x := schedules.Excuse{Machines: name, Why: "the agent is too old for schedules; upgrade it"}
 	if s.Peer().Role == pki.Overlord {
-		below = fold(k.Routes.MachinesBelow(name))
+		below = k.Directory.Now().ListBelow(name).String()
 		x = schedules.Excuse{Machines: below, Why: "overlord/" + name + " is too old for schedules; upgrade it"}
 	}
 
@@ -116,6 +116,9 @@ func (k *Keeper) keepReceiptLocked(name string, receipt schedules.Receipt) {
 		return
 	}
 
+	if len(k.Directory.Last().SelectUnknown(unfold(receipt.Machines))) > 0 { // A released sub-overlord sends no news.
+		k.Directory.Refresh()
+	}
 	k.tree.Receipts[name] = receipt
 	if reflect.ValueOf(receipt).IsZero() {
 		delete(k.tree.Receipts, name)

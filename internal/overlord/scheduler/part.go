@@ -8,12 +8,14 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/wire/session"
 )
 
 // Part adds schedules to the daemon.
 func (k *Keeper) Part() core.Part {
 	return k.sender.AddTo(core.Part{
+		Life:           directory.Hooks{directory.Retired: k.forgetRuns},
 		Load:           k.Load,
 		Run:            k.saveAtShutdown,
 		Notices:        k.Notices,

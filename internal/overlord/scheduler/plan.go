@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
@@ -19,11 +20,14 @@ import (
 // whyCloned is the reason why a cloned name does not run a schedule.
 const whyCloned = "paused while two machines use its certificate; see: dominion status"
 
+// whyDisputed is the reason for a name that the directory gives to no single machine.
+const whyDisputed = "another machine has or had this name; see: dominion status"
+
 // grounds identifies all that a plan depends on beside the Keeper's own state. Each part is replaced when it changes.
 type grounds struct {
 	policy      *policy.Policy
 	groups      uint64
-	members     *string
+	directory   *directory.Directory
 	maintenance *storage.Maintenance
 	roster      *roster.Version
 	clones      uint64
@@ -40,18 +44,18 @@ func (k *Keeper) isInUseLocked() bool {
 
 // planLocked decides which machines run which schedule, if something has changed.
 func (k *Keeper) planLocked() {
-	names := k.Fleet.Names()
-	now := grounds{policy: k.Access.Policy(), groups: k.Storage.Groups.Version(), maintenance: k.Storage.Maintenance()}
-	if now.roster = k.Access.Roster.Load(); len(names) > 0 {
-		now.members = &names[0]
+	if !k.isInUseLocked() {
+		return
 	}
+	now := grounds{policy: k.Access.Policy(), groups: k.Storage.Groups.Version(), maintenance: k.Storage.Maintenance()}
+	now.roster, now.directory = k.Access.Roster.Load(), k.Directory.Now()
 	now.clones, now.isHeld = k.Fleet.CloneVersion(), k.isHeldLocked()
-	if now == k.grounds || !k.isInUseLocked() {
+	if now == k.grounds {
 		return
 	}
 	k.grounds = now
 	k.version++
-	k.findMachinesLocked(names)
+	k.findMachinesLocked(now.directory)
 	k.judged = slices.Sorted(maps.Keys(k.via))
 	if k.Parent != nil {
 		above := unfold(k.tree.Offer.Machines)
@@ -112,10 +116,9 @@ func (k *Keeper) updateMachinesLocked(e *entry) (lost []string) {
 	return lost
 }
 
-// findMachinesLocked gives each machine one peer. A sub-overlord cannot claim a name that is enrolled here, or that
-// another one has both claimed and in the map.
-func (k *Keeper) findMachinesLocked(names []string) {
-	subs := slices.Sorted(slices.Values(k.Fleet.Subs()))
+// findMachinesLocked gives each machine one peer: the sub-overlord that asks for its schedules, if the directory agrees.
+func (k *Keeper) findMachinesLocked(d *directory.Directory) {
+	names, subs := k.Fleet.Names(), k.Fleet.Subs()
 	k.via, k.below = make(map[string]string, len(names)), make(map[string][]string)
 	for _, name := range nameset.Subtract(names, subs) {
 		k.via[name] = name
@@ -125,15 +128,11 @@ func (k *Keeper) findMachinesLocked(names []string) {
 	})
 	maps.DeleteFunc(k.accepted, func(name string, _ int) bool { return !nameset.Contains(names, name) })
 	maps.DeleteFunc(k.outdated, func(name string, _ bool) bool { return !nameset.Contains(names, name) })
-	for _, needsMap := range []bool{true, false} {
-		for _, sub := range subs {
-			mapped := slices.Sorted(slices.Values(k.Routes.MachinesBelow(sub)))
-			for _, name := range unfold(k.tree.Receipts[sub].Machines) {
-				if k.via[name] == "" && (!needsMap || nameset.Contains(mapped, name)) {
-					k.via[name], k.below[sub] = sub, append(k.below[sub], name)
-				}
+	for _, sub := range subs {
+		for _, name := range unfold(k.tree.Receipts[sub].Machines) {
+			if k.via[name] == "" && (name == sub || d.LeadsTo(sub, name)) {
+				k.via[name], k.below[sub] = sub, append(k.below[sub], name)
 			}
-			slices.Sort(k.below[sub])
 		}
 	}
 }
@@ -179,6 +178,11 @@ func (k *Keeper) judgeLocked(e *entry, machines []string) {
 				e.unable[x.Why] = append(e.unable[x.Why], names...)
 			}
 		}
+	}
+	d := k.Directory.Last()
+	disputed := e.Among(d.ListRefused().With(d.Conflicts.List()...).List())
+	if disputed = filter(disputed, func(name string) bool { return k.via[name] == "" }); len(disputed) > 0 {
+		e.unable[whyDisputed] = disputed
 	}
 	k.markStoppedLocked(e, machines)
 }

@@ -101,6 +101,10 @@ type Config struct {
 	// turn this off with `--delegate=false`.
 	// Default: `false`. Example: `true`.
 	DelegateViews bool `yaml:"delegate_views"`
+	// If true, orders with `--delegate` reach new machines without `dominion map build`. Func's programs keep to the
+	// map's file. `dominion setup` turns this on for new fleets. See docs/operate/sub-overlords.md.
+	// Default: `false`. Example: `true`.
+	LiveMap bool `yaml:"live_map"`
 	// If true, the command line and the console refuse a change that contains a likely mistake, such as excluding a
 	// name that no machine has. `--force` overrides the refusal. If false, they only warn. `dominion setup` turns this
 	// on for new fleets. See docs/daily/mistakes.md.

@@ -24,7 +24,7 @@ var routineActions = []string{
 	"order", "delegation", "results", audit.ActionLate, audit.ActionClosed, "schedule.run", "schedule.results",
 	actionNoTurn, "request", "request.approved", "denied", "conflict", "vetoed",
 	"enrolled", "renewed", "login", "cert.adopt", "token.create", "operator.add",
-	ActionRetire,  // It is done again, or a successor's certificate shows it.
+	ActionRetire, actionRelease, // Each is done again, or a successor's certificate shows it.
 	"revocations", // The signed list is its own proof.
 	"node.power", "node.power.result", "cluster.sync", "cluster.raise", "cluster.export", "cluster.key.show",
 	"map.build", "overlord.backup", audit.ActionDropped, audit.ActionPrunedJobs, audit.ActionPrunedRecords,

@@ -38,7 +38,8 @@ type EnrolTx struct {
 
 	labelled *[]string // It has changed the labels of these names.
 
-	table     *EphemeralTable
+	storage   *Storage
+	stripped  *[]string     // StripMachines had these names.
 	ephemeral *[]string     // It has changed the records of these ephemeral machines.
 	deleted   *[]enrol.Cert // It has deleted these certificates.
 }

@@ -6,15 +6,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"dominion/delegation"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
 
-// EphemeralTable has the ephemeral machines of the whole subtree in memory. It is safe for concurrent use.
+// EphemeralTable has the ephemeral machines that are enrolled here in memory. It is safe for concurrent use.
 type EphemeralTable struct {
 	hasTokens atomic.Bool // hasTokens reports whether the store may have an ephemeral token.
 	isStale   atomic.Bool // isStale reports whether the last reading has failed.
@@ -22,21 +20,10 @@ type EphemeralTable struct {
 
 	mu      sync.RWMutex
 	own     map[string]enrol.EphemeralMachine // own has no retired machine.
-	retired map[string]time.Time              // retired has the own machines that may still hold an order.
-	below   map[string]EphemeralState         // below is replaced, never changed.
-	clashes []string                          // clashes is sorted.
+	retired map[string]bool
 	leaving map[string]bool
 	awaited map[string]bool // awaited is replaced, never changed.
 	version uint64
-}
-
-// EphemeralState describes an ephemeral machine. That of a sub-overlord is as it was last reported.
-type EphemeralState struct {
-	Via         delegation.Path // Via leads to the machine's own overlord.
-	After       time.Duration
-	Since       time.Time
-	IsSuccessor bool
-	IsOffline   bool
 }
 
 // Own returns an ephemeral machine that is enrolled here and not retired.
@@ -69,51 +56,18 @@ func (t *EphemeralTable) IsAwaited(name string) bool {
 	return t.awaited[name]
 }
 
-// Below returns an ephemeral machine of a sub-overlord.
-func (t *EphemeralTable) Below(name string) (EphemeralState, bool) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	m, ok := t.below[name]
-	return m, ok
-}
-
-// IsEmpty reports whether the subtree has no ephemeral machine.
+// IsEmpty reports whether Own has no machine.
 func (t *EphemeralTable) IsEmpty() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return len(t.own)+len(t.below)+len(t.clashes) == 0
+	return len(t.own) == 0
 }
 
-// Version grows whenever ListPlaces would return something else.
+// Version grows whenever ListOwn would return other names.
 func (t *EphemeralTable) Version() uint64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.version
-}
-
-// ListPlaces returns the path to the overlord of each machine, and the sorted names that several machines have.
-func (t *EphemeralTable) ListPlaces() (via map[string]delegation.Path, clashes []string) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	via = make(map[string]delegation.Path, len(t.own)+len(t.below))
-	for name, m := range t.below {
-		via[name] = m.Via
-	}
-	for name := range t.own {
-		via[name] = nil
-	}
-	return via, t.clashes
-}
-
-// SetBelow replaces the machines of the sub-overlords. The table keeps both arguments.
-func (t *EphemeralTable) SetBelow(below map[string]EphemeralState, clashes []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	hasSamePlace := func(a, b EphemeralState) bool { return slices.Equal(a.Via, b.Via) }
-	if !maps.EqualFunc(t.below, below, hasSamePlace) || !slices.Equal(t.clashes, clashes) {
-		t.version++
-	}
-	t.below, t.clashes = below, clashes
 }
 
 // Assume adds a machine whose record cannot be stored yet.
@@ -157,16 +111,24 @@ func (t *EphemeralTable) SelectLeaving(names []string) (leaving []string) {
 	return nameset.Sort(leaving)
 }
 
-// OmitRetired removes the own machines from names that were retired recently enough to hold an order.
-func (t *EphemeralTable) OmitRetired(names []string) []string {
+// Has reports whether the last own machine of a name is ephemeral. It stays true while that one is being retired.
+func (t *EphemeralTable) Has(name string) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return slices.DeleteFunc(names, func(name string) bool { return !t.retired[name].IsZero() })
+	_, isActive := t.own[name]
+	return isActive || t.retired[name]
+}
+
+// IsRetired reports whether the last own machine of a name is retired.
+func (t *EphemeralTable) IsRetired(name string) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.retired[name]
 }
 
 func (t *EphemeralTable) putLocked(name string, m enrol.EphemeralMachine, exists bool) {
 	if t.own == nil {
-		t.own, t.retired = make(map[string]enrol.EphemeralMachine), make(map[string]time.Time)
+		t.own, t.retired = make(map[string]enrol.EphemeralMachine), make(map[string]bool)
 	}
 	_, wasActive := t.own[name]
 	isActive := exists && !m.IsRetired()
@@ -178,8 +140,8 @@ func (t *EphemeralTable) putLocked(name string, m enrol.EphemeralMachine, exists
 	delete(t.retired, name)
 	if isActive {
 		t.own[name] = m
-	} else if exists && mayHoldOrder(m.Retired) {
-		t.retired[name] = m.Retired
+	} else if exists {
+		t.retired[name] = true
 	}
 }
 

@@ -32,12 +32,13 @@ type ephemeralRow struct {
 	Key         string    `json:"key"`
 	IsSuccessor bool      `json:"successor,omitempty"`
 	Retired     time.Time `json:"retired,omitzero"`
+	HoldsName   bool      `json:"holds_name,omitempty"`
 	HasNoCerts  bool      `json:"no_certs,omitempty"` // HasNoCerts reports whether its expired certificates are deleted.
 }
 
 func (r ephemeralRow) toMachine() enrol.EphemeralMachine {
 	return enrol.EphemeralMachine{
-		Name: r.Name, Key: r.Key, IsSuccessor: r.IsSuccessor, Retired: r.Retired,
+		Name: r.Name, Key: r.Key, IsSuccessor: r.IsSuccessor, Retired: r.Retired, HoldsName: r.HoldsName,
 		EphemeralMark: pki.EphemeralMark{
 			Token: r.Token, Pool: r.Pool, After: time.Duration(r.AfterMs) * time.Millisecond,
 			Since: time.UnixMilli(r.SinceMs),
@@ -92,12 +93,25 @@ func (t EnrolTx) PutEphemeralMachine(m enrol.EphemeralMachine) error {
 	*t.names, *t.ephemeral = append(*t.names, m.Name), append(*t.ephemeral, m.Name)
 	return metaEphemeral.At(m.Name).Set(t.Ctx, t.Tx, ephemeralRow{
 		Name: m.Name, Token: m.Token, Pool: m.Pool, AfterMs: m.After.Milliseconds(), SinceMs: m.Since.UnixMilli(),
-		Key: m.Key, IsSuccessor: m.IsSuccessor, Retired: m.Retired,
+		Key: m.Key, IsSuccessor: m.IsSuccessor, Retired: m.Retired, HoldsName: m.HoldsName,
 	})
+}
+
+// ReleaseName implements enrol.EphemeralTx.
+func (t EnrolTx) ReleaseName(name string) error {
+	m, _, err := t.EphemeralMachine(name)
+	if err != nil || !m.HoldsName {
+		return err
+	}
+	m.HoldsName = false
+	return errors.Join(t.PutEphemeralMachine(m), t.StripMachines(name))
 }
 
 // ForgetEphemeralMachine implements enrol.EphemeralTx.
 func (t EnrolTx) ForgetEphemeralMachine(name string) error {
+	if err := t.ReleaseName(name); err != nil {
+		return err
+	}
 	*t.names, *t.ephemeral = append(*t.names, name), append(*t.ephemeral, name)
 	return errors.Join(t.Tx.DeleteInventory(t.Ctx, name), metaEphemeral.At(name).Delete(t.Ctx, t.Tx))
 }
@@ -145,7 +159,7 @@ func (t EnrolTx) PutEphemeralToken(tok enrol.Token) error {
 	if tok.Ephemeral == 0 || tok.Used > 0 {
 		return nil
 	}
-	t.table.hasTokens.Store(true)
+	t.storage.Ephemeral.hasTokens.Store(true)
 	return metaEphemeralToken.At(tok.ID).Set(t.Ctx, t.Tx, EphemeralToken{
 		ID: tok.ID, Pool: tok.Pool, AfterMs: tok.Ephemeral.Milliseconds(), Name: tok.Name, Labels: tok.Labels,
 		Networks: tok.Networks, Uses: tok.Uses, Created: tok.Created, CreatedBy: tok.CreatedBy, Expires: tok.Expires,
@@ -154,7 +168,7 @@ func (t EnrolTx) PutEphemeralToken(tok enrol.Token) error {
 
 // addPools fills in Ephemeral and Pool.
 func (t EnrolTx) addPools(tokens []enrol.Token) error {
-	if !t.table.hasTokens.Load() {
+	if !t.storage.Ephemeral.hasTokens.Load() {
 		return nil
 	}
 
@@ -180,7 +194,7 @@ func (k *Storage) ListEphemeralTokens(ctx context.Context) ([]EphemeralToken, er
 
 // TokenOfRequest implements enrol.EphemeralTx.
 func (t EnrolTx) TokenOfRequest(id pki.Identity, fingerprint string) (string, error) {
-	if !t.table.hasTokens.Load() {
+	if !t.storage.Ephemeral.hasTokens.Load() {
 		return "", nil
 	}
 	row, _, err := ephemeralRequest{Name: id.Name, Fingerprint: fingerprint}.key().Get(t.Ctx, t.Tx)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"dominion/internal/machine/label"
 )
@@ -18,7 +19,12 @@ type LabelCache struct {
 	mu     sync.RWMutex
 	sets   map[string]label.Set
 	counts map[string]map[string]int // It counts the machines of each key and value.
+
+	version atomic.Uint64
 }
+
+// Version grows with each change.
+func (c *LabelCache) Version() uint64 { return c.version.Load() }
 
 // Of returns the labels of a machine. The caller must not change them.
 func (c *LabelCache) Of(machine string) label.Set {
@@ -91,6 +97,7 @@ func (k *Storage) LoadLabels(ctx context.Context, changed ...string) error {
 	}
 	shareEqualSets(sets)
 	defer k.Groups.noteLabels()
+	defer c.version.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if changed == nil {

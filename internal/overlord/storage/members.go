@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -134,13 +135,13 @@ func (k *Storage) readChanged(ctx context.Context, all map[string]enrol.Cert, ch
 
 // UpdateCerts runs fn in one transaction and invalidates the cached members that it changes.
 func (k *Storage) UpdateCerts(ctx context.Context, fn func(EnrolTx) error) error {
-	var names, labelled, ephemeral []string
+	var names, labelled, stripped, ephemeral []string
 	var deleted []enrol.Cert
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		if err := CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		return fn(EnrolTx{ctx, tx, &names, &k.keys, &labelled, &k.Ephemeral, &ephemeral, &deleted})
+		return fn(EnrolTx{ctx, tx, &names, &k.keys, &labelled, k, &stripped, &ephemeral, &deleted})
 	})
 	if len(ephemeral) > 0 {
 		err = cmp.Or(err, k.LoadEphemeral(context.WithoutCancel(ctx), ephemeral...))
@@ -148,6 +149,12 @@ func (k *Storage) UpdateCerts(ctx context.Context, fn func(EnrolTx) error) error
 	k.forgetDeletedKeys(ctx, deleted)
 	if len(labelled) > 0 { // The policy must know the labels before the machine is a member.
 		err = cmp.Or(err, k.LoadLabels(context.WithoutCancel(ctx), labelled...))
+	}
+	if len(stripped) > 0 {
+		err = cmp.Or(err, k.LoadGroups(context.WithoutCancel(ctx)))
+	}
+	if len(stripped) > 0 && err == nil {
+		err = k.OnStripped(context.WithoutCancel(ctx), nameset.Of(stripped...))
 	}
 	if len(names) > 0 { // even after an error: the commit may have succeeded
 		k.members.touch(names)

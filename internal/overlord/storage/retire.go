@@ -3,13 +3,12 @@ package storage
 import (
 	"cmp"
 	"context"
-	"maps"
+	"errors"
 	"slices"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
-	"dominion/call"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
@@ -20,13 +19,13 @@ import (
 const (
 	// ActionRetire is the action of the audit record of a retirement.
 	ActionRetire = "minion.retire"
-	// RetiredKept is how long the record and the inventory of a retired machine stay.
+	// actionRelease is that of the record with which a retired machine loses its labels and groups.
+	actionRelease = "minion.release"
+	// RetiredKept is how long the record, labels, groups and inventory of a retired machine stay.
 	RetiredKept = 30 * 24 * time.Hour
 	// sweepSize is the number of machines that one transaction of SweepRetired looks at.
 	sweepSize = 200
 )
-
-func mayHoldOrder(retired time.Time) bool { return time.Since(retired) < call.MaxLife }
 
 // Retirement names an own ephemeral machine that leaves the fleet.
 type Retirement struct {
@@ -34,17 +33,18 @@ type Retirement struct {
 	Why  string // Why goes to the audit log.
 	// KeepsFacts is set if the stored facts are those of a successor already.
 	KeepsFacts bool
+	// IsNameShared is set if the labels and groups belong to a machine below a sub-overlord too.
+	IsNameShared bool
 }
 
-// Retire takes machines out of the members, the labels and the fixed groups, with one audit record for each.
+// Retire takes machines out of the members, with one audit record for each. They keep their labels and groups.
 func (k *Storage) Retire(ctx context.Context, actor string, all []Retirement) error {
 	members, err := k.Members(ctx)
 	if err != nil {
 		return err
 	}
 
-	var names []string
-	err = k.UpdateCerts(ctx, func(t EnrolTx) error {
+	return k.UpdateCerts(ctx, func(t EnrolTx) error {
 		for _, r := range all {
 			m, ok, err := t.EphemeralMachine(r.Name)
 			if err != nil {
@@ -55,11 +55,10 @@ func (k *Storage) Retire(ctx context.Context, actor string, all []Retirement) er
 				continue
 			}
 
-			m.Retired = time.Now()
+			m.Retired, m.HoldsName = time.Now(), !r.IsNameShared
 			if err := t.PutEphemeralMachine(m); err != nil {
 				return err
 			}
-			names = append(names, m.Name)
 			if _, isMember := members[m.Name]; isMember { // Otherwise it was revoked, which has a record.
 				err = t.Audit(&auditpb.Record{Actor: actor, Action: ActionRetire, Subject: m.Name, Detail: r.Why})
 			}
@@ -70,38 +69,52 @@ func (k *Storage) Retire(ctx context.Context, actor string, all []Retirement) er
 				return err
 			}
 		}
-		_, err := k.StripMachines(t, nameset.Sort(names))
-		return err
+		return nil
 	})
-	return cmp.Or(err, k.LoadGroups(context.WithoutCancel(ctx)))
 }
 
-// StripMachines removes the labels of some sorted names, and takes them out of the fixed groups. It returns the names
-// that have lost something. The caller writes the audit records, and calls LoadGroups after the transaction.
-func (k *Storage) StripMachines(t EnrolTx, names []string) (stripped []string, _ error) {
-	if len(names) == 0 {
-		return nil, nil
-	}
-
-	labels, err := t.Tx.Labels(t.Ctx, names)
-	for name := range labels {
-		if nameset.Contains(names, name) {
-			stripped, *t.labelled = append(stripped, name), append(*t.labelled, name)
-			err = cmp.Or(err, t.Tx.PutLabels(t.Ctx, name, nil))
+// ListGroupsOf returns the sorted fixed groups of a name.
+func (k *Storage) ListGroupsOf(name string) (groups []string) {
+	k.Groups.mu.RLock()
+	defer k.Groups.mu.RUnlock()
+	for group, members := range k.Groups.fixed {
+		if nameset.Contains(members, name) {
+			groups = append(groups, group)
 		}
 	}
-	if err != nil {
-		return nil, err
+	return nameset.Sort(groups)
+}
+
+// IsPinned reports whether a name has labels, fixed groups or a maintenance, which another machine would inherit.
+func (k *Storage) IsPinned(name string) bool {
+	return len(k.Labels.Of(name))+len(k.Maintenance().periods[name]) > 0 || len(k.ListGroupsOf(name)) > 0
+}
+
+// StripMachines removes the labels of retired machines, and takes them out of the fixed groups.
+func (t EnrolTx) StripMachines(names ...string) error {
+	*t.stripped, *t.labelled = append(*t.stripped, names...), append(*t.labelled, names...)
+	leaving := make(map[string][]string)
+	for _, name := range names {
+		if !t.storage.IsPinned(name) {
+			continue
+		}
+		for _, group := range t.storage.ListGroupsOf(name) {
+			leaving[group] = append(leaving[group], name)
+		}
+		record := &auditpb.Record{
+			Actor: "overlord/" + t.storage.logKey.Overlord, Action: actionRelease, Subject: name,
+			Detail: "the retired machine loses its labels and groups",
+		}
+		if err := errors.Join(t.Tx.PutLabels(t.Ctx, name, nil), t.Audit(record)); err != nil {
+			return err
+		}
 	}
 
 	var changes []GroupChange
-	for group, members := range k.Groups.Fixed() {
-		if lost := nameset.Subtract(members, nameset.Subtract(members, names)); len(lost) > 0 {
-			changes = append(changes, GroupChange{Name: group, Named: lost, Mode: apipb.SetGroupRequest_REMOVE})
-			stripped = append(stripped, lost...)
-		}
+	for group, lost := range leaving {
+		changes = append(changes, GroupChange{Name: group, Named: lost, Mode: apipb.SetGroupRequest_REMOVE})
 	}
-	return nameset.Sort(stripped), removeFromGroups(t.Ctx, t.Tx, changes)
+	return removeFromGroups(t.Ctx, t.Tx, changes)
 }
 
 func removeFromGroups(ctx context.Context, tx *store.Tx, changes []GroupChange) error {
@@ -127,11 +140,6 @@ func removeFromGroups(ctx context.Context, tx *store.Tx, changes []GroupChange) 
 func (k *Storage) SweepRetired(
 	ctx context.Context, registrar *enrol.Registrar, now, recent time.Time,
 ) (pools map[string]bool, _ error) {
-	t := &k.Ephemeral
-	t.mu.Lock()
-	maps.DeleteFunc(t.retired, func(_ string, at time.Time) bool { return !mayHoldOrder(at) })
-	t.mu.Unlock()
-
 	rows, err := metaEphemeral.All(ctx, k.DB)
 	if err != nil {
 		return nil, err

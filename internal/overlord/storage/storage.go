@@ -23,6 +23,7 @@ import (
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/seal"
@@ -73,6 +74,8 @@ type Storage struct {
 	Labels  LabelCache
 
 	Ephemeral EphemeralTable
+	// OnStripped runs after a transaction with StripMachines. The directory's keeper sets it.
+	OnStripped func(context.Context, nameset.Set) error
 
 	maintenance maintenanceCache
 	renames     atomic.Pointer[[]Rename]

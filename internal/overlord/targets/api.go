@@ -12,6 +12,8 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
@@ -27,7 +29,7 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 		out.Groups = append(out.Groups, g)
 		return connect.NewResponse(out), nil
 	}
-	all, err := tr.AllGroups(ctx, tr.Fleet.Names())
+	all, err := tr.AllGroups(ctx, tr.listReached())
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +60,7 @@ func (tr *Resolver) oneGroup(ctx context.Context, name string) (_ *apipb.Group, 
 			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
 	}
-	groups, err := tr.Lookup(ctx, []string{name})
+	groups, err := tr.lookupAmong(ctx, []string{name}, tr.listReached())
 	if err != nil {
 		return nil, err
 	}
@@ -70,6 +72,7 @@ func (tr *Resolver) oneGroup(ctx context.Context, name string) (_ *apipb.Group, 
 }
 
 func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
+	members = tr.Directory.Last().OmitRetired(members)
 	out := &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
 	if g := tr.Storage.LiveGroup(name); g != nil {
 		out.Live, out.Where = g.Live, g.Where
@@ -89,7 +92,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	var members []string
 	switch {
 	case out.Unchanged && req.live != nil:
-		members, err = tr.LiveMembers(ctx, req.live, tr.Fleet.Names())
+		members, err = tr.LiveMembers(ctx, req.live, tr.listReached())
 	case out.Unchanged:
 		members, _ = tr.Storage.Group(req.Name)
 	case req.live != nil:
@@ -108,6 +111,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Where != "" {
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Where)
 	}
+	out.Hints = append(out.Hints, req.hints...)
 	return connect.NewResponse(out), nil
 }
 
@@ -116,18 +120,26 @@ type groupRequest struct {
 	storage.GroupChange
 	live    *storage.LiveGroup // live is nil unless the group is to be dynamic.
 	unknown []string           // unknown has the given names that no machine or node has.
+	hints   []string
 }
 
-func (tr *Resolver) admitGroupRequest(ctx context.Context, m *apipb.SetGroupRequest) (req groupRequest, _ error) {
+func (tr *Resolver) admitGroupRequest(ctx context.Context, m *apipb.SetGroupRequest) (groupRequest, error) {
+	known, err := tr.machinesAndNodes(ctx)
+	if err != nil {
+		return groupRequest{}, err
+	}
+	return tr.admitAmong(ctx, m, known)
+}
+
+// admitAmong is admitGroupRequest with the result of machinesAndNodes.
+func (tr *Resolver) admitAmong(
+	ctx context.Context, m *apipb.SetGroupRequest, known []string,
+) (req groupRequest, _ error) {
 	name, e, err := parseGroupChange(m)
 	if err != nil {
 		return req, err
 	}
 	if _, err := tr.access.Admit(ctx, policy.GroupsSet, name); err != nil {
-		return req, err
-	}
-	known, err := tr.machinesAndNodes(ctx)
-	if err != nil {
 		return req, err
 	}
 	res, err := e.Resolve(target.Env{Known: known})
@@ -137,6 +149,16 @@ func (tr *Resolver) admitGroupRequest(ctx context.Context, m *apipb.SetGroupRequ
 
 	req.GroupChange = storage.GroupChange{Name: name, Named: slices.Concat(res.Names, res.Unknown), Mode: m.Mode}
 	req.unknown = res.Unknown
+	if m.Mode == apipb.SetGroupRequest_REMOVE { // A pattern also takes out members that are retired, or below.
+		members, _ := tr.Storage.Group(name)
+		hidden, _ := e.Resolve(target.Env{Known: members}) // It has just been resolved.
+		req.Named = nameset.Sort(append(req.Named, hidden.Names...))
+	}
+	below := tr.MatchBelow(ctx, e).Without(nameset.Of(req.Named...))
+	if below.Len() > 0 && !m.Live && m.Mode != apipb.SetGroupRequest_REMOVE {
+		req.hints = []string{"left out, because they are below sub-overlords: " + phrase.ReadableNames(below.List()) +
+			"; name them, or use --dynamic"}
+	}
 	switch {
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
 		req.live = &storage.LiveGroup{Group: store.Group{Name: name, Live: m.Members, Where: m.Where}, Expr: e}

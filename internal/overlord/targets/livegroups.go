@@ -76,7 +76,7 @@ func (tr *Resolver) setLiveGroup(ctx context.Context, c caller.Caller, g *storag
 	if err := checkLiveSize(g); err != nil {
 		return nil, err
 	}
-	members, err := tr.LiveMembers(ctx, g, tr.Fleet.Names())
+	members, err := tr.LiveMembers(ctx, g, tr.listReached())
 	if err != nil {
 		return nil, err
 	}

@@ -45,6 +45,7 @@ func (p GroupPreview) PreviewSetGroup(
 	if next.Where != "" {
 		outcome.Hints = tr.hintAtLabels(ctx, next.Where)
 	}
+	outcome.Hints = append(outcome.Hints, req.hints...)
 	if view.HasAll(policy.Names) {
 		outcome.Unknown = target.Fold(req.unknown)
 	}
@@ -81,7 +82,7 @@ func (p GroupPreview) listVisibleMembers(ctx context.Context, g *storage.LiveGro
 	if g.Where != "" {
 		needed = policy.Facts
 	}
-	return p.Resolver.LiveMembers(ctx, g, caller.ViewOf(ctx).Select(needed, p.Resolver.Fleet.Names()))
+	return p.Resolver.LiveMembers(ctx, g, caller.ViewOf(ctx).Select(needed, p.Resolver.listReached()))
 }
 
 // PreviewDeleteGroup implements PreviewServiceHandler.

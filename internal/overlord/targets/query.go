@@ -15,6 +15,7 @@ import (
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/inventories"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
@@ -63,9 +64,34 @@ func CheckLimit(limit uint64, machines int) error {
 	return nil
 }
 
+// listReached returns the sorted machines that orders reach by default, and that the pattern of a group means.
+func (tr *Resolver) listReached() []string {
+	if tr.Config.Delegate {
+		return tr.Directory.Now().Names.List()
+	}
+	return tr.Fleet.Names()
+}
+
+// MatchBelow returns the machines below sub-overlords that a target matches, as far as that is known without asking.
+func (tr *Resolver) MatchBelow(ctx context.Context, e *target.Expr) nameset.Set {
+	if len(tr.Fleet.Subs()) == 0 {
+		return nameset.Set{}
+	}
+
+	known := caller.ViewOf(ctx).Select(policy.Names, tr.Directory.Last().Names.List())
+	found, _ := e.Resolve(target.Env{Known: known, Group: func(name string) ([]string, bool) { // Each group exists.
+		members, isFixed := tr.Storage.Group(name)
+		if !isFixed {
+			members, _ = tr.Storage.TrustedMembers(name, known)
+		}
+		return members, true
+	}})
+	return nameset.Of(slices.DeleteFunc(slices.Clone(found.Names), tr.Directory.Last().IsOwn)...)
+}
+
 // machinesAndNodes returns the possible members of a group: enrolled machines and nodes yet to enrol.
 func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {
-	known := tr.Fleet.Names()
+	known := tr.listReached()
 	if !tr.Config.Provision.Enabled {
 		return known, nil
 	}
@@ -145,7 +171,7 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 	}
 	view := caller.ViewOf(ctx)
 	env := target.Env{Known: view.Select(policy.Names, tr.Fleet.Names()), Group: groups.Get}
-	res, err := e.Resolve(env)
+	res, err := tr.Directory.Last().Resolve(e, env)
 	if err != nil {
 		return Selection{}, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -203,12 +229,16 @@ func (g Groups) getWhole(name string) ([]string, bool) {
 
 // Lookup resolves those of the named groups that are live or come from a source.
 func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
+	return tr.lookupAmong(ctx, names, tr.Fleet.Names())
+}
+
+func (tr *Resolver) lookupAmong(ctx context.Context, names, machines []string) (Groups, error) {
 	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string), view: caller.ViewOf(ctx)}
 	out.undecided = make(Undecided)
 	for _, name := range names {
 		if g := tr.Storage.LiveGroup(name); g != nil {
 			var err error
-			if out.sourced[name], out.undecided[name], err = tr.EvaluateGroup(ctx, g, tr.Fleet.Names()); err != nil {
+			if out.sourced[name], out.undecided[name], err = tr.EvaluateGroup(ctx, g, machines); err != nil {
 				return out, err
 			}
 		}

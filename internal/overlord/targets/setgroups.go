@@ -2,7 +2,6 @@ package targets
 
 import (
 	"context"
-	"slices"
 
 	"connectrpc.com/connect"
 
@@ -11,7 +10,6 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
-	"dominion/internal/trust/policy"
 	"dominion/target"
 )
 
@@ -60,30 +58,20 @@ func (tr *Resolver) admitGroupChanges(
 		if err := ctx.Err(); err != nil {
 			return nil, nil, err
 		}
-		name, e, err := parseGroupChange(r)
-		if err != nil {
-			return nil, nil, err
-		}
-		if _, err := tr.access.Admit(ctx, policy.GroupsSet, name); err != nil {
-			return nil, nil, err
-		}
-		if _, isRepeated := unknown[name]; isRepeated {
-			return nil, nil, call.Errorf(call.Invalid, "the request has the group %s twice", name)
-		}
 		if r.Live || r.Where != "" {
-			return nil, nil, call.Errorf(call.Invalid, "the dynamic group %s needs a request of its own", name)
+			return nil, nil, call.Errorf(call.Invalid, "the dynamic group %.80s needs a request of its own", r.Name)
 		}
-
-		found, err := e.Resolve(target.Env{Known: known})
+		req, err := tr.admitAmong(ctx, r, known)
 		if err != nil {
-			return nil, nil, call.Errorf(call.Invalid, "%v", err)
+			return nil, nil, err
 		}
-		named := slices.Concat(found.Names, found.Unknown)
-		if room -= len(named); room < 0 {
+		if _, isRepeated := unknown[req.Name]; isRepeated {
+			return nil, nil, call.Errorf(call.Invalid, "the request has the group %s twice", req.Name)
+		}
+		if room -= len(req.Named); room < 0 {
 			return nil, nil, call.Errorf(call.TooMany, "the groups have more than %d members in all", maxMembers)
 		}
-		changes = append(changes, storage.GroupChange{Name: name, Named: named, Mode: r.Mode})
-		unknown[name] = target.Fold(found.Unknown)
+		changes, unknown[req.Name] = append(changes, req.GroupChange), target.Fold(req.unknown)
 	}
 	return changes, unknown, nil
 }

@@ -24,8 +24,8 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/certs"
-	"dominion/internal/overlord/cluster"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
@@ -284,13 +284,13 @@ func newSub(t *testing.T) *sub {
 	p := Parts{
 		Access: ac, Methods: m, Routes: rt, Events: events.New(co, tr), Rules: rules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
-		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Hosts: hosts.New(co, ac, m, rt, nil),
+		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Hosts: hosts.New(co, ac, m, nil),
 	}
 	p.Certs = certs.New(co, certs.Parts{
-		Access: ac, Cluster: cluster.New(co, ac), Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
+		Access: ac, Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
 		Routes: rt, Rules: p.Rules, Schedules: p.Schedules,
 	})
-	p.Rosters = rosters.New(co, rosters.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs, Routes: rt})
+	p.Rosters = rosters.New(co, rosters.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs})
 	s.Link = New(co, p)
 
 	check(t, p.Hosts.LoadKeys())
@@ -302,6 +302,7 @@ func newSub(t *testing.T) *sub {
 		}
 		check(t, errors.Join(co.Storage.Close(), co.Dir.Close()))
 	})
+	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage)
 	check(t, errors.Join(co.OpenClock(t.Context()), p.Events.Open(t.Context()), ac.OpenPolicy(t.Context())))
 	co.Fleet.Load([]string{"m1", "m2", "m3"}, nil)
 	return s

@@ -169,6 +169,12 @@ func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending,
 		} else if a.mayShareKey() && s.replace && s.fingerprint != "" {
 			a.taken = ""
 		}
+		token, err := findEphemeralToken(tx, a.Identity, a.fingerprint, "")
+		if err != nil {
+			return nil, nil, err
+		}
+		r.checkNameInTree(a, token)
+
 		c := r.conflict(a)
 		switch {
 		case c == "" || a.taken == "" && (s.replace || p.Identity.Role == pki.Operator):

@@ -20,6 +20,8 @@ type EphemeralMachine struct {
 	Key         string    // Key is the fingerprint in its newest certificate.
 	IsSuccessor bool      // IsSuccessor reports whether another machine may have had the name before.
 	Retired     time.Time // Retired is zero while the machine belongs to the fleet.
+	// HoldsName reports whether a retired machine still has its labels and groups. Release 0.4.0 has stripped them.
+	HoldsName bool
 }
 
 // IsRetired reports whether the machine has left the fleet.
@@ -29,7 +31,9 @@ func (m EphemeralMachine) IsRetired() bool { return !m.Retired.IsZero() }
 type EphemeralTx interface {
 	EphemeralMachine(name string) (m EphemeralMachine, ok bool, err error)
 	PutEphemeralMachine(m EphemeralMachine) error
-	// ForgetEphemeralMachine removes the record of a name, and the inventory.
+	// ReleaseName strips the labels and groups that a retired machine holds.
+	ReleaseName(name string) error
+	// ForgetEphemeralMachine releases a name, and removes its record and the inventory.
 	ForgetEphemeralMachine(name string) error
 	// DeleteCert removes a certificate that has expired.
 	DeleteCert(c Cert) error
@@ -110,18 +114,23 @@ func (r *Registrar) isObsolete(c Cert) bool {
 	return r.past(c.NotAfter.Add(pki.RevokedKept)) && (c.Revoked.IsZero() || c.Reason == pki.Replaced)
 }
 
-// keepInFleet stores the record of a machine that has come with its key. A retired one returns, with the labels of its
-// token.
+// keepInFleet stores the record of a machine that has come with its key. A retired one returns as it was.
 func (r *Registrar) keepInFleet(tx Tx, m EphemeralMachine) error {
+	if m.IsRetired() && !m.HoldsName {
+		if err := addTokenLabels(tx, m); err != nil {
+			return err
+		}
+	}
+
 	retired := m.Retired
-	m.Retired = time.Time{}
+	m.Retired, m.HoldsName = time.Time{}, false
 	if err := tx.PutEphemeralMachine(m); err != nil || retired.IsZero() {
 		return err
 	}
 
 	id := pki.Identity{Role: pki.Minion, Name: m.Name}
 	detail := "it was retired at " + retired.UTC().Format(time.RFC3339)
-	return errors.Join(addTokenLabels(tx, m), r.record(tx, id.String(), "minion.return", id, nil, detail))
+	return r.record(tx, id.String(), "minion.return", id, nil, detail)
 }
 
 func addTokenLabels(tx Tx, m EphemeralMachine) error {

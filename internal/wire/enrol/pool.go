@@ -87,9 +87,10 @@ var errMayVacate = errors.New("the name may become free")
 func (r *Registrar) claimName(a *asking, t Token, conflict string) (remaining string, err error) {
 	former := a.ephemeral
 	wasReplaced := slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == a.fingerprint })
+	r.checkNameInTree(a, t)
 	switch {
 	case conflict == "" || t.Ephemeral == 0 || a.taken != "" || former.After == 0:
-		return conflict, nil
+		return cmp.Or(conflict, a.taken), nil
 	case former.Pool != t.Pool:
 		return fmt.Sprintf("%s; token %s has enrolled that machine, and only a token made with --succeeds %[2]s "+
 			"takes such names", conflict, former.Token), nil
@@ -102,6 +103,13 @@ func (r *Registrar) claimName(a *asking, t Token, conflict string) (remaining st
 	}
 	a.awaitsName = true
 	return conflict, nil
+}
+
+// checkNameInTree sets a.taken if a token would give an ephemeral machine the name of one below a sub-overlord.
+func (r *Registrar) checkNameInTree(a *asking, t Token) {
+	if t.Ephemeral > 0 && r.cfg.IsTakenBelow != nil && r.cfg.IsTakenBelow(a.Identity.Name) {
+		a.taken = "a machine below a sub-overlord has this name, or has left its labels or groups; choose another name"
+	}
 }
 
 // settleWithVacancy is settle, but retires a machine that has been offline long enough to give up its name.

@@ -408,7 +408,13 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 				return nil, err
 			}
 		}
-		if len(t.Labels) > 0 {
+		isSame := a.ephemeral.Key == a.fingerprint
+		if a.ephemeral.HoldsName && !isSame { // That must precede the token's labels.
+			if err := tx.ReleaseName(a.Identity.Name); err != nil {
+				return nil, err
+			}
+		}
+		if len(t.Labels) > 0 && !isSame {
 			if err := tx.AddLabels("token/"+t.ID, a.Identity.Name, t.Labels); err != nil {
 				return nil, err
 			}

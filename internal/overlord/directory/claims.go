@@ -1,0 +1,177 @@
+package directory
+
+import (
+	"maps"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"dominion/internal/text/nameset"
+)
+
+// MayClaim reports whether a machine would get its name. Two machines that both get one name are a conflict.
+func (d *Directory) MayClaim(m Machine) bool {
+	return d.judgeClaim(m, d.accepted.find(m.Name), d.listHolders(m.Name))
+}
+
+// LeadsTo reports whether work for a name may go to a direct sub-overlord that says that it has the machine. Of several
+// branches, that of the map's file wins.
+func (d *Directory) LeadsTo(sub, name string) bool {
+	claim, places := Machine{Name: name, Via: sub}, d.Find(name)
+	switch {
+	case len(places) == 0: // The news of it may be on its way.
+		return len(d.refused.find(name)) == 0 && d.MayClaim(claim)
+	case len(places) > 1 && (d.Conflicts.Has(name) || slices.ContainsFunc(places, d.IsMapped)):
+		return d.IsMapped(claim)
+	}
+	return slices.ContainsFunc(places, func(m Machine) bool { return m.Branch() == sub })
+}
+
+// listHolders returns the machines below sub-overlords to which the labels and groups of a name belong.
+func (d *Directory) listHolders(name string) machines {
+	if h, ok := d.holders[name]; ok {
+		return machines{h.Machine}
+	}
+	places := d.accepted.find(name)
+	if len(places) > 0 && places[0].Via == "" {
+		return places[1:]
+	}
+	return places
+}
+
+// judgeClaim is the one rule for who may have a name. rivals are all places that claim the name now.
+func (s *sources) judgeClaim(m Machine, rivals, holders machines) bool {
+	isPermanentElsewhere := func(rival Machine) bool { return rival.Via != m.Via && !rival.IsEphemeral }
+	isEphemeralHere := s.isRetiredHere(m.Name) || len(machines(s.pools[""]).find(m.Name)) > 0
+	isOurs := isEphemeralHere && s.isPinned(m.Name) || !isEphemeralHere && s.own.Has(m.Name)
+
+	switch {
+	case m.Via != "" && isOurs:
+		return s.IsMapped(m) // Only the map gives an own machine a second route.
+	case holders.has(m):
+		return true
+	case m.IsEphemeral && (slices.ContainsFunc(rivals, isPermanentElsewhere) || s.isMappedElsewhere(m)):
+		return false
+	case len(holders) == 0 || !s.isPinned(m.Name):
+		return true
+	case m.IsEphemeral || holders[0].IsEphemeral:
+		return false // A successor gets the name once the keeper has stripped it.
+	}
+	return !s.isLive || s.IsMapped(m) // Without live_map, orders follow the file anyway.
+}
+
+// isMappedElsewhere reports whether orders by the map's file would take a machine for one of another branch.
+func (s *sources) isMappedElsewhere(m Machine) bool {
+	branches := s.listMappedBranches(m.Name)
+	return !s.isLive && slices.ContainsFunc(branches, func(branch string) bool { return branch != m.Branch() })
+}
+
+// buildNext returns the directory that follows d.
+func (d *Directory) buildNext(src sources, now time.Time) *Directory {
+	next := &Directory{sources: src}
+	next.sortClaims(next.collectClaims(), d)
+	next.holders = next.findHolders(d, now)
+	next.Names = next.accepted.selectNames(isAny)
+	next.Conflicts = next.accepted.selectNames(func(m Machine) bool {
+		return (m.Key != "" || m.IsEphemeral) && next.accepted.find(m.Name).haveDifferentKeys()
+	})
+
+	next.ByFile, next.Live = sync.OnceValues(next.routeByFile), sync.OnceValues(next.routeAll)
+	next.Gaps = sync.OnceValue(next.findGaps)
+	return next
+}
+
+// collectClaims walks the tree. It sets Unheard, and drops the sites that no overlord leads to any more.
+func (d *Directory) collectClaims() (claims machines) {
+	var unheard []string
+	sites := make(map[string]Site)
+	for queue := []string{""}; len(queue) > 0; queue = queue[1:] {
+		via := queue[0]
+		if site, ok := d.sites[via]; ok {
+			sites[via] = site
+		}
+		below, isKnown := d.ListClaims(via)
+		if !isKnown {
+			unheard = append(unheard, path.Base(via))
+		}
+
+		claims = append(claims, below...)
+		for _, m := range below {
+			if m.IsOverlord {
+				queue = append(queue, m.Path())
+			}
+		}
+	}
+
+	d.sites, d.Unheard = sites, nameset.Of(unheard...)
+	slices.SortFunc(claims, compareMachines)
+	return claims
+}
+
+// sortClaims sets the accepted and the refused machines. An own machine was judged when it enrolled.
+func (d *Directory) sortClaims(claims machines, last *Directory) {
+	barred := make(map[string]bool)
+	for _, m := range claims {
+		if m.Via != "" && !d.judgeClaim(m, claims.find(m.Name), last.listHolders(m.Name)) {
+			barred[m.Path()] = true
+		}
+	}
+	if d.accepted = claims; len(barred) == 0 {
+		return
+	}
+
+	d.accepted = nil
+	for _, m := range claims {
+		isBarred := false
+		for at := m.Path(); at != "."; at = path.Dir(at) { // A route through a refused overlord would give it the name.
+			isBarred = isBarred || barred[at]
+		}
+		if isBarred {
+			d.refused = append(d.refused, m)
+		} else {
+			d.accepted = append(d.accepted, m)
+		}
+	}
+}
+
+// findHolders returns the holders that must be remembered.
+func (d *Directory) findHolders(last *Directory, now time.Time) map[string]holder {
+	holders := make(map[string]holder)
+	for _, name := range slices.AppendSeq(last.Names.List(), maps.Keys(last.holders)) {
+		before := last.listHolders(name)
+		if len(before) == 0 {
+			continue
+		}
+
+		stays := slices.IndexFunc(before, d.accepted.has)
+		h := holder{before[max(stays, 0)], last.holders[name].Left}
+		switch {
+		case d.builds != last.builds && d.IsPermanent(name), stays >= 0 && h.IsEphemeral:
+			h.Left = time.Time{}
+		case stays < 0 && h.Left.IsZero():
+			h.Left = now
+		}
+
+		isDisputed := stays >= 0 && len(d.refused.find(name)) > 0
+		if (isDisputed || !h.Left.IsZero()) && d.isPinned(name) {
+			holders[name] = h
+		}
+	}
+	return holders
+}
+
+// listSucceeded returns the names whose ephemeral holders will not return: they have a successor, or had left before a
+// time.
+func (d *Directory) listSucceeded(before time.Time) (names []string) {
+	for name, h := range d.holders {
+		if !h.IsEphemeral || h.Left.IsZero() || d.Names.Has(name) {
+			continue
+		}
+		isSuccessor := func(m Machine) bool { return !m.isSameAs(h.Machine) && (m.Branch() == h.Branch() || d.IsMapped(m)) }
+		if h.Left.Before(before) || slices.ContainsFunc(d.refused.find(name), isSuccessor) {
+			names = append(names, name)
+		}
+	}
+	return nameset.Sort(names)
+}

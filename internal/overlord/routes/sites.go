@@ -1,0 +1,84 @@
+package routes
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dominion/delegation"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
+)
+
+// retrySurvey is the pause before sub-overlords are asked again that send no news, or have not answered.
+const retrySurvey = time.Minute
+
+// LoadDirectory reads the map and the stored directory.
+func (rt *Router) LoadDirectory(ctx context.Context) error {
+	if err := rt.LoadStoredMap(ctx); err != nil {
+		rt.Log.Warn("going on with this host's own map", "error", err, "next", "dominion map build")
+	}
+	_, _ = rt.readDirectory() // Orders and the status report an unreadable map.
+	return rt.Directory.Load(ctx)
+}
+
+func (rt *Router) settleDirectory(ctx context.Context) error {
+	now, sure := rt.TrustedTime()
+	if !sure {
+		now = time.Time{}
+	}
+	return rt.Directory.Settle(ctx, now)
+}
+
+// followSites surveys the tree whenever the directory may be out of date.
+func (rt *Router) followSites(ctx context.Context) {
+	for isComplete := true; ctx.Err() == nil; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-rt.Directory.Outdated:
+		case <-time.After(retrySurvey):
+			if isComplete && rt.Directory.HearsAllNews() {
+				continue
+			}
+		}
+
+		began := time.Now()
+		s, err := rt.surveyTree(ctx, surveyOptions{wait: listWait, total: listTotal})
+		isComplete = err == nil && !slices.ContainsFunc(s.subs, func(sub *station) bool { return sub.report == nil })
+		_ = await.Sleep(ctx, min(4*time.Since(began), time.Second)) // A wave of enrolments must not take a whole core.
+	}
+}
+
+// listSites returns the permanent machines of the overlords that have answered in a build or a survey. reports is that
+// of the survey. Only the keys of names with several places matter.
+func listSites(tree delegation.Map, ix *delegation.Index, reports map[string]*report) (sites []directory.Site) {
+	add := func(via string, below []delegation.Node) {
+		names, keys := make([]string, 0, len(below)), make(map[string]string)
+		var subs []string
+		for _, n := range below {
+			if said := reports[via].find(n.Name); said != nil && said.Ephemeral && !n.Overlord {
+				continue
+			}
+			if via != "" { // The directory knows the own machines.
+				names = append(names, n.Name)
+			}
+			if n.Overlord {
+				subs = append(subs, n.Name)
+			}
+			if n.Fingerprint != "" && len(ix.Ways(n.Name)) > 1 {
+				keys[n.Name] = n.Fingerprint
+			}
+		}
+		sites = append(sites, directory.Site{Via: via, Machines: nameset.Of(names...), Subs: nameset.Of(subs...), Keys: keys})
+	}
+
+	add("", tree.Self.Below)
+	for at, n := range tree.All() {
+		if n.Overlord && n.Life == delegation.Alive && n.Problem == "" {
+			add(at.String(), n.Below)
+		}
+	}
+	return sites
+}
