@@ -23,6 +23,7 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/shellword"
+	"dominion/internal/wire/mapchoice"
 	"dominion/internal/work/mistake"
 	"dominion/target"
 )
@@ -130,14 +131,18 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 		return nil, err
 	}
 	found, err := c.Resolve(ctx)
-	if call.CodeOf(err) == call.NoMatch && t.matchesBelow(ctx, expr, o) { // The usual hint names --delegate.
+	below := t.matchInTree(ctx, expr, o).Without(nameset.Of(found.Names...).With(found.Unknown...))
+	if call.CodeOf(err) == call.NoMatch && below.Len() > 0 { // The usual hint names --delegate.
 		return nil, call.Errorf(call.NoMatch, "no machine of this overlord matches %q; "+
-			"remove a machine below a sub-overlord at that sub-overlord", expr)
+			"remove a machine below a sub-overlord at that sub-overlord: %s", expr, phrase.ReadableNames(below.List()))
 	}
 	if err != nil {
 		return nil, err
 	}
 	order.TellFiltered(t.tell, &o, found)
+	if below.Len() > 0 && o.Sample == (client.Sample{}) {
+		t.tell("left out, because they are below sub-overlords: %s; remove them there", phrase.ReadableNames(below.List()))
+	}
 
 	names := found.Names
 	if o.Where == "" && o.Sample == (client.Sample{}) { // A name that is only revoked may still have groups and facts.
@@ -151,15 +156,12 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 	return plan, err
 }
 
-// matchesBelow reports whether a target has machines if it may reach below sub-overlords.
-func (t *targetRemoval) matchesBelow(ctx context.Context, expr string, o client.Options) bool {
+// matchInTree returns the machines of a target at every level.
+func (t *targetRemoval) matchInTree(ctx context.Context, expr string, o client.Options) nameset.Set {
 	o.Delegate = true
-	c, err := t.remover.Conn.Target(expr, o)
-	if err != nil {
-		return false
-	}
-	found, err := c.Resolve(ctx)
-	return err == nil && len(found.Names) > 0
+	c, _ := t.remover.Conn.Target(expr, o)                     // plan has parsed it.
+	found, _ := c.Resolve(mapchoice.With(ctx, mapchoice.Live)) // An older overlord may have no map.
+	return nameset.Of(found.Names...)
 }
 
 // confirm has the user type the number of machines, unless a flag has confirmed it.

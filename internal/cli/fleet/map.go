@@ -21,6 +21,7 @@ import (
 	"dominion/internal/front/picture"
 	"dominion/internal/text/input"
 	"dominion/internal/text/phrase"
+	"dominion/internal/wire/mapchoice"
 )
 
 func (a *app) mapCmd() *cobra.Command {
@@ -257,6 +258,7 @@ func (a *app) findTree(ctx context.Context, file string) (*delegation.Node, erro
 
 func (a *app) mapShowCmd() *cobra.Command {
 	var file, svg string
+	var isBuilt bool
 	cmd := &cobra.Command{
 		Use: "show", Aliases: []string{"list"},
 		Short: "Show the map as a tree",
@@ -281,6 +283,9 @@ the picture shows the content of that file.`,
 			if svg != "" {
 				return a.drawMap(ctx, file, svg)
 			}
+			if isBuilt {
+				ctx = mapchoice.With(ctx, mapchoice.File)
+			}
 			m, err := a.loadMap(ctx, file)
 			if err != nil {
 				return err
@@ -299,6 +304,7 @@ the picture shows the content of that file.`,
 			return a.Write([]byte(renderMap(m)))
 		}),
 	}
+	cmd.Flags().BoolVar(&isBuilt, "built", false, "show the map of the last build, even if overlord.yaml has live_map")
 	cmd.Flags().StringVar(&svg, "svg", "", "write a picture to `FILE`; - is standard output")
 	mapFileFlag(cmd, &file)
 	return cmd

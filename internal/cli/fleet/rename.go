@@ -120,9 +120,7 @@ func awaitNewName(ctx context.Context, o *jobview.Ordering, old, name string) er
 		if err != nil || len(found.docs) != 1 || found.docs[0].Name != name || !found.docs[0].Connected {
 			continue
 		}
-		if o.View.Tell("%s is now %s", old, name); o.Request.Options.Delegate {
-			o.View.Tell("to reach it with --delegate, first run: dominion map build")
-		}
+		o.View.Tell("%s is now %s", old, name)
 		return nil
 	}
 	text := fmt.Sprintf("%s has taken the name %s, but the rename has not finished yet; see: dominion status", old, name)

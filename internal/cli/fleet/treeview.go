@@ -74,7 +74,8 @@ func (v treeView) askSummary(ctx context.Context) *apipb.TreeSummary {
 
 // tellFurtherDown ends a text about the overlord's own machines with a count of the others, on standard error.
 func (a *app) tellFurtherDown(ctx context.Context, name string, v treeView) {
-	if v.whole || !v.hasSubs || a.Output != cli.OutText || a.Quiet {
+	isForPeople := (a.Output == cli.OutText || a.CSV) && !a.Quiet
+	if v.whole || !v.hasSubs || !isForPeople {
 		return
 	}
 	_ = a.Stdout.Flush() // a sub-overlord may be slow; the last flush reports any error
@@ -130,7 +131,7 @@ func listTreeNotes(s *apipb.TreeSummary) (notes []string) {
 	}
 	if len(unmapped) > 0 {
 		notes = append(notes,
-			"no answer from "+phrase.ReadableNames(unmapped)+", and the map has nothing below: machines may be missing")
+			"no answer from "+phrase.ReadableNames(unmapped)+", and no machine is known below: machines may be missing")
 	}
 	if len(brief) > 0 {
 		notes = append(notes, "only names and states came from "+phrase.ReadableNames(brief)+

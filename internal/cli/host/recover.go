@@ -259,6 +259,9 @@ func RecoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	for _, k := range m.Tokens {
 		add("token", "%s %s: for %s %s, by %s", k.Id, fate(k.Id, "revoked"), k.Role, truncate.Line(k.Name, maxNames),
 			k.CreatedBy)
+		if k.Pool != "" && !m.Done && !slices.Contains(m.Kept, k.Id) {
+			add("", "new ephemeral machines need that token; unless it was revoked after the backup, add --keep %s", k.Id)
+		}
 	}
 	for _, w := range m.Withdrawn {
 		add("withdrawn", "%s, ordered at %s, waited at %s", w.Job, phrase.Stamp(w.OrderedMs),

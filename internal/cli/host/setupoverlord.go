@@ -110,7 +110,8 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		{Name: "join", Value: want.Join},
 		{Name: "pin", Value: want.Pin},
 		{Name: "token_file", Value: absolute(want.TokenFile)},
-		s.chooseStrictOrders(want),
+		s.enableForNewFleet("strict_orders", want),
+		s.enableForNewFleet("live_map", want),
 	}...)
 	if err != nil {
 		return cli.BadConfig(err)
@@ -150,10 +151,10 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 	return s.awaitOverlord(ctx, state)
 }
 
-// chooseStrictOrders turns strict_orders on for a new fleet. The scripts of an existing one must keep working, also at
+// enableForNewFleet turns a setting on for a new fleet. The scripts of an existing one must keep working, also at
 // a new sub-overlord or standby host.
-func (s *setupRun) chooseStrictOrders(want settings.Config) setup.Key {
-	key := setup.Key{Name: "strict_orders", Value: "", Yield: true}
+func (s *setupRun) enableForNewFleet(name string, want settings.Config) setup.Key {
+	key := setup.Key{Name: name, Value: "", Yield: true}
 	file, err := setup.Configure[settings.Config](settings.DefaultConfig)
 	if err != nil || cmp.Or(want.Parent, want.Join, file.Value.Parent, file.Value.Join) != "" {
 		return key // The caller reads the file too, and reports its error.

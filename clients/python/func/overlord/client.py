@@ -45,7 +45,7 @@ def _has_only_func_map() -> bool:
         return False
     if os.path.exists(f"{DEFAULT_MAPLOC}.fleet") or not os.access(DEFAULT_MAPLOC, os.R_OK):
         return False
-    return _NO_MAP in transmit.run("dominion", "map", "show").stderr
+    return _NO_MAP in transmit.run("dominion", "map", "show", "--built").stderr
 
 
 def _map_file(path: str | None) -> tuple[bool, str | None]:
@@ -144,7 +144,7 @@ class Minions:
         tree: dict[str, Any] = {}
         if self.delegate:
             flags = program.flags(map=self._mapfile, output="jsonl")
-            for line in transmit.output("dominion", "map", "show", *flags).splitlines():
+            for line in transmit.output("dominion", "map", "show", "--built", *flags).splitlines():
                 level = tree
                 for name in json.loads(line).get("path") or ():
                     level = level.setdefault(name, {})
