@@ -7,9 +7,11 @@ import (
 	"dominion/internal/cli/access"
 	"dominion/internal/cli/auditlog"
 	"dominion/internal/cli/fleet"
+	funccmd "dominion/internal/cli/func"
 	"dominion/internal/cli/host"
 	"dominion/internal/cli/monitor"
 	"dominion/internal/cli/orders"
+	"dominion/internal/cli/streams"
 )
 
 // newProgram returns the parts of cmd/dominion that need no terminal and no port, for one command line. Call free
@@ -17,6 +19,7 @@ import (
 func newProgram() (p *cli.Program, free func()) {
 	p = &cli.Program{Version: "devel", Parts: []cli.Part{
 		orders.Part(), fleet.Part(), monitor.Part(), access.Part(), auditlog.Part(), host.Part(),
+		streams.Part(), funccmd.Part(),
 	}}
 
 	handle := &cobra.Command{Use: "simtest", Hidden: true} // It only leads to the root.

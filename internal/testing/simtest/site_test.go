@@ -22,6 +22,7 @@ type site struct {
 	t      *testing.T
 	bubble *fleettest.Bubble
 	dir    string
+	top    *site // top is nil unless this is a sub-overlord.
 	root   *user // root works on the overlord's host.
 
 	config  settings.Config // config is for the first start.
@@ -72,14 +73,20 @@ func (s *site) start(n int) {
 func (s *site) sub(name string) *site {
 	s.t.Helper()
 	low := newSite(s.t, s.bubble, name, name+"-*")
+	low.top = cmp.Or(s.top, s)
 	low.config.Parent, low.config.Pin, low.config.Presence = s.Address, s.Pin, s.config.Presence
-	low.config.Token = s.root.do("token create --role overlord --name " + name).word()
+	low.config.Token = low.top.root.do("token create --role overlord --name " + name).word()
 	low.start(0)
 	s.Until(name+" is connected", func() bool {
 		m := s.machine(name)
 		return m.GetConnected() && m.Overlord
 	})
 	return low
+}
+
+func (s *site) restart() {
+	s.Down()
+	s.Up()
 }
 
 // agent is one run of a machine's agent.

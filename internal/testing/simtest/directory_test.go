@@ -1,0 +1,192 @@
+package simtest
+
+import (
+	"testing"
+	"time"
+)
+
+// newsTime covers the way of a site's news to the top.
+const newsTime = 5 * time.Second
+
+// startLiveTree starts a top with live_map, and the sites east and west.
+func startLiveTree(top *site) (east, west *site) {
+	top.config.Delegate, top.config.LiveMap = true, true
+	top.start(0)
+	return top.sub("east"), top.sub("west")
+}
+
+// enrol starts a permanent machine of any name, and waits until the top knows it.
+func (s *site) enrol(name string) *agent {
+	s.t.Helper()
+	defer time.Sleep(newsTime)
+	return s.createPool(s.root, "--name "+name).start(name)
+}
+
+func TestMachineBelowIsNotRemovedAtTheTop(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, _ := startLiveTree(top)
+		east.enrol("far1")
+		top.root.do("group set web far1")
+		top.root.ends(4, "machines remove far1").tells("below a sub-overlord").lacks("removed")
+		top.root.ends(4, "machines remove far1 --offline --yes").prints("below a sub-overlord")
+		top.root.do("call @web test.ping -o json").account("far1")
+	})
+}
+
+func TestSilentSiteKeepsItsMachinesAcrossARestart(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		east.enrol("far1")
+		west.enrol("far2")
+		top.root.do("label set far* rack=7")
+		east.Down()
+		top.restart()
+		top.root.sees("call far2 test.ping", "far2")
+
+		top.root.do("map build")
+		top.root.ends(3, "call far* test.ping -o json").account("far1", "far2")
+		top.root.try("status").lacks("has left")
+	})
+}
+
+func TestLabelledNameChangesItsBranchOnlyByABuild(t *testing.T) {
+	simulate(t, func(t *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		east.enrol("db1")
+		east.enrol("twin")
+		top.root.do("label set db1 env=prod")
+		west.enrol("twin")
+		top.root.ends(3, "call twin test.ping").tells("different keys")
+
+		east.root.do("machines remove db1")
+		west.enrol("db1")
+		top.restart()
+		top.root.sees("call west test.ping", "west")
+		ran := top.ledger("ran")
+		top.root.try("run db* --shell --", ran.Line).exits(4).tells("claim the name of another machine: db1")
+		top.root.do("schedule set often db* --every 10s --shell --", top.ledger("never").Line)
+		top.root.sees("schedule show often", "another machine has or had this name")
+		if west.keepsSchedule("db1") {
+			t.Error("the machine in the other branch has the schedule")
+		}
+
+		top.root.do("map build")
+		top.root.do("run db* --shell --", ran.Line).neverTells("left out")
+		ran.once(1)
+	})
+}
+
+func TestFuncAndAGivenMapIgnoreLiveMap(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, _ := startLiveTree(top)
+		east.enrol("far1")
+		top.root.do("map build")
+		top.root.do("map build --map given")
+		east.enrol("far2")
+
+		top.root.do("call far* test.ping -o json").neverTells("left out").account("far1", "far2")
+		top.root.do("call far* test.ping -o json --map given").account("far1")
+		top.root.do("func far* call test ping").prints("far1").lacks("far2").tells("the map lacks them: far2")
+		top.root.do("map show --built").prints("far1").lacks("far[1,2]")
+	})
+}
+
+func TestEphemeralMachineNeverTakesAPermanentName(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		east.enrol("app9")
+		top.createPool(top.root, "--name app* --ephemeral 10s").launchAs("app9", "above")
+		top.root.sees("cert pending -o json", "below a sub-overlord has this name")
+		top.root.try("cert sign app9").tells("below a sub-overlord has this name")
+
+		west.createPool(west.root, "--name app* --ephemeral 10s").startAs("app9", "beside")
+		time.Sleep(newsTime)
+		top.root.do("run app* --dry-run -- true").prints("east").lacks("west")
+	})
+}
+
+func TestRetiredMachineReturnsAsItWas(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(1)
+		p := s.createPool(s.root, "--name app* --ephemeral 10s --label env=test --label open=yes")
+		app := p.start("app1")
+		s.root.do("label set app1 env=prod")
+		s.root.do("label remove app1 open")
+		s.root.do("group set leader app1,m01")
+		app.Kill()
+		p.awaitRetired("app1")
+		s.root.do("call @leader test.ping -o json").neverTells("left out").account("m01")
+		s.root.do("label list").lacks("app1")
+		s.root.ends(3, "call @leader,app1 test.ping")
+
+		p.start("app1")
+		s.root.do("label list app1").prints("prod").lacks("open")
+		s.root.ends(4, "call app*!@leader test.ping")
+	})
+}
+
+func TestScaleInStopsNoRolloutButALossDoes(t *testing.T) {
+	for _, level := range []string{"top", "below"} {
+		for how, runs := range map[string]int{"goodbye": 2, "loss": 1} {
+			t.Run(level+"/"+how, func(t *testing.T) {
+				simulate(t, func(_ *testing.T, top *site) {
+					at, _ := startLiveTree(top)
+					if level == "top" {
+						at = top
+					}
+					p, ran := at.createPool(at.root, "--name ci* --ephemeral 1h"), top.ledger("ran")
+					p.start("ci1")
+					leaving := p.start("ci2")
+					p.start("ci3")
+					time.Sleep(newsTime)
+
+					rollout := top.root.start("run ci* --batch 1 --pause 20s --shell --", ran.Line)
+					top.Until("the first stage has run", func() bool { return len(ran.Runs()) == 1 })
+					if how == "loss" {
+						leaving.Kill()
+					} else {
+						leaving.stop()
+					}
+					rollout.wait().tells("ci2")
+					ran.once(runs)
+				})
+			})
+		}
+	}
+}
+
+func TestEndOfAMaintenanceNamesWhoStays(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(1)
+		s.away("m02")
+		s.root.do("maintenance m* --for 1h --reason patch")
+		s.root.do("maintenance m02 --for 2h --reason repair")
+		s.root.do("maintenance m* --end").prints("ended the maintenance of m01\n", "still in another maintenance: m02\n")
+		s.root.ends(4, "machines remove m* --offline --yes").prints("m02: in maintenance")
+	})
+}
+
+func TestRestoreWaitsForNoFormerInstance(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(1)
+		p := s.createPool(s.root, "--name n* --ephemeral 10s")
+		former := []*agent{p.start("n1"), p.start("n2"), p.start("n3")}
+		time.Sleep(time.Minute)
+		s.root.do("backup backup.tar.gz")
+		for _, instance := range former {
+			instance.stop()
+		}
+		p.start("n4")
+
+		s.Kill()
+		s.restore("--replace").exits(0)
+		s.Up()
+		s.Await(2)
+		s.root.do("recover").prints("--keep " + p.id)
+		s.root.do("recover --confirm --keep " + p.id)
+		p.awaitRetired("n1")
+		time.Sleep(time.Minute)
+		s.root.do("events").lacks("outage")
+		p.start("n5")
+	})
+}

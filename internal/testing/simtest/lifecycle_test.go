@@ -1,0 +1,211 @@
+package simtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/internal/cli"
+	"dominion/internal/minion"
+)
+
+// statesOfParts says which states of TestLifeCycle each part of the overlord keeps under a machine's name. Text in
+// brackets says why a part has none.
+var statesOfParts = map[string]string{
+	"access":      "rights",
+	"alerts":      "(follows the events)",
+	"backups":     "(no names)",
+	"certs":       "listed",
+	"cleanups":    "events",
+	"cluster":     "(reads the members at each change)",
+	"ephemeral":   "listed",
+	"events":      "events",
+	"files":       "(files belong to jobs)",
+	"hosts":       "(reads the directory at each look)",
+	"inventories": "(deleted and renamed in the transaction of the machine's record)",
+	"jobs":        "orders",
+	"machines":    "labels maintenance",
+	"methods":     "(each session offers its own)",
+	"nodes":       "(a node outlives its machine on purpose)",
+	"presence":    "events",
+	"previews":    "(no state)",
+	"recovery":    "(only during a hold)",
+	"rights":      "groups rights",
+	"rosters":     "(each session reports its own)",
+	"routes":      "listed",
+	"rules":       "groups events",
+	"scheduler":   "schedules",
+	"signon":      "(no machines)",
+	"streams":     "(streams belong to jobs)",
+	"tree":        "listed",
+}
+
+func TestEachPartHasItsRowInTheLifeCycle(t *testing.T) {
+	files, err := filepath.Glob("../../overlord/*/*.go")
+	noError(t, err)
+	found := make(map[string]bool)
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		noError(t, err)
+		if part := filepath.Base(filepath.Dir(file)); strings.Contains(string(source), " Part() core.Part") {
+			found[part] = true
+			if statesOfParts[part] == "" {
+				t.Errorf("statesOfParts lacks the part %s: what becomes of its state when a machine leaves?", part)
+			}
+		}
+	}
+
+	for part, states := range statesOfParts {
+		isUnknown := func(state string) bool { return !slices.Contains(strings.Fields(allStates), state) }
+		if !found[part] || states[0] != '(' && slices.ContainsFunc(strings.Fields(states), isUnknown) {
+			t.Errorf("the part %s does not exist, or TestLifeCycle does not check one of %q", part, states)
+		}
+	}
+}
+
+const allStates = "listed labels groups rights maintenance schedules orders events"
+
+// life is the machine x1 at one level of a tree, with every kind of state at the top.
+type life struct {
+	top, at *site
+	pool    *pool
+	agent   *agent
+	job     string
+}
+
+func (l *life) retire() {
+	l.agent.stop()
+	l.pool.awaitRetired("x1")
+}
+
+// enrolAnother gives the name to a new permanent machine, by an operator's decision.
+func (l *life) enrolAnother() {
+	l.at.minionWith("x1", minion.Config{State: l.at.path("another")})
+	l.at.root.sees("cert pending", "x1")
+	l.at.root.do("cert sign x1 --replace")
+	l.at.Until("x1 is connected", func() bool { return l.at.machine("x1").GetConnected() })
+}
+
+func (l *life) remove() {
+	l.agent.stop()
+	l.at.root.do("machines remove x1")
+}
+
+func (l *life) rename() {
+	l.top.root.do("job cancel " + l.job)
+	l.top.root.do("machines rename x1 x2")
+}
+
+// The table says what the name has at the top afterwards: for an own machine, and for one below sub-overlords. named
+// means that the status names it as departed.
+func TestLifeCycle(t *testing.T) {
+	const kept = "labels groups rights maintenance"
+	for _, tt := range []struct {
+		way, name   string
+		isEphemeral bool
+		act         func(*life)
+		own, below  string
+	}{
+		{"offline", "x1", false, func(l *life) { l.agent.stop() }, allStates, allStates},
+		{"revoked", "x1", false, func(l *life) {
+			l.agent.stop()
+			l.at.root.do("cert revoke x1")
+		}, "maintenance", kept + " named"},
+		{"removed", "x1", false, (*life).remove, "", kept + " named"},
+		{"removed at every level", "x1", false, func(l *life) {
+			l.remove()
+			time.Sleep(10 * time.Second)
+			l.top.root.do("machines remove x1")
+		}, "", ""},
+		{"removed and enrolled anew", "x1", false, func(l *life) {
+			l.remove()
+			time.Sleep(10 * time.Second)
+			l.enrolAnother()
+		}, "listed schedules", "listed " + kept + " schedules events named"},
+		{"replaced", "x1", false, func(l *life) {
+			l.agent.stop()
+			l.enrolAnother()
+		}, "listed " + kept + " schedules events", "listed " + kept + " schedules events"},
+		{"renamed from", "x1", false, (*life).rename, "", ""},
+		{"renamed to", "x2", false, (*life).rename, "listed " + kept + " schedules events", "listed " + kept + " schedules events"},
+		{"retired", "x1", true, (*life).retire, "labels rights maintenance", "labels rights maintenance"},
+		{"returned", "x1", true, func(l *life) {
+			l.retire()
+			l.top.restart()
+			l.pool.start("x1")
+		}, "listed " + kept + " schedules events", "listed " + kept + " schedules events"},
+		{"succeeded", "x1", true, func(l *life) {
+			l.retire()
+			l.pool.startAs("x1", "successor")
+		}, "listed schedules", "listed schedules"},
+	} {
+		for depth, want := range []string{tt.own, tt.below, tt.below} {
+			t.Run(fmt.Sprintf("%s/depth %d", tt.way, depth), func(t *testing.T) {
+				simulate(t, func(t *testing.T, top *site) {
+					l := beginLife(top, depth, tt.isEphemeral)
+					tt.act(l)
+					time.Sleep(40 * time.Second)
+					if got := l.listStates(tt.name); got != want {
+						t.Errorf("%s has %q; want %q", tt.name, got, want)
+					}
+				})
+			})
+		}
+	}
+}
+
+func beginLife(top *site, depth int, isEphemeral bool) *life {
+	top.config.Delegate, top.config.DelegateViews, top.config.LiveMap = true, true, true
+	top.config.Policy = top.write("policy.yaml", `- {operators: alice, methods: "test.*", targets: "@web"}`+"\n")
+	top.start(0)
+	l := &life{top: top, at: top}
+	for level := range depth {
+		l.at = l.at.sub(fmt.Sprint("site", level))
+	}
+
+	flags := "--name x1"
+	if isEphemeral {
+		flags = "--name x* --ephemeral 10s"
+	}
+	l.pool = l.at.createPool(l.at.root, flags)
+	l.agent = l.pool.start("x1")
+	top.root.sees("call x* test.ping", "x1")
+	for _, line := range []string{
+		"label set x* rack=7", "group set web x*", "maintenance set x* --at +20h --for 1h",
+		"schedule set yearly x* --every 300d -- true", "rule set @web fault --when true --every 5s",
+	} {
+		top.root.do(line)
+	}
+	l.job = top.root.do("run x1 --at +10h -- true").word()
+	top.root.sees("events --open", "fault")
+	top.Until("x1 has every state", func() bool { return l.listStates("x1") == allStates })
+	return l
+}
+
+func (l *life) listStates(name string) string {
+	var states []string
+	for _, s := range []struct{ state, line, text string }{
+		{"listed", "machines", name},
+		{"labels", "label list " + name, "rack"},
+		{"groups", "group show web", name},
+		{"rights", "policy check alice " + name + " test.ping", "allowed"},
+		{"maintenance", "maintenance list", name},
+		{"schedules", "schedule list -o json", `"` + name + `"`},
+		{"orders", "job list --open -o json", l.job},
+		{"events", "events --open " + name, "fault"},
+		{"named", "status", "maintenance here: " + name},
+	} {
+		c := l.top.root.try(s.line)
+		if c.status == cli.ExitUsage {
+			l.top.t.Fatal(c)
+		}
+		if strings.Contains(c.out.String(), s.text) {
+			states = append(states, s.state)
+		}
+	}
+	return strings.Join(states, " ")
+}
