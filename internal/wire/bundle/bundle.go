@@ -15,6 +15,7 @@ import (
 	"io"
 
 	"dominion/blob"
+	"dominion/internal/wire/compress"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 )
 
 // ErrMalformed marks bytes that do not have their format, or that exceed its limits.
-var ErrMalformed = errors.New("malformed or too large")
+var ErrMalformed = compress.ErrMalformed
 
 // markedSize is the size of a flag and a digest.
 const markedSize = 1 + len(blob.Digest{})
@@ -41,35 +42,18 @@ func appendMarked(b []byte, flag bool, d blob.Digest) []byte {
 	return append(append(b, 0), d[:]...)
 }
 
-// readMarked returns io.EOF only before the first byte.
-func readMarked(r io.Reader) (flag bool, d blob.Digest, err error) {
-	var b [markedSize]byte
-	if _, err := io.ReadFull(r, b[:]); err != nil {
-		return false, d, explainEnd(err)
+// readMarked fills entry, which begins with a flag and a digest. It returns io.EOF only before the first byte.
+func readMarked(r io.Reader, entry []byte) (flag bool, d blob.Digest, err error) {
+	_, err = io.ReadFull(r, entry)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = errCut
+	} else if err == nil && entry[0] > 1 {
+		err = fmt.Errorf("%w: an entry of the kind %d", ErrMalformed, entry[0])
 	}
-	if b[0] > 1 {
-		return false, d, fmt.Errorf("%w: an entry of the kind %d", ErrMalformed, b[0])
-	}
-	return b[0] == 1, blob.Digest(b[1:]), nil
+	return entry[0] == 1, blob.Digest(entry[1:]), err
 }
 
 var errCut = fmt.Errorf("%w: it ends too early", ErrMalformed)
-
-func explainEnd(err error) error {
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return errCut
-	}
-	return err
-}
-
-// readRest fills b with bytes that must follow.
-func readRest(r io.Reader, b []byte) error {
-	_, err := io.ReadFull(r, b)
-	if errors.Is(err, io.EOF) {
-		return errCut
-	}
-	return explainEnd(err)
-}
 
 // AppendQuestion asks whether a file is missing. isPacked marks a file of the last pack that was asked for.
 func AppendQuestion(question []byte, d blob.Digest, isPacked bool) []byte {
@@ -88,7 +72,7 @@ func (a Answer) IsMissing(position int) bool {
 func AnswerQuestion(question io.Reader, isMissing func(d blob.Digest, isPacked bool) bool) (Answer, error) {
 	var answer Answer
 	for i := 0; ; i++ {
-		isPacked, d, err := readMarked(question)
+		isPacked, d, err := readMarked(question, make([]byte, markedSize))
 		switch {
 		case errors.Is(err, io.EOF):
 			return answer, nil
@@ -122,19 +106,16 @@ func (h Header) Append(b []byte) []byte {
 func ReadBatch(batch io.Reader, take func(h Header, content io.Reader) error) error {
 	room := uint64(MaxBatch)
 	for files := 0; ; files++ {
-		isOutline, d, err := readMarked(batch)
+		header := make([]byte, markedSize+8)
+		isOutline, d, err := readMarked(batch, header)
 		if errors.Is(err, io.EOF) {
 			return nil
-		}
-		var number [8]byte
-		if err == nil {
-			err = readRest(batch, number[:])
 		}
 		if err != nil {
 			return err
 		}
 
-		size := binary.BigEndian.Uint64(number[:])
+		size := binary.BigEndian.Uint64(header[markedSize:])
 		if size > room || files == MaxDigests {
 			return fmt.Errorf("%w: more than %d files or %d bytes", ErrMalformed, MaxDigests, MaxBatch)
 		}

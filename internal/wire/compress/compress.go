@@ -22,7 +22,7 @@ const minBlock = 512
 const mostSkipped = 256
 
 // ErrMalformed marks bytes that are no compressed block, or that expand beyond the limit.
-var ErrMalformed = errors.New("malformed compressed block")
+var ErrMalformed = errors.New("malformed or too large")
 
 // The codecs are made at their first use, because most commands need neither. Both may be used concurrently.
 var (
@@ -75,7 +75,7 @@ func Expand(buf, compressed []byte) (int, error) {
 	limit := min(len(buf), MaxBlock)
 	block, err := sharedDecoder().DecodeAll(compressed, buf[:0:limit])
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrMalformed, err)
+		return 0, fmt.Errorf("%w: %v", ErrMalformed, err) // The cause may be io.EOF.
 	}
 	if len(block) == 0 || len(block) > limit {
 		return 0, fmt.Errorf("%w: it has %d bytes", ErrMalformed, len(block))

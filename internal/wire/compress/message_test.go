@@ -21,7 +21,7 @@ func writeMessage(t testing.TB, budget *Budget, message []byte) []byte {
 }
 
 func readMessage(wire []byte, limit int) ([]byte, error) {
-	r := &MessageReader{Limit: limit}
+	r := &MessageReader{Limit: int64(limit)}
 	if err := r.Reset(bytes.NewReader(wire)); err != nil {
 		return nil, err
 	}
