@@ -58,7 +58,7 @@ func (t *transports) send(tr *http.Transport, r *http.Request) (*http.Response, 
 	if t.uploads == nil {
 		return tr.RoundTrip(r)
 	}
-	if r.Body != nil && r.Body != http.NoBody && strings.HasPrefix(r.URL.Path, pathFiles) {
+	if r.Body != nil && t.uploads.isOffered.Load() && strings.HasPrefix(r.URL.Path, pathFiles) {
 		return t.uploads.send(tr, r)
 	}
 	if t.distance.isNear() {
@@ -71,7 +71,7 @@ func (t *transports) send(tr *http.Transport, r *http.Request) (*http.Response, 
 	resp, err := tr.RoundTrip(r)
 	if err == nil {
 		t.distance.noteAnswer(time.Since(began))
-		t.uploads.isOffered.Store(new(resp.Header.Get(pace.OfferHeader) == "1"))
+		t.uploads.isOffered.Store(resp.Header.Get(pace.OfferHeader) == "1")
 	}
 	return resp, err
 }

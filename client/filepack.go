@@ -1,13 +1,9 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"io"
-	"net/http"
-	"slices"
 	"sync"
 
 	"dominion/blob"
@@ -32,15 +28,12 @@ func (f localFile) readWhole(ctx context.Context) (*wholeFile, error) {
 	}
 	data := make([]byte, f.Size())
 	_, err := io.ReadFull(f, data)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = blob.ErrChanged
-	}
 	d := blob.Digest(sha256.Sum256(data))
 	if err == nil {
 		err = f.Verify(ctx, d)
 	}
 	if err != nil {
-		return nil, &sourceError{err}
+		return nil, &sourceError{explainEarlyEnd(err)}
 	}
 	return &wholeFile{data, d, f.mtime}, nil
 }
@@ -75,9 +68,9 @@ func (s *sender) addWhole(f *wholeFile, e *blob.Entry) {
 	e.Size, e.Mtime, e.Digest = int64(len(f.data)), f.mtime, new(f.digest)
 	switch {
 	case e.Size > blob.MaxPacked || len(s.paths) <= blob.MinPack:
-		s.addToBatch(&batchFile{digest: f.digest, data: f.data})
+		s.addToBatch(newOutgoing(f.digest, f.data))
 	case s.packer.Add(f.digest, e.Size):
-		s.pack = blob.AppendPacked(s.pack, f.data)
+		s.pack = append(s.pack, newOutgoing(f.digest, f.data))
 	default: // Machines do not ask for an empty file, and a repeated one is in a pack already.
 		s.done += e.Size
 	}
@@ -85,64 +78,32 @@ func (s *sender) addWhole(f *wholeFile, e *blob.Entry) {
 
 // closePack adds the current pack to the batch, or its files if they are too few.
 func (s *sender) closePack() {
-	pack := s.packer.Take()
-	whole := &batchFile{digest: pack.Digest, data: s.pack, pack: pack}
+	digest, members := s.packer.Take().Digest, s.pack
 	s.pack = nil
-	if len(pack.Files) < blob.MinPack {
-		for _, f := range whole.unpack() {
+	if len(members) < blob.MinPack {
+		for _, f := range members {
 			s.addToBatch(f)
 		}
 		return
 	}
 
-	s.all += pack.Size // The sizes in the pack count too.
-	for _, f := range pack.Files {
-		s.all -= f.Size
+	pack := newOutgoing(digest, encodePack(members))
+	pack.members = members
+	s.all += pack.size // The sizes in the pack count too.
+	for _, f := range members {
+		s.all -= f.size
 	}
-	s.addToBatch(whole)
+	s.addToBatch(pack)
 }
 
-// unpack returns the files of a pack.
-func (f *batchFile) unpack() (files []*batchFile) {
-	for _, packed := range f.pack.Files {
-		files = append(files, &batchFile{digest: packed.Digest, data: f.data[packed.Offset:][:packed.Size]})
-	}
-	return files
-}
-
-// sendUnpacked uploads the files of a pack to an overlord that knows no packs.
-func (s *sender) sendUnpacked(ctx context.Context, pack *batchFile) error {
-	for _, f := range pack.unpack() {
-		if err := s.sendAlone(ctx, f); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// makeOutline replaces the files of a pack by their digests, except at some sorted positions.
-func makeOutline(pack *blob.Pack, whole []byte, lacks []int) (outline []byte) {
-	for i, f := range pack.Files {
-		if _, lacking := slices.BinarySearch(lacks, i); lacking {
-			outline = blob.AppendPacked(outline, whole[f.Offset:f.Offset+f.Size])
+// encodePack returns the bytes of a pack, or its outline if the overlord has some of the files.
+func encodePack(members []*outgoing) (pack []byte) {
+	for _, f := range members {
+		if f.isPresent {
+			pack = append(blob.AppendPacked(pack, nil), f.digest[:]...)
 		} else {
-			outline = append(blob.AppendPacked(outline, nil), f.Digest[:]...)
+			pack = blob.AppendPacked(pack, f.data)
 		}
 	}
-	return outline
-}
-
-// sendOutline sends only those files of a pack that the overlord lacks, and reports whether it has the pack then. After
-// an error the caller uploads the whole pack, which resumes and explains its own errors.
-func (s *sender) sendOutline(ctx context.Context, pack *blob.Pack, whole []byte) bool {
-	var lacks []int
-	for range 2 {
-		outline := bytes.NewReader(makeOutline(pack, whole, lacks))
-		have, err := s.c.fileRequest(ctx, http.MethodPost, "packs/"+pack.Digest.String(), nil, outline)
-		if err != nil || have.All || len(have.Lacks) == len(pack.Files) {
-			return err == nil && have.All
-		}
-		lacks = have.Lacks
-	}
-	return false
+	return pack
 }

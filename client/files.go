@@ -2,18 +2,13 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -25,16 +20,12 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/sys/await"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/bundle"
 )
 
 // pathFiles is the overlord's upload endpoint; see docs/protocol/files.md.
 const pathFiles = "/files/v1/"
-
-// smallFile is the size up to which a file is always hashed before it is sent, which saves a request.
-const smallFile = 1 << 20
 
 // SendOptions configure Send.
 type SendOptions struct {
@@ -69,7 +60,7 @@ type Sent struct {
 	LeftOut      []string // paths of the devices, sockets and the like that were skipped
 	RegularFiles int      // It counts neither directories nor links.
 
-	deferred *deferredFile // It is nil if Send has uploaded everything.
+	deferred func(context.Context) error // deferred is nil if Send has uploaded everything.
 	gaps     sourceGaps
 }
 
@@ -103,7 +94,7 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 	}
 	s.all += int64(len(text))
 	d := blob.Digest(sha256.Sum256(text))
-	s.addToBatch(&batchFile{digest: d, data: text})
+	s.addToBatch(newOutgoing(d, text))
 	if err := s.sendBatch(ctx); err != nil {
 		return nil, fmt.Errorf("send %s: %w", path, err)
 	}
@@ -122,12 +113,12 @@ type sender struct {
 
 	owners map[[2]uint32]*blob.Owner // The key is the uid and the gid.
 	packer blob.Packer
-	pack   []byte // These are the bytes of the packer's current pack.
+	pack   []*outgoing // pack has the files of the packer's current pack.
 	batch  batch
-	uplink uplink
 
-	done, all  int64 // bytes
-	isRetrying bool  // isRetrying reports whether SendOptions.Retrying knows of the present outage.
+	done, all   int64 // bytes
+	takesBlocks bool  // takesBlocks reports whether the overlord has offered compressed uploads.
+	hasAdvanced bool  // hasAdvanced reports whether the current try of retry has seen bytes arrive.
 }
 
 // walk makes the manifest, without digests.
@@ -201,262 +192,13 @@ func (s *sender) setMetadata(e *blob.Entry, info fs.FileInfo) {
 	}
 }
 
-// source is the content of one upload.
-type source struct {
-	at   io.ReaderAt
-	size int64
-	sum  hash.Hash // of the bytes before read
-	read int64
-	name string // name describes the file's version, so that a repeated command finds its upload. It may be empty.
-
-	digest *blob.Digest // It replaces sum, for a pack and for a file that was hashed before.
-}
-
-// section returns a reader from offset on. It adds bytes to sum the first time they are read.
-func (s *source) section(offset int64) io.Reader {
-	return &section{s: s, at: offset}
-}
-
-type section struct {
-	s  *source
-	at int64
-}
-
-// Read implements io.Reader.
-func (r *section) Read(p []byte) (int, error) {
-	if r.at >= r.s.size {
-		return 0, io.EOF
-	}
-	n, err := r.s.at.ReadAt(p[:min(int64(len(p)), r.s.size-r.at)], r.at)
-	if from := r.s.read - r.at; n > 0 && from >= 0 && from < int64(n) {
-		r.s.sum.Write(p[from:n])
-		r.s.read += int64(n) - from
-	}
-	r.at += int64(n)
-	if n > 0 {
-		return n, nil
-	}
-	if errors.Is(err, io.EOF) {
-		err = blob.ErrChanged
-	}
-	return 0, &sourceError{err}
-}
-
-// content uploads src unless the overlord has it, and returns its digest.
-func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err error) {
-	src.sum = sha256.New()
-	// An approver must be able to read the file before the order starts.
-	defers := s.opt.Defer && len(s.paths) == 1 && src.size >= minDeferred && !s.c.mayHaveRoster()
-	if src.size > smallFile && !defers {
-		have, err := s.ask(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
-		if err != nil {
-			return d, err
-		}
-		if !have.Some {
-			return s.upload(ctx, src)
-		}
-	}
-	// The overlord may have it, and hashing costs less than sending.
-	var sums []uint32
-	for all, piece := src.section(0), make([]byte, min(checkedPiece, src.size)); src.read < src.size; {
-		piece = piece[:min(checkedPiece, src.size-src.read)]
-		if _, err := io.ReadFull(all, piece); err != nil {
-			return d, err
-		}
-		if ctx.Err() != nil {
-			return d, context.Cause(ctx)
-		}
-		if defers { // No upload will show progress.
-			s.progress(src.read)
-			sums = append(sums, crc32.ChecksumIEEE(piece))
-		}
-	}
-	d = blob.Digest(src.sum.Sum(nil))
-	var query url.Values
-	if defers {
-		query = url.Values{"size": {strconv.FormatInt(src.size, 10)}}
-	}
-	have, err := s.ask(ctx, http.MethodGet, "blobs/"+d.String(), query, nil)
-	if err != nil {
-		return d, err
-	}
-	if have.All && have.Have == src.size {
-		s.progress(src.size)
-		s.done += src.size
-		return d, nil
-	}
-	if defers && have.Follows {
-		return d, s.deferUpload(ctx, d, src.size, sums)
-	}
-	return s.upload(ctx, src)
-}
-
-// upload sends src, and resumes after a broken connection. A named file continues where an earlier command has stopped.
-func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err error) {
-	if src.name != "" && src.size > smallFile {
-		at := uploadPath(blob.Digest(sha256.Sum256([]byte(src.name))).UploadNumber())
-		got, err := s.c.fileRequest(ctx, http.MethodGet, at, nil, nil)
-		if err != nil {
-			return d, err
-		}
-		done := s.done
-		if d, err = s.uploadFrom(ctx, at, src, got.Have); got.Have == 0 || call.CodeOf(err) != call.Failed {
-			return d, err
-		}
-		s.done = done // The earlier bytes may be of another content with the same size and time.
-	}
-
-	var number [16]byte
-	rand.Read(number[:])
-	return s.uploadFrom(ctx, uploadPath(number[:]), src, 0)
-}
-
-// hashUpTo adds to the sum the bytes that another command has sent.
-func (s *source) hashUpTo(offset int64) error {
-	if s.digest != nil || offset <= s.read {
-		return nil
-	}
-	_, err := io.Copy(io.Discard, io.LimitReader(s.section(s.read), offset-s.read))
-	return err
-}
-
-// tellOfBreak reports the first error of an outage.
-func (s *sender) tellOfBreak(err error) {
-	if IsBroken(err) && !s.isRetrying && s.opt.Retrying != nil {
-		s.isRetrying = true
-		s.opt.Retrying(err)
-	}
-}
-
-func uploadPath(number []byte) string { return "uploads/" + hex.EncodeToString(number) }
-
-// uploadFrom continues an upload of which the overlord has some bytes.
-func (s *sender) uploadFrom(ctx context.Context, at string, src *source, have int64) (d blob.Digest, err error) {
-	backoff, last := s.c.timeouts.newBackoff(), time.Now()
-	for {
-		if err := src.hashUpTo(have); err != nil {
-			return d, err
-		}
-		err := s.rest(ctx, at, src, have)
-		if err == nil {
-			break
-		}
-		if ctx.Err() == nil {
-			s.tellOfBreak(err)
-		}
-		now, askErr := s.c.fileRequest(ctx, http.MethodGet, at, nil, nil)
-		switch {
-		case ctx.Err() != nil:
-			return d, context.Cause(ctx)
-		case call.CodeOf(askErr) == call.Revoked || call.CodeOf(askErr) == call.Denied: // That is why it was cut.
-			return d, askErr
-		case askErr == nil && now.Have > have:
-			have, last, s.isRetrying = now.Have, time.Now(), false
-			backoff.Reset()
-		case askErr == nil && now.Have == 0 && src.digest != nil && s.overlordHas(ctx, *src.digest): // Another command has finished it.
-			s.done += src.size
-			return *src.digest, nil
-		case askErr == nil:
-			have = now.Have
-		}
-		if !IsBroken(err) && call.CodeOf(err) != call.Conflict && call.CodeOf(err) != call.Busy || time.Since(last) > s.opt.Reconnect {
-			return d, err
-		}
-		if err := backoff.Wait(ctx); err != nil {
-			return d, err
-		}
-	}
-	if src.digest != nil {
-		d = *src.digest
-	} else {
-		d = blob.Digest(src.sum.Sum(nil))
-	}
-	s.done += src.size
-	return d, s.commit(ctx, at, d, src.size)
-}
-
-// rest sends the bytes from offset have on.
-func (s *sender) rest(ctx context.Context, at string, src *source, have int64) error {
-	if have >= src.size && src.size > 0 {
-		return nil
-	}
-	body := &counted{r: src.section(have), tell: func(n int64) { s.progress(have + n) }}
-	sent := io.Reader(body)
-	if s.uplink.takesBlocks && !s.c.Local() {
-		at, sent = strings.Replace(at, "uploads/", "blocks/", 1), s.shrink(body)
-	}
-	got, err := s.c.fileRequest(ctx, http.MethodPut, at, url.Values{"offset": {strconv.FormatInt(have, 10)}}, sent)
-	if err == nil && got.Have != src.size {
-		err = &brokenError{call.Errorf(call.Unavailable, "the overlord has %d of %d bytes", got.Have, src.size)}
-	}
-	if body.err != nil {
-		return body.err // a local read error
-	}
-	return err
-}
-
-// commit finishes an upload. After an error it looks for the blob, because only the reply may be lost.
-func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int64) error {
-	q := url.Values{"digest": {d.String()}, "size": {strconv.FormatInt(size, 10)}}
-	for breaks, began := 0, time.Now(); ; {
-		_, err := s.c.fileRequest(ctx, http.MethodPost, at, q, nil)
-		if err == nil || s.overlordHas(ctx, d) {
-			return nil
-		}
-		busy := call.CodeOf(err) == call.Busy && time.Since(began) < s.opt.Reconnect // Another command commits it.
-		if IsBroken(err) {
-			breaks++
-		}
-		if !busy && (!IsBroken(err) || breaks == 5) {
-			return err
-		}
-		if err := await.Sleep(ctx, s.c.timeouts.most); err != nil {
-			return err
-		}
-	}
-}
-
-func (s *sender) overlordHas(ctx context.Context, d blob.Digest) bool {
-	have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil)
-	return err == nil && have.All
-}
-
-// progress reports that n bytes of the current file have arrived.
-func (s *sender) progress(n int64) {
-	if s.opt.Progress != nil {
-		s.opt.Progress(s.done+n, s.all)
-	}
-}
-
-// counted is a reader that reports its progress and remembers its error.
-type counted struct {
-	r    io.Reader
-	n    int64
-	err  error
-	tell func(n int64)
-}
-
-// Read implements io.Reader.
-func (c *counted) Read(p []byte) (int, error) {
-	n, err := c.r.Read(p)
-	c.n += int64(n)
-	c.tell(c.n)
-	if err != nil && !errors.Is(err, io.EOF) {
-		c.err = err
-	}
-	return n, err
-}
-
 // haveFile is the overlord's reply about a file.
 type haveFile struct {
 	Have  int64 `json:"have"`
 	All   bool  `json:"all"`
-	Some  bool  `json:"some"`
 	Packs bool  `json:"packs"`
 
-	Follows bool  `json:"follows"`
-	Lacks   []int `json:"lacks"`
-
+	Follows bool          `json:"follows"`
 	Blocks  bool          `json:"blocks"`
 	Missing bundle.Answer `json:"missing"`
 }
@@ -466,12 +208,8 @@ const maxAnswer = 16 << 10
 
 // fileRequest makes one request to the upload endpoint. The error is the overlord's *call.Error, or a
 // *brokenError.
-func (c *Conn) fileRequest(ctx context.Context, method, what string, query url.Values, body io.Reader) (have haveFile, err error) {
-	where := c.base + pathFiles + what
-	if len(query) > 0 {
-		where += "?" + query.Encode()
-	}
-	req, err := http.NewRequestWithContext(ctx, method, where, body)
+func (c *Conn) fileRequest(ctx context.Context, method, what string, body io.Reader) (have haveFile, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, c.base+pathFiles+what, body)
 	if err != nil {
 		return have, fmt.Errorf("ask the overlord: %w", err)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -132,19 +131,6 @@ func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	}
 	s.all += content.Size() - e.Size
 	e.Size, e.Mtime = content.Size(), content.mtime
-	s.out.deferred = nil           // An earlier attempt may have left one.
-	whole, _ := filepath.Abs(path) // Without it, only size and time tell the files apart.
-	d, err := s.content(ctx, &source{at: content, size: e.Size, name: fmt.Sprint(e.Size, e.Mtime, whole)})
-	if s.out.deferred != nil {
-		s.out.deferred.path = path
-	}
-	if d != (blob.Digest{}) { // also after an error: the overlord refuses bytes that changed after they were hashed
-		if err := content.Verify(ctx, d); err != nil {
-			return &sourceError{err}
-		}
-	}
-	if err == nil {
-		e.Digest = &d
-	}
+	e.Digest, err = s.sendLarge(ctx, path, content.Content)
 	return err
 }

@@ -293,5 +293,5 @@ func (t *transports) CloseIdleConnections() {
 		old.CloseIdleConnections()
 	}
 	t.newest.CloseIdleConnections()
-	t.uploads.closeIdle()
+	t.uploads.renew()
 }

@@ -1,8 +1,8 @@
 package client
 
 import (
-	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -153,8 +153,8 @@ func (c *Conn) SendSteps(ctx context.Context, s *Steps, opt SendOptions) (json.R
 // SendContent uploads bytes that an order names by their digest, such as a large script.
 func (c *Conn) SendContent(ctx context.Context, content []byte) error {
 	s := &sender{c: c, opt: SendOptions{Reconnect: DefaultReconnect}, out: new(Sent), all: int64(len(content))}
-	_, err := s.content(ctx, &source{at: bytes.NewReader(content), size: s.all})
-	return err
+	s.addToBatch(newOutgoing(sha256.Sum256(content), content))
+	return s.sendBatch(ctx)
 }
 
 // RunSteps is Call for a list of steps. While a machine works, a Recent event names each step that it begins.

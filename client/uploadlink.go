@@ -32,15 +32,13 @@ const (
 // uploads sends large request bodies over HTTP/1.1 connections of their own, at the pace of the link. The small window
 // of HTTP/2 does not slow them, and orders, heartbeats and cancellations do not wait behind them.
 type uploads struct {
-	// isOffered tells whether the overlord reports arrivals. It is nil before the first answer.
-	isOffered atomic.Pointer[bool]
-
-	mu         sync.Mutex
-	transports []*http.Transport // The last of the transports dials with the newest certificate.
+	// isOffered tells whether the overlord reports arrivals. A question precedes each large upload.
+	isOffered atomic.Bool
+	transport atomic.Pointer[http.Transport] // transport dials with the newest certificate.
 }
 
 func newUploads(dial func(context.Context) (net.Conn, error)) *uploads {
-	tr := &http.Transport{DisableCompression: true, IdleConnTimeout: idleUpload}
+	tr := &http.Transport{DisableCompression: true, IdleConnTimeout: idleUpload, WriteBufferSize: 2 * pace.ReportEvery}
 	tr.DialTLSContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := dial(ctx)
 		if err != nil {
@@ -48,54 +46,32 @@ func newUploads(dial func(context.Context) (net.Conn, error)) *uploads {
 		}
 		return &watchedConn{Conn: conn}, nil
 	}
-	return &uploads{transports: []*http.Transport{tr}}
+	u := new(uploads)
+	u.transport.Store(tr)
+	return u
 }
 
-// renew makes later uploads use new connections. u may be nil.
+// renew makes later uploads use new connections. Those in use close after idleUpload. u may be nil.
 func (u *uploads) renew() {
-	if u == nil {
-		return
-	}
-	u.closeIdle()
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.transports = append(u.transports, u.transports[0].Clone())
-}
-
-// closeIdle closes the connections that carry no upload. u may be nil.
-func (u *uploads) closeIdle() {
-	if u == nil {
-		return
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for _, tr := range u.transports {
-		tr.CloseIdleConnections()
+	if u != nil {
+		u.transport.Swap(u.transport.Load().Clone()).CloseIdleConnections()
 	}
 }
 
-// send sends a request with a body. A small one, and any for a released overlord, goes over the shared transport.
+// send sends a request with a body. A small one goes over the shared transport.
 func (u *uploads) send(shared *http.Transport, r *http.Request) (*http.Response, error) {
-	if r.ContentLength > 0 && r.ContentLength < largeUpload {
-		return shared.RoundTrip(r)
-	}
-
 	head, isSmall, err := readHead(r.Body)
 	if err != nil {
 		_ = r.Body.Close()
 		return nil, err
 	}
-	whole := struct {
+	r = r.Clone(r.Context())
+	r.Body = struct {
 		io.Reader
 		io.Closer
-	}{head, r.Body}
-	if !isSmall {
-		whole.Reader = io.MultiReader(head, r.Body)
-	}
-	r = r.Clone(r.Context())
-	r.Body = whole
+	}{io.MultiReader(head, r.Body), r.Body}
 
-	if isSmall || !u.findOffer(shared, r) {
+	if isSmall {
 		return shared.RoundTrip(r)
 	}
 	return u.sendPaced(r)
@@ -113,36 +89,8 @@ func readHead(body io.Reader) (head *bytes.Buffer, isWhole bool, err error) {
 	return head, false, err
 }
 
-// findOffer reports whether the overlord reports arrivals. It asks only if upload is the first request.
-func (u *uploads) findOffer(shared *http.Transport, upload *http.Request) bool {
-	if known := u.isOffered.Load(); known != nil {
-		return *known
-	}
-
-	where := *upload.URL
-	where.Path, where.RawPath, where.RawQuery = pathFiles, "", ""
-	//nolint:gosec // The address is that of the upload.
-	question, err := http.NewRequestWithContext(upload.Context(), http.MethodHead, where.String(), nil)
-	if err != nil {
-		return false
-	}
-	resp, err := shared.RoundTrip(question)
-	if err != nil {
-		return false // The upload will fail in the same way.
-	}
-	defer resp.Body.Close()
-
-	isOffered := resp.Header.Get(pace.OfferHeader) == "1"
-	u.isOffered.Store(&isOffered)
-	return isOffered
-}
-
 // sendPaced may change r.
 func (u *uploads) sendPaced(r *http.Request) (*http.Response, error) {
-	u.mu.Lock()
-	tr := u.transports[len(u.transports)-1]
-	u.mu.Unlock()
-
 	ctx, cancel := context.WithCancelCause(r.Context())
 	sending, stopSending := context.WithCancel(ctx)
 	body := &pacedBody{ReadCloser: r.Body, sender: pace.NewBulkSender(), stopped: sending.Done()}
@@ -162,7 +110,7 @@ func (u *uploads) sendPaced(r *http.Request) (*http.Response, error) {
 	r.Body, r.GetBody = body, nil
 	r.Header.Set(pace.OfferHeader, "1")
 
-	resp, err := tr.RoundTrip(r)
+	resp, err := u.transport.Load().RoundTrip(r)
 	if err != nil {
 		stopSending()
 		cancel(err)

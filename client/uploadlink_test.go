@@ -33,14 +33,20 @@ func reachHandler(t *testing.T, link *delay.Link, h http.Handler) *http.Client {
 	shared.Protocols.SetUnencryptedHTTP2(true)
 	shared.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
 	uploads := newUploads(dial)
-	uploads.transports[0].DialContext = uploads.transports[0].DialTLSContext // This server has no TLS.
+	uploads.transport.Load().DialContext = uploads.transport.Load().DialTLSContext // This server has no TLS.
 	return &http.Client{Transport: &transports{newest: shared, uploads: uploads}}
 }
 
 // put uploads data of a length that the transport does not know, and returns the answer.
 func put(ctx context.Context, c *http.Client, data []byte) (string, error) {
-	body := io.MultiReader(bytes.NewReader(data))
-	r, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://overlord"+pathFiles+"x", body)
+	if _, err := requestFile(ctx, c, http.MethodGet, nil); err != nil { // A sender first asks what is missing.
+		return "", err
+	}
+	return requestFile(ctx, c, http.MethodPut, io.MultiReader(bytes.NewReader(data)))
+}
+
+func requestFile(ctx context.Context, c *http.Client, method string, body io.Reader) (string, error) {
+	r, err := http.NewRequestWithContext(ctx, method, "http://overlord"+pathFiles+"x", body)
 	if err != nil {
 		return "", err
 	}

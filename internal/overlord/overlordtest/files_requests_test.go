@@ -178,3 +178,18 @@ func TestRepeatedCommandContinuesTheUploadOfAFile(t *testing.T) {
 		again.mu.Unlock()
 	}
 }
+
+func TestCommandsSendTheSameFileAtOnce(t *testing.T) {
+	t.Parallel()
+	f, dir := fleettest.Start(t, fleettest.Config()), t.TempDir()
+	writeRandomFiles(t, dir, 2, 3<<20)
+	var commands sync.WaitGroup
+	for range 4 {
+		commands.Go(func() {
+			if _, err := f.Conn.Send(t.Context(), dir, client.SendOptions{}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	commands.Wait()
+}
