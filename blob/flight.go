@@ -33,9 +33,10 @@ type download struct {
 	cancel context.CancelCauseFunc
 
 	// Owned by the download's goroutine.
-	file *os.File
-	have int64
-	sum  hash.Hash
+	file     *os.File
+	have     int64
+	sum      hash.Hash
+	measured time.Time // measured is the time of the last look at the disk.
 }
 
 // startDownload starts to download a file. The caller holds mu.
@@ -75,7 +76,7 @@ func (fl *download) run(ctx context.Context) error {
 		return err
 	}
 	buf := make([]byte, piece)
-	if n, err := io.CopyBuffer(fl.sum, onlyReader{io.NewSectionReader(fl.file, 0, fl.have)}, buf); err != nil || n != fl.have {
+	if n, err := io.CopyBuffer(fl.sum, io.NewSectionReader(fl.file, 0, fl.have), buf); err != nil || n != fl.have {
 		return fmt.Errorf("read the %d bytes that were fetched before: got %d: %w", fl.have, n, err)
 	}
 	if err := fl.fill(ctx, buf); err != nil {
@@ -98,22 +99,22 @@ func (fl *download) run(ctx context.Context) error {
 	return nil
 }
 
-// onlyReader hides WriteTo, so that io.CopyBuffer uses our buffer.
-type onlyReader struct{ io.Reader }
-
 // fill retries the source until all bytes have arrived.
 func (fl *download) fill(ctx context.Context, buf []byte) error {
 	backoff, last := retry.Backoff{First: firstWait, Most: mostWait}, time.Now()
 	for fl.have < fl.size {
 		before := fl.have
 		err := fl.fetchOnce(ctx, buf)
+		if w, ok := errors.AsType[*writeError](err); ok {
+			return w.error
+		}
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case fl.have > before:
 			backoff.Reset()
 			last = time.Now()
-		case final(err):
+		case Lasting(err):
 			return err
 		case time.Since(last) > fl.s.opt.Patience:
 			return fmt.Errorf("nothing received for %s: %w", fl.s.opt.Patience, err)
@@ -121,23 +122,12 @@ func (fl *download) fill(ctx context.Context, buf []byte) error {
 		if fl.have == fl.size {
 			break
 		}
-		if w, ok := errors.AsType[*writeError](err); ok {
-			return w.error
-		}
 		fl.s.opt.Log.Debug("the source of a blob broke off; asking again", "blob", fl.f.digest.String(), "have", fl.have, "size", fl.size, "error", err)
 		if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// final reports whether a retry is pointless after err.
-func final(err error) bool {
-	if _, ok := errors.AsType[*writeError](err); ok {
-		return true
-	}
-	return Lasting(err)
 }
 
 // Lasting reports whether a source's error is permanent, so that a retry is pointless.
@@ -151,9 +141,6 @@ func Lasting(err error) bool {
 
 // writeError is an error of the local disk, not of the source.
 type writeError struct{ error }
-
-// Unwrap returns the disk's error.
-func (w *writeError) Unwrap() error { return w.error }
 
 // fetchOnce makes one request to the source and writes the response to the file.
 func (fl *download) fetchOnce(ctx context.Context, buf []byte) error {
@@ -170,9 +157,12 @@ func (fl *download) fetchOnce(ctx context.Context, buf []byte) error {
 		n, err := src.Read(buf[:min(int64(len(buf)), fl.size-fl.have)])
 		late.Stop() // a slow disk does not count against the source
 		if n > 0 {
-			// The disk may have filled up since launch, which has checked the size of the whole store.
-			if fl.s.opt.Disk != nil && fl.s.spare(fl.have) < int64(n) {
-				return &writeError{noRoom("the rest of the disk stays free")}
+			// The disk may have filled up since startDownload, which has checked the size of the whole store.
+			if fl.s.opt.Disk != nil && time.Since(fl.measured) > measureEvery {
+				fl.measured = time.Now()
+				if fl.s.spare(fl.have) < int64(n) {
+					return &writeError{noRoom("the rest of the disk stays free")}
+				}
 			}
 			if err := WriteSparse(fl.file, buf[:n], fl.have); err != nil {
 				return &writeError{fmt.Errorf("keep blob %s: %w", fl.f.digest, err)}

@@ -34,6 +34,21 @@ func (s *Store) spare(used int64) int64 {
 	return s.opt.Disk.Spare()
 }
 
+// measureEvery is the time for which the answer of a disk with plenty of room is used.
+const measureEvery = 100 * time.Millisecond
+
+// findCapacity returns how many bytes the disk lets a store have that is about to grow by more. The caller holds mu.
+func (s *Store) findCapacity(more int64) int64 {
+	if s.opt.Disk == nil {
+		return s.opt.Max
+	}
+	const plenty = 1 << 30
+	if time.Since(s.measured) > measureEvery || s.capacity-s.used-more < plenty {
+		s.capacity, s.measured = max(s.used+s.spare(s.used), 0), time.Now()
+	}
+	return s.capacity
+}
+
 // ErrNoRoom means that a limit is reached and nothing more can be evicted. An error that wraps it also
 // wraps a *call.Error with code Busy.
 var ErrNoRoom = errors.New("no space for files")
@@ -55,10 +70,8 @@ func (s *Store) count(owner string, n int64) {
 func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 	s.oldUploads(uploadLife)
 	most, bound := s.opt.Max, ""
-	if s.opt.Disk != nil && more > 0 {
-		if disk := max(s.used+s.spare(s.used), 0); disk < most {
-			most, bound = disk, ", and the rest of the disk stays free"
-		}
+	if disk := s.findCapacity(more); more > 0 && disk < most {
+		most, bound = disk, ", and the rest of the disk stays free"
 	}
 	if more > most {
 		return noRoom("there is no space for %d more bytes: files may take %d%s", more, most, bound)
@@ -81,10 +94,7 @@ func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 func (s *Store) CanHold(size int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	most := s.opt.Max
-	if s.opt.Disk != nil {
-		most = min(most, s.used+s.spare(s.used))
-	}
+	most := min(s.opt.Max, s.findCapacity(size))
 	for _, f := range s.files {
 		if s.isNeeded(f) {
 			most -= f.have

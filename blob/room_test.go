@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"dominion/blob"
 )
@@ -64,4 +66,27 @@ func TestDiskMayGrantAnAllowanceToASmallStore(t *testing.T) {
 	if _, err := s.Fetch(t.Context(), d, 401, nil); !errors.Is(err, blob.ErrNoRoom) {
 		t.Errorf("Fetch = %v; want no room", err)
 	}
+}
+
+// roomyDisk counts how often it is asked.
+type roomyDisk struct{ asked int }
+
+func (d *roomyDisk) Spare() int64 {
+	d.asked++
+	return 1 << 40
+}
+
+func TestRoomyDiskIsAskedByTimeAndNotForEachWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(roomyDisk)
+		s := open(t, t.TempDir(), blob.Options{Disk: disk})
+		data, _ := random(1, 100)
+		for i := range 2 {
+			_, err := s.Receive(t.Context(), blob.UploadID{byte(i)}, 0, iotest.OneByteReader(bytes.NewReader(data)))
+			if err != nil || disk.asked != i+1 {
+				t.Errorf("after %d s the disk was asked %d times, %v", i, disk.asked, err)
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }

@@ -55,6 +55,9 @@ type Store struct {
 	used    int64            // bytes of all files, including those reserved for downloads
 	owned   map[string]int64 // bytes of files and uploads sent to this process, by owner
 	closed  bool
+
+	capacity int64 // capacity is the last result of findCapacity.
+	measured time.Time
 }
 
 // file is the state of one blob. Store.mu guards it.

@@ -129,7 +129,7 @@ func (u *upload) summed(f *os.File, buf []byte) error {
 		return nil
 	}
 	sum := sha256.New()
-	if n, err := io.CopyBuffer(sum, onlyReader{io.NewSectionReader(f, 0, u.have)}, buf); err != nil || n != u.have {
+	if n, err := io.CopyBuffer(sum, io.NewSectionReader(f, 0, u.have), buf); err != nil || n != u.have {
 		return fmt.Errorf("read what was sent before: %d of %d bytes: %w", n, u.have, err)
 	}
 	u.sum = sum

@@ -42,28 +42,59 @@ type reportedBody struct {
 	began time.Time
 	read  int64
 
+	unsent     string // unsent is the newest report, until it is sent.
+	sentAt     time.Time
 	isComplete bool
 }
 
+// reportPause is the least time between two reports. On a fast link, each would cost more than its bytes.
+const reportPause = 2 * time.Millisecond
+
 // Read implements io.Reader.
 func (b *reportedBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p[:min(len(p), pace.ReportEvery-int(b.read%pace.ReportEvery))])
+	n, err := b.readOrReport(p[:min(len(p), pace.ReportEvery-int(b.read%pace.ReportEvery))])
 	b.read += int64(n)
 
-	header := b.w.Header()
 	switch {
 	case errors.Is(err, io.EOF):
 		b.isComplete = true
-		header.Del("Connection")
+		b.w.Header().Del("Connection")
+		b.sendReport()
 	case n > 0 && b.read%pace.ReportEvery == 0:
-		others := header.Clone() // They belong to the final answer.
-		clear(header)
-		header.Set(pace.ArrivalHeader, pace.FormatArrival(b.read, time.Since(b.began)))
-		b.w.WriteHeader(http.StatusProcessing)
-		clear(header)
-		maps.Copy(header, others)
+		b.unsent = pace.FormatArrival(b.read, time.Since(b.began))
+		if time.Since(b.sentAt) >= reportPause {
+			b.sendReport()
+		}
 	}
 	return n, err
+}
+
+// readOrReport sends the newest report if the read has to wait, because the client may be waiting for that report.
+func (b *reportedBody) readOrReport(p []byte) (int, error) {
+	sent := make(chan struct{})
+	timer := time.AfterFunc(reportPause, func() {
+		b.sendReport()
+		close(sent)
+	})
+	n, err := b.ReadCloser.Read(p)
+	if !timer.Stop() {
+		<-sent
+	}
+	return n, err
+}
+
+func (b *reportedBody) sendReport() {
+	if b.unsent == "" {
+		return
+	}
+	header := b.w.Header()
+	others := header.Clone() // They belong to the final answer.
+	clear(header)
+	header.Set(pace.ArrivalHeader, b.unsent)
+	b.w.WriteHeader(http.StatusProcessing)
+	clear(header)
+	maps.Copy(header, others)
+	b.unsent, b.sentAt = "", time.Now()
 }
 
 // limitRest gives the client a moment to read an early answer. net/http reads on before it closes the connection, and
