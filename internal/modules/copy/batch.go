@@ -26,7 +26,6 @@ type batch struct {
 type waitingFile struct {
 	at *place.Place
 	change
-	verified []byte // verified is the file's content.
 }
 
 func newBatch() *batch {
@@ -38,15 +37,8 @@ func (b *batch) isFull() bool {
 	return len(b.files)+2*len(b.left) >= b.mostOpen || b.bytes >= maxBatchBytes
 }
 
-// addToBatch fetches a file, and lets it wait for the others.
-func (p *putter) addToBatch(at *place.Place, c change) error {
-	content, err := p.readWhole(c.entry)
-	if err != nil {
-		return describeFailure("write", p.pathOf(c.entry), err)
-	}
-	b := p.batch
-	b.files, b.bytes = append(b.files, waitingFile{at, c, content}), b.bytes+c.entry.Size
-	return nil
+func (b *batch) add(at *place.Place, c change) {
+	b.files, b.bytes = append(b.files, waitingFile{at, c}), b.bytes+c.entry.Size
 }
 
 // writeBatch writes the waiting files. It returns only an error that ends the call.
@@ -59,7 +51,7 @@ func (p *putter) writeBatch() error {
 	for i := 0; i < len(b.files) && err == nil; i++ {
 		f := b.files[i]
 		if !written[i] {
-			err = p.write(f.at, f.change, f.verified) // This way works on every file system, and explains its errors.
+			err = p.write(f.at, f.change) // This way works on every file system, and explains its errors.
 		}
 		if err == nil {
 			p.recordWritten(f.change)

@@ -61,18 +61,23 @@ func (p *putter) noteFile(e *blob.Entry, old fs.FileInfo) {
 }
 
 // replace rewrites a file, unless this is a dry run, and records the change.
-func (p *putter) replace(at *place.Place, c change) error {
+func (p *putter) replace(at *place.Place, c change) (err error) {
 	p.forecastFrom(c.entry)
-	defer p.ahead.releaseContent(c.entry)
 	c.to = p.wanted(c.entry, c.old, true)
 	if err := p.compare(at, &c); err != nil {
 		return err
 	}
-	if p.batch != nil && c.entry.Size <= blob.MaxPacked {
-		return p.addToBatch(at, c)
+	if !p.in.DryRun && c.verified == nil && c.entry.Size <= blob.MaxPacked {
+		if c.verified, err = p.source.ReadAll(p.ctx, *c.entry.Digest, c.entry.Size); err != nil {
+			return describeFailure("write", p.pathOf(c.entry), err)
+		}
+		if p.batch != nil {
+			p.batch.add(at, c)
+			return nil
+		}
 	}
 	if !p.in.DryRun {
-		if err := p.write(at, c, p.ahead.content[*c.entry.Digest]); err != nil {
+		if err := p.write(at, c); err != nil {
 			return err
 		}
 	}
@@ -152,9 +157,9 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 	return true, nil
 }
 
-// write rewrites a file. content is verified, or nil if it must be fetched.
-func (p *putter) write(at *place.Place, c change, content []byte) error {
-	draft, err := p.writeDraft(at, c.entry, content)
+// write rewrites a file.
+func (p *putter) write(at *place.Place, c change) error {
+	draft, err := p.writeDraft(at, c.entry, c.verified)
 	if err != nil {
 		return describeFailure("write", at.Path(), err)
 	}
@@ -180,20 +185,14 @@ func lockCommit(path string) (unlock func()) {
 	}
 }
 
-// writeDraft returns a draft with the verified content of a file.
-func (p *putter) writeDraft(at *place.Place, e *blob.Entry, content []byte) (_ *place.Draft, err error) {
-	switch {
-	case content != nil && int64(len(content)) == e.Size:
-	case e.Size > blob.MaxPacked && !p.ahead.keepsInMemory(e):
+// writeDraft returns a draft with the verified content of a file, which it fetches if content is nil.
+func (p *putter) writeDraft(at *place.Place, e *blob.Entry, content []byte) (*place.Draft, error) {
+	if content == nil {
 		before := p.have
 		return p.source.WriteDraft(p.ctx, at, e, func(have int64) {
 			p.have = before + have
 			p.reportProgress(false)
 		})
-	default:
-		if content, err = p.readWhole(e); err != nil {
-			return nil, err
-		}
 	}
 
 	draft, err := at.Create()

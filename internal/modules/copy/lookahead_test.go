@@ -149,3 +149,16 @@ func TestOnlyAHintWithTheSignedBytesIsUsed(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedSmallFileTravelsOnce(t *testing.T) {
+	t.Parallel()
+	s := &smallTree{t: t, entries: []blob.Entry{dirOf(".")}}
+	for i := range 20 {
+		s.entries = append(s.entries, s.file(fmt.Sprintf("%02d", i), []string{"even", "odd"}[i%2], 0o644))
+	}
+	s.in = s.order(t, filepath.Join(t.TempDir(), "tree"), s.entries...)
+	requests, _ := s.copyTogether(nil, bundle.MaxMoreBytes)
+	if got := s.gave - s.in.ManifestSize; requests != 1 || got != 7 {
+		t.Errorf("%d requests for %d bytes; want 1 for 7", requests, got)
+	}
+}

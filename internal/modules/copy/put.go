@@ -98,7 +98,7 @@ func (p *putter) put() (err error) {
 	if len(m.Entries) > blob.MinPack && !p.reports() { // A report lists the changes in the manifest's order.
 		p.batch = newBatch()
 	}
-	p.ahead = lookahead{top: at, entries: m.Entries}
+	p.ahead = lookahead{manifest: m}
 	defer p.source.Close()
 	defer p.closeAll()
 	for i := range m.Entries {

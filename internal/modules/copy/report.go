@@ -30,6 +30,8 @@ type change struct {
 	diff    string
 	diffCut uint64
 	noDiff  string // why changed content has no diff
+
+	verified []byte // verified is the file's new content, or nil if that is not in memory.
 }
 
 // settled reports whether the existing file has the wanted mode, owner and time.
@@ -117,12 +119,12 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 		c.noDiff = "more than 4 MiB"
 		return nil
 	}
-	fresh, err := p.readWhole(e)
+	c.verified, err = p.source.ReadAll(p.ctx, *e.Digest, e.Size)
 	if err != nil {
 		return describeFailure("compare", p.pathOf(e), err)
 	}
 	p.compared += e.Size
-	c.diff, c.diffCut = textdiff.Unified(p.pathOf(e), old, fresh)
+	c.diff, c.diffCut = textdiff.Unified(p.pathOf(e), old, c.verified)
 	if c.diff == "" && (len(old) > 0 || e.Size > 0) {
 		c.noDiff = "not UTF-8 text"
 	}

@@ -18,63 +18,93 @@ import (
 // errNoSafePlace says that there is neither a part nor a file without a name.
 var errNoSafePlace = errors.New("no place for unverified bytes")
 
-// transfer brings one file to its destination's directory.
+// transfer brings one large file to its destination.
 type transfer struct {
 	*Source
 	at       *place.Place // at is nil for WriteVerified.
 	entry    *blob.Entry
 	progress func(have int64)
 	resumed  bool // resumed reports whether bytes of an earlier call were used.
+
+	out   io.Writer // out takes verified bytes. If it is nil, the first ones create the draft.
+	draft *place.Draft
 }
 
-// WriteDraft returns a draft with the verified content of a manifest's file. The caller commits or discards it.
-// progress gets the number of bytes that are done.
+// WriteDraft returns a draft with the verified content of a manifest's file, which is not empty. The caller commits or
+// discards it. progress gets the number of bytes that are done.
 func (s *Source) WriteDraft(
 	ctx context.Context, at *place.Place, e *blob.Entry, progress func(have int64),
 ) (*place.Draft, error) {
 	t := &transfer{Source: s, at: at, entry: e, progress: progress}
-	draft, err := t.receiveOnce(ctx)
+	err := t.run(ctx, at.Dir.Name())
+	if err != nil && t.draft != nil {
+		t.draft.Discard()
+	}
+	return t.draft, err
+}
+
+// WriteVerified writes a manifest's file to w, which gets only verified bytes. After an error w may have a beginning of
+// the file.
+func (s *Source) WriteVerified(ctx context.Context, e *blob.Entry, w io.Writer) error {
+	t := &transfer{Source: s, entry: e, progress: func(int64) {}, out: w}
+	return t.run(ctx, "")
+}
+
+func (t *transfer) run(ctx context.Context, folder string) error {
+	err := t.receiveOnce(ctx, folder)
 	if errors.Is(err, ErrMismatch) && t.resumed { // The wrong bytes may be the old ones, which are now gone.
-		draft, err = t.receiveOnce(ctx)
+		err = t.receiveOnce(ctx, folder)
 	}
 	if errors.Is(err, errNoSafePlace) {
 		return t.receiveInTwoPasses(ctx)
 	}
-	return draft, err
+	return err
 }
 
 // receiveOnce fetches the file into a part, a file without a name, or both.
-func (t *transfer) receiveOnce(ctx context.Context) (draft *place.Draft, err error) {
-	part := stageOf(ctx).openPart(ctx, t.at.Dir.Name(), t.entry)
+func (t *transfer) receiveOnce(ctx context.Context, folder string) (err error) {
+	part := stageOf(ctx).openPart(ctx, folder, t.entry)
 	defer func() { part.close(canResume(ctx, err)) }()
-	if err := checkRoom(t.at, t.entry); err != nil {
-		return nil, err
-	}
 	unnamed, err := t.openUnnamed()
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	r := &receiver{transfer: t, sum: sha256.New()}
+	r, separate := &receiver{transfer: t, sum: sha256.New()}, part
 	if unnamed != nil {
 		r.unnamed = &draftWriter{file: unnamed.File, sparse: t.entry.Sparse}
 		defer func() {
-			if draft != unnamed {
+			if t.draft != unnamed {
 				unnamed.Discard()
 			}
 		}()
+		if part.replaceWith(unnamed.File) {
+			separate = nil
+		}
 	}
-	if err := r.receive(ctx, part); err != nil {
-		return nil, err
+	if err := r.receive(ctx, separate); err != nil {
+		return err
 	}
 
 	switch {
 	case unnamed == nil:
-		return t.copyToDraft(ctx, part.file)
+		return t.copyStart(ctx, t.deliver, part.file, t.entry.Size)
 	case unnamed.Link() != nil: // Without /proc, only root can do that.
-		return t.copyToDraft(ctx, unnamed.File)
+		return t.copyStart(ctx, t.deliver, unnamed.File, t.entry.Size)
 	}
-	return unnamed, nil
+	t.draft = unnamed
+	return nil
+}
+
+// deliver writes bytes where other programs can see them, so they must be verified.
+func (t *transfer) deliver(verified []byte) (_ int, err error) {
+	if t.out == nil {
+		if t.draft, err = t.at.Create(); err != nil {
+			return 0, err
+		}
+		t.out = &draftWriter{file: t.draft.File, sparse: t.entry.Sparse}
+	}
+	return t.out.Write(verified)
 }
 
 // canResume reports whether a transfer has ended for another reason than its bytes or its destination.
@@ -83,17 +113,17 @@ func canResume(ctx context.Context, err error) bool {
 	return isTransfer || err != nil && ctx.Err() != nil
 }
 
-// checkRoom refuses a file that cannot fit, before it is fetched.
-func checkRoom(at *place.Place, e *blob.Entry) error {
-	free, _, ok := diskfree.Of(at.Dir.Name())
-	if ok && !e.Sparse && e.Size > free {
-		return call.Errorf(call.Failed, "no space left on the disk: %d more bytes are needed and %d are free", e.Size, free)
-	}
-	return nil
-}
-
-// openUnnamed returns nil and no error if the destination can be written, but has no files without a name.
+// openUnnamed refuses a destination that cannot take the file, before that is fetched. It returns nil and no error if
+// the destination has no files without a name.
 func (t *transfer) openUnnamed() (*place.Draft, error) {
+	if t.at == nil {
+		return nil, nil
+	}
+	if free, _, ok := diskfree.Of(t.at.Dir.Name()); ok && !t.entry.Sparse && t.entry.Size > free {
+		return nil, call.Errorf(call.Failed, "no space left on the disk: %d more bytes are needed and %d are free",
+			t.entry.Size, free)
+	}
+
 	if unnamed, err := t.createUnnamed(t.at); err == nil {
 		return unnamed, nil
 	}
@@ -104,26 +134,8 @@ func (t *transfer) openUnnamed() (*place.Draft, error) {
 	return nil, err
 }
 
-// copyToDraft copies a verified file.
-func (t *transfer) copyToDraft(ctx context.Context, from *os.File) (*place.Draft, error) {
-	return t.fillDraft(func(w io.Writer) error { return t.copyStart(ctx, w, from, t.entry.Size) })
-}
-
-// fillDraft returns a draft with a name, to which fill may write only verified bytes.
-func (t *transfer) fillDraft(fill func(io.Writer) error) (*place.Draft, error) {
-	draft, err := t.at.Create()
-	if err != nil {
-		return nil, err
-	}
-	if err := fill(&draftWriter{file: draft.File, sparse: t.entry.Sparse}); err != nil {
-		draft.Discard()
-		return nil, err
-	}
-	return draft, nil
-}
-
 // copyStart copies the first n bytes of a file.
-func (t *transfer) copyStart(ctx context.Context, w io.Writer, from *os.File, n int64) error {
+func (t *transfer) copyStart(ctx context.Context, write func([]byte) (int, error), from *os.File, n int64) error {
 	for done := int64(0); done < n; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -132,7 +144,7 @@ func (t *transfer) copyStart(ctx context.Context, w io.Writer, from *os.File, n 
 		if _, err := from.ReadAt(piece, done); err != nil {
 			return err
 		}
-		if _, err := w.Write(piece); err != nil {
+		if _, err := write(piece); err != nil {
 			return err
 		}
 		done += int64(len(piece))
@@ -156,7 +168,7 @@ func (r *receiver) receive(ctx context.Context, from *part) error {
 	}
 	if from != nil && from.size > 0 {
 		r.resumed = true
-		if err := r.copyStart(ctx, r, from.file, from.size); err != nil {
+		if err := r.copyStart(ctx, r.Write, from.file, from.size); err != nil {
 			return err
 		}
 	}

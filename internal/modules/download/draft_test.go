@@ -9,7 +9,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -33,10 +35,11 @@ type bench struct {
 	sent     int
 }
 
-type machine struct{ staged, unnamed bool }
+type machine struct{ staged, unnamed, oneMount bool }
 
 var machines = map[string]machine{
-	"stage and O_TMPFILE": {true, true}, "stage": {true, false}, "O_TMPFILE": {false, true}, "neither": {},
+	"stage and O_TMPFILE": {true, true, false}, "stage": {staged: true}, "O_TMPFILE": {unnamed: true}, "neither": {},
+	"one mount": {true, true, true},
 }
 
 func newBench(t *testing.T, m machine, size int) *bench {
@@ -47,6 +50,9 @@ func newBench(t *testing.T, m machine, size int) *bench {
 	}
 	b.stage = NewStage(filepath.Join(t.TempDir(), "incoming"))
 	b.stage.getFree = func(string) (int64, int64, bool) { return b.free, 0, true }
+	if !m.oneMount {
+		b.stage.link = func(*os.File, int, string) error { return syscall.EXDEV }
+	}
 	b.serve = b.serveHonestly
 	return b
 }
@@ -199,21 +205,50 @@ func (b *bench) interrupt() {
 }
 
 func TestLaterCallResumesFromThePart(t *testing.T) {
-	for _, unnamed := range []bool{true, false} {
-		b := newBench(t, machine{true, unnamed}, someSize)
+	for _, kind := range []string{"stage", "stage and O_TMPFILE", "one mount"} {
+		b := newBench(t, machines[kind], someSize)
 		b.interrupt()
 		b.wantArrival()
 		if b.sent != someSize-blockSize {
-			t.Errorf("O_TMPFILE %v: %d bytes were sent; want %d", unnamed, b.sent, someSize-blockSize)
+			t.Errorf("%s: %d bytes were sent; want %d", kind, b.sent, someSize-blockSize)
 		}
 	}
 }
 
+func TestPartAndCopyAreOneFileOnOneMount(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("SKIPPED: this kernel has no O_TMPFILE")
+	}
+	b := newBench(t, machines["one mount"], someSize)
+	var part os.FileInfo
+	b.serve = func(offset int64) io.Reader {
+		part, _ = os.Stat(b.list(b.stage.dir)[0])
+		return b.serveHonestly(offset)
+	}
+	b.wantArrival()
+	if file, _ := os.Stat(b.folder + "/file"); !os.SameFile(part, file) {
+		t.Error("the bytes were written to two files")
+	}
+}
+
+func TestPartWithASecondNameGetsNoBytes(t *testing.T) {
+	b := newBench(t, machines["one mount"], someSize)
+	b.interrupt()
+	if err := os.Link(b.list(b.stage.dir)[0], b.folder+"/file"); err != nil {
+		t.Fatal(err)
+	}
+	b.serve = func(offset int64) io.Reader { return bytes.NewReader(b.forge(blockSize)[offset:]) }
+	if err := b.copy(t.Context()); !errors.Is(err, ErrMismatch) {
+		t.Errorf("the copy gives %v; want a mismatch", err)
+	}
+	b.inspect()
+}
+
 func TestPartGivesWayWhenTheStateDirectoryFills(t *testing.T) {
 	for _, unnamed := range []bool{true, false} {
-		b := newBench(t, machine{true, unnamed}, checkEvery+3*bufferSize)
+		b := newBench(t, machine{staged: true, unnamed: unnamed}, checkEvery+3*bufferSize)
 		b.serve = func(offset int64) io.Reader {
-			b.free = reserve - 1
+			b.free = Reserve - 1
 			last := readFunc(func([]byte) (int, error) {
 				if parts := b.list(b.stage.dir); len(parts) > 0 {
 					t.Errorf("O_TMPFILE %v: the full disk still has %q", unnamed, parts)
@@ -228,7 +263,7 @@ func TestPartGivesWayWhenTheStateDirectoryFills(t *testing.T) {
 }
 
 func TestAbandonedPartExpires(t *testing.T) {
-	b := newBench(t, machine{true, true}, someSize)
+	b := newBench(t, machines["one mount"], someSize)
 	b.interrupt()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -32,17 +32,6 @@ func shortcutsOf(ctx context.Context) Shortcuts {
 	return s
 }
 
-// FindHinted returns the verified content of a file that came with the call, or nil. The caller must not change it.
-func (s *Source) FindHinted(ctx context.Context, f File) []byte {
-	if !s.hasReadHint {
-		s.hinted, s.hasReadHint = bundle.ReadHint(shortcutsOf(ctx).Hint), true
-	}
-	if content := s.hinted[f.Digest]; int64(len(content)) == f.Size {
-		return content
-	}
-	return nil
-}
-
 const (
 	// maxSkipped is how many bytes of files that were expected in vain cost less than a new request.
 	maxSkipped = 1 << 20
@@ -65,13 +54,6 @@ type sequence struct {
 	abandoned int
 }
 
-// Expect announces the files that will be read next, in their order, so that one request asks for many. Other reads
-// still succeed. The caller closes the source.
-func (s *Source) Expect(files []File) {
-	s.abandonStream()
-	s.expected = files
-}
-
 // Close ends a stream with files that were expected and not read.
 func (s *Source) Close() {
 	if s.stream != nil {
@@ -88,8 +70,8 @@ func (s *Source) abandonStream() {
 }
 
 // seekFile makes stream begin with the bytes of a file from an offset on.
-func (s *Source) seekFile(ctx context.Context, f File, offset int64) error {
-	position := slices.Index(s.expected[:min(len(s.expected), 1+bundle.MaxMore)], f)
+func (s *Source) seekFile(ctx context.Context, f File, offset int64) (err error) {
+	position := slices.Index(s.expected, f)
 	isOnStream := offset == 0 && position >= 0 && position < s.onStream && s.skipFiles(position)
 	if !isOnStream {
 		s.abandonStream()
@@ -102,14 +84,14 @@ func (s *Source) seekFile(ctx context.Context, f File, offset int64) error {
 		return nil
 	}
 
-	open, more := s.open, []string(nil)
+	var src io.ReadCloser
+	var more []string
 	if many := shortcutsOf(ctx).OpenMany; many != nil && position >= 0 && s.abandoned < maxAbandoned {
 		more = listFollowers(s.expected)
-		open = func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
-			return many(ctx, digest, offset, more)
-		}
+		src, err = many(ctx, f.Digest.String(), offset, more)
+	} else {
+		src, err = s.open(ctx, f.Digest.String(), offset)
 	}
-	src, err := open(ctx, f.Digest.String(), offset)
 	if err != nil {
 		return err
 	}

@@ -44,8 +44,7 @@ type Source struct {
 	buf           []byte
 	createUnnamed func(*place.Place) (*place.Draft, error)
 
-	hinted      map[blob.Digest][]byte
-	hasReadHint bool
+	memory
 	sequence
 }
 
@@ -57,14 +56,15 @@ func NewSource(env *module.Env) (*Source, error) {
 	return &Source{open: env.Blob, buf: make([]byte, bufferSize), createUnnamed: (*place.Place).CreateUnnamed}, nil
 }
 
-// ReadAll returns the verified content of a file, which is never nil. The caller limits size.
+// ReadAll returns the verified content of a file, which is never nil. The caller limits size, and must not change the
+// content.
 func (s *Source) ReadAll(ctx context.Context, d blob.Digest, size int64) ([]byte, error) {
-	if content := s.FindHinted(ctx, File{d, size}); content != nil {
-		return content, nil
-	}
 	content := bytes.NewBuffer(make([]byte, 0, min(size, blob.MaxPacked)))
 	if err := s.StorePrivately(ctx, d, size, content); err != nil {
 		return nil, err
+	}
+	if _, isRepeated := s.repeated[d]; isRepeated {
+		s.repeated[d] = content.Bytes()
 	}
 	return content.Bytes(), nil
 }
@@ -90,24 +90,17 @@ func (s *Source) ReadManifest(ctx context.Context, digest string, size int64) (*
 	return m, nil
 }
 
-// ReadPack returns those files of a pack that arrive and match their digests. It asks once and ignores errors, because
-// a released overlord has no packs, and single files have their own retries.
-func (s *Source) ReadPack(ctx context.Context, pack *blob.Pack) map[blob.Digest][]byte {
-	got := bytes.NewBuffer(make([]byte, 0, pack.Size))
-	n, _ := s.request(ctx, pack.Digest, 0, pack.Size, got)
-
-	files := make(map[blob.Digest][]byte, len(pack.Files))
-	for _, f := range pack.Files {
-		if end := f.Offset + f.Size; end <= n && sha256.Sum256(got.Bytes()[f.Offset:end]) == f.Digest {
-			files[f.Digest] = got.Bytes()[f.Offset:end]
-		}
-	}
-	return files
-}
-
 // StorePrivately writes a file to w as it arrives, and fails unless it matches its digest. So w must be memory, or a
 // file in the agent's state directory that nothing uses after an error. Modules may not call it.
 func (s *Source) StorePrivately(ctx context.Context, d blob.Digest, size int64, w io.Writer) error {
+	if pack := s.packOf[d]; s.isAwaited[pack] {
+		s.readPack(ctx, pack)
+	}
+	if content := s.findInMemory(ctx, File{d, size}); content != nil {
+		_, err := w.Write(content)
+		return err
+	}
+
 	sum := sha256.New()
 	if err := s.pull(ctx, d, 0, size, io.MultiWriter(w, sum)); err != nil {
 		return err

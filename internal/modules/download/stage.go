@@ -10,14 +10,18 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dominion/blob"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/diskfree"
+	"dominion/internal/sys/linux"
+	"dominion/internal/sys/place"
 )
 
 const (
-	// reserve is the space that parts leave free, for the journal and for everything else on that disk.
-	reserve = 256 << 20
+	// Reserve is the space that downloads leave free, for the journal and for everything else on that disk.
+	Reserve = 256 << 20
 	// checkEvery is the number of bytes after which a growing part checks the reserve again.
 	checkEvery = 16 << 20
 	// keepFor is how long a part waits for a copy that resumes it.
@@ -32,11 +36,14 @@ const (
 type Stage struct {
 	dir     string
 	getFree func(dir string) (free, total int64, ok bool)
+	link    func(unnamed *os.File, dir int, name string) error
 	claimed sync.Map // claimed is the set of the paths that are in use.
 }
 
 // NewStage returns the stage in dir. The first part creates that folder.
-func NewStage(dir string) *Stage { return &Stage{dir: dir, getFree: diskfree.Of} }
+func NewStage(dir string) *Stage {
+	return &Stage{dir: dir, getFree: diskfree.Of, link: linux.LinkUnnamed}
+}
 
 type stageKey struct{}
 
@@ -80,7 +87,7 @@ func (s *Stage) claim(path string) bool {
 // hasRoom reports whether n more bytes leave the reserve free.
 func (s *Stage) hasRoom(n int64) bool {
 	free, _, ok := s.getFree(s.dir)
-	return ok && free-reserve >= n
+	return ok && free-Reserve >= n
 }
 
 // part is the beginning of a file, and is not verified. It is not synced either: wrong bytes are fetched again.
@@ -111,7 +118,8 @@ func (s *Stage) openPart(ctx context.Context, destination string, e *blob.Entry)
 	}
 
 	p := &part{stage: s, file: file, sparse: e.Sparse}
-	if info, err := file.Stat(); err == nil && info.Size() <= e.Size {
+	// After a crash, a part may still be another name of a file at its destination.
+	if info, err := file.Stat(); err == nil && info.Size() <= e.Size && place.Links(info) == 1 {
 		p.size, p.checked = info.Size(), info.Size()
 		need := 2*e.Size - p.size // The destination may be on the same disk.
 		if e.Sparse {
@@ -123,6 +131,17 @@ func (s *Stage) openPart(ctx context.Context, destination string, e *blob.Entry)
 	}
 	p.close(false)
 	return nil
+}
+
+// replaceWith gives the name of an empty part to a file without a name, so that each byte is written once. It reports
+// whether that was possible, which needs both on one mount. p may be nil.
+func (p *part) replaceWith(unnamed *os.File) bool {
+	if p == nil || p.size > 0 {
+		return false
+	}
+	link := p.file.Name() + ".new"
+	defer os.Remove(link)
+	return p.stage.link(unnamed, unix.AT_FDCWD, link) == nil && os.Rename(link, p.file.Name()) == nil
 }
 
 func (p *part) append(b []byte) error {
@@ -137,12 +156,15 @@ func (p *part) append(b []byte) error {
 	return err
 }
 
-// close removes the part, unless keep is true and it has bytes. It does nothing to a nil or closed part.
+// close removes the part, unless keep is true, it has bytes, and the reserve is free. It does nothing to a nil or
+// closed part.
 func (p *part) close(keep bool) {
 	if p == nil || p.file == nil {
 		return
 	}
-	if !keep || p.size == 0 {
+	info, err := os.Stat(p.file.Name())
+	hasBytes := err == nil && info.Size() > 0
+	if !keep || !hasBytes || !p.stage.hasRoom(0) {
 		_ = os.Remove(p.file.Name()) // Run removes what stays.
 	}
 	p.file.Close()

@@ -3,45 +3,35 @@ package download
 import (
 	"context"
 	"crypto/sha256"
-	"io"
 
 	"dominion/blob"
-	"dominion/internal/sys/place"
 )
 
 // blockSize is the unit that the second pass verifies in memory. The digests take 32 KiB for each GiB.
 const blockSize = 1 << 20
 
-// receiveInTwoPasses needs no place for unverified bytes. Each pass counts as half of the progress.
-func (t *transfer) receiveInTwoPasses(ctx context.Context) (*place.Draft, error) {
-	sums, err := t.hashBlocks(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return t.fillDraft(func(draft io.Writer) error { return t.writeMatchingBlocks(ctx, sums, draft) })
-}
-
-// hashBlocks is the first pass. It verifies the file, and returns the digests of its blocks.
-func (t *transfer) hashBlocks(ctx context.Context) (sums []blob.Digest, err error) {
-	size := t.entry.Size
-	err = t.StorePrivately(ctx, *t.entry.Digest, size, &blockWriter{rest: size, take: func(block []byte) error {
+// receiveInTwoPasses needs no place for unverified bytes. The first pass verifies the file, and notes the digests of
+// its blocks. The second fails at the first block that differs. Each counts as half of the progress.
+func (t *transfer) receiveInTwoPasses(ctx context.Context) error {
+	digest, size := *t.entry.Digest, t.entry.Size
+	var sums []blob.Digest
+	err := t.StorePrivately(ctx, digest, size, &blockWriter{rest: size, take: func(block []byte) error {
 		sums = append(sums, sha256.Sum256(block))
 		t.progress(min(int64(len(sums))*blockSize, size) / 2)
 		return nil
 	}})
-	return sums, err
-}
+	if err != nil {
+		return err
+	}
 
-// writeMatchingBlocks is the second pass. It fails at the first block that differs from the first pass.
-func (t *transfer) writeMatchingBlocks(ctx context.Context, sums []blob.Digest, w io.Writer) error {
-	digest, size, written := *t.entry.Digest, t.entry.Size, int64(0)
+	var written int64
 	return t.pull(ctx, digest, 0, size, &blockWriter{rest: size, take: func(block []byte) error {
 		if sha256.Sum256(block) != sums[written/blockSize] {
 			return newMismatch(digest)
 		}
 		written += int64(len(block))
 		t.progress((size + written) / 2)
-		_, err := w.Write(block)
+		_, err := t.deliver(block)
 		return err
 	}})
 }
