@@ -146,8 +146,8 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 	newEnv := func(keep func([]byte) error) *module.Env {
 		return &module.Env{
 			Machine: a.name, Job: w.verdict.order.Job, Operator: w.verdict.operator, Version: a.version, Log: a.log,
-			Keep: keep, Blob: func(_ context.Context, digest string, offset int64) (io.ReadCloser, error) {
-				return s.openFile(digest, offset)
+			Keep: keep, Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+				return a.openStepFile(ctx, w, digest, offset)
 			},
 		}
 	}

@@ -146,9 +146,9 @@ func (t *smallTree) add(name string, d fs.DirEntry, err error) error {
 
 // Remote is a manifest or a script that machines fetch from the overlord.
 type Remote struct {
-	Digest     string
-	Size       int64
-	IsManifest bool
+	Digest string
+	Size   int64
+	Put    *callargs.PutIn // Put has the arguments of a copy. It is nil for a script.
 }
 
 // Remotes returns what the steps need beside the list itself.
@@ -158,9 +158,9 @@ func (l *List) Remotes() (remotes []Remote) {
 		var script callargs.ScriptIn
 		switch {
 		case s.Call == callargs.MethodPut && json.Unmarshal(s.With, &put) == nil && l.Files[put.Manifest] == nil:
-			remotes = append(remotes, Remote{put.Manifest, put.ManifestSize, true})
+			remotes = append(remotes, Remote{put.Manifest, put.ManifestSize, &put})
 		case s.Call == callargs.MethodScript && json.Unmarshal(s.With, &script) == nil && len(script.Content) == 0:
-			remotes = append(remotes, Remote{script.Digest, script.Size, false})
+			remotes = append(remotes, Remote{script.Digest, script.Size, nil})
 		}
 	}
 	return remotes
