@@ -55,6 +55,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 			return err
 		}
 	}
+	o.rosters.PinFiles(ctx)
 	o.recovery.Prepare()
 	if o.Storage.Held() || o.Storage.AuditProblem() != "" {
 		return o.jobs.HoldOpen(ctx) // root has to decide about them, or nothing can be written

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"dominion/api/fleetpb"
@@ -55,7 +56,8 @@ type Service struct {
 	doubts    doubts
 	repacks   atomic.Int32  // It counts the requests that build a pack.
 	hints     *rate.Limiter // hints limits their bytes.
-	segments  segments
+
+	prefetching *semaphore.Weighted // prefetching limits the downloads of prefetch.
 
 	mu     sync.Mutex // guards the fields below
 	grants map[grantKey]grant
@@ -68,7 +70,7 @@ func New(co *core.Core, ac *access.Control) *Service {
 		Core: co, access: ac, sentBytes: co.Counter("dominion_blob_sent_bytes_total", "Bytes of files sent to machines and sub-overlords."),
 		buffers: sync.Pool{New: func() any { return new([blobChunk]byte) }},
 		grants:  make(map[grantKey]grant), copies: make(map[blob.Digest]*Copy),
-		hints: rate.NewLimiter(hintRate, hintBurst),
+		hints: rate.NewLimiter(hintRate, hintBurst), prefetching: semaphore.NewWeighted(prefetchBytes),
 	}
 }
 
@@ -148,10 +150,10 @@ func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uin
 	if err != nil {
 		return err
 	}
-	if in.Offset == 0 {
-		sv.prefetch(ctx, s.Peer(), digests, in.Job)
-	} else {
-		sv.prefetch(ctx, s.Peer(), digests[1:], in.Job) // The download of the first one resumes too.
+	if sv.Parent != nil && len(digests) > 1 {
+		wanted, stop := context.WithCancel(ctx)
+		defer stop()
+		sv.Background.Go(func() { sv.prefetch(wanted, s.Peer(), digests[1:], in.Job) })
 	}
 
 	var stream *session.Stream

@@ -21,6 +21,7 @@ import (
 	"dominion/internal/wire/session"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/job"
+	"dominion/internal/work/steps"
 )
 
 // Copy is a set of files that an order's machines may read: a manifest and the files that it lists.
@@ -31,16 +32,16 @@ type Copy struct {
 
 	refs int // jobs that use it; guarded by Service.mu
 
-	loading sync.Mutex // held while the manifest is read
-	mu      sync.Mutex // guards the fields below
-	over    bool       // the last job has called End
+	loading sync.Mutex // loading guards files, and is held while the manifest is read.
 	files   map[blob.Digest]listedFile
-	unpin   []func()
 
-	senders   sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
-	sent      sync.Map    // It has a *sync.Once for each sentFile.
-	readAhead atomic.Bool // The manifest is being read before a machine has asked for a file.
-	unpacked  atomic.Bool // A released client or parent has the files only one by one.
+	mu    sync.Mutex // guards the fields below
+	over  bool       // the last job has called End
+	unpin []func()
+
+	senders  sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
+	sent     sync.Map    // It has a *sync.Once for each sentFile.
+	unpacked atomic.Bool // A released client or parent has the files only one by one.
 
 	hinting sync.Mutex         // hinting guards hint, and is held while one is made.
 	hint    weak.Pointer[Hint] // hint is weak, because a job may wait for days.
@@ -52,24 +53,29 @@ type listedFile struct {
 	pack         *blob.Pack // It holds these bytes at the offset. It is nil for a file in no pack.
 }
 
-// Begin pins the files that a job's machines will read, until Copy.End. It returns nil if there are none.
-func (sv *Service) Begin(p *job.Plan) *Copy {
-	digest, size := blobOf(p)
-	return sv.pin(p, digest, size)
-}
-
 // Copies are all sets of files of one job.
 type Copies []*Copy
 
-// BeginAll is Begin, and also pins the files of steps.
-func (sv *Service) BeginAll(p *job.Plan) Copies {
-	all := Copies{sv.Begin(p)}
-	if p.Steps != nil {
-		for _, remote := range p.Steps.Remotes() {
-			all = append(all, sv.pin(p, remote.Digest, remote.Size))
+// BeginAll pins the files that the machines of an order will read, until Copies.End. It needs only the plan's order
+// and spec.
+func (sv *Service) BeginAll(ctx context.Context, p *job.Plan) (all Copies) {
+	order := p.Order.Job.String()
+	for _, remote := range listRemotes(p) {
+		d, err := blob.ParseDigest(remote.Digest)
+		if err != nil || remote.Size < 0 || remote.Size > blob.MaxManifest {
+			continue
+		}
+		c := sv.pin(d, remote.Size)
+		c.addSender(order, p.Signed.Cert)
+		all = append(all, c)
+
+		// Reading a manifest pins its files. If a sub-overlord lacks the manifest, its parent keeps them. A script is
+		// no manifest, and a machine's request reports any other error.
+		if sv.hasIntact(ctx, d) {
+			_, _ = c.load(ctx, order)
 		}
 	}
-	return slices.DeleteFunc(all, func(c *Copy) bool { return c == nil })
+	return all
 }
 
 // End calls Copy.End for each.
@@ -79,14 +85,7 @@ func (all Copies) End() {
 	}
 }
 
-func (sv *Service) pin(p *job.Plan, digest string, size int64) *Copy {
-	if digest == "" {
-		return nil
-	}
-	d, err := blob.ParseDigest(digest)
-	if err != nil || size < 0 || size > blob.MaxManifest {
-		return nil
-	}
+func (sv *Service) pin(d blob.Digest, size int64) *Copy {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	c := sv.copies[d]
@@ -95,17 +94,16 @@ func (sv *Service) pin(p *job.Plan, digest string, size int64) *Copy {
 		sv.copies[d] = c
 	}
 	c.refs++
-	c.addSender(p.Order.Job, p.Signed.Cert)
 	return c
 }
 
-func (c *Copy) addSender(order call.JobID, signer []byte) {
+func (c *Copy) addSender(order string, signer []byte) {
 	cert, err := x509.ParseCertificate(signer)
 	if err != nil {
 		return // The machines refuse such an order.
 	}
 	if id, err := pki.IdentityOf(cert); err == nil {
-		c.senders.Store(order.String(), id.Name)
+		c.senders.Store(order, id.Name)
 	}
 }
 
@@ -119,11 +117,8 @@ func (c *Copy) followUpload(d blob.Digest, size int64, order string) io.ReadSeek
 	return r
 }
 
-// End releases one job's use of the files; the last one unpins them. c may be nil.
+// End releases one job's use of the files; the last one unpins them.
 func (c *Copy) End() {
-	if c == nil {
-		return
-	}
 	c.b.mu.Lock()
 	c.refs--
 	last := c.refs == 0
@@ -177,21 +172,15 @@ func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, j
 		c.prepareToSend(ctx, d, job)
 	}
 	_, here := c.b.Blobs.Has(d)
-	if here && listed.pack != nil && d == listed.pack.Digest { // A prefetch may have brought it.
-		c.b.packs.add(listed.pack)
+	if listed.pack != nil && (!here || d == listed.pack.Digest) {
+		f, err := c.openPacked(ctx, listed, job)
+		if err == nil || d == listed.pack.Digest {
+			return f, err
+		}
 	}
 	if !here && listed.pack == nil && c.b.Parent == nil {
 		if r := c.followUpload(d, listed.size, job); r != nil {
 			return r, nil
-		}
-	}
-	if listed.pack != nil && !here {
-		pack, err := c.openPack(ctx, listed.pack, job)
-		if err == nil {
-			return packedFile{io.NewSectionReader(pack, listed.offset, listed.size), pack}, nil
-		}
-		if d == listed.pack.Digest {
-			return nil, err
 		}
 	}
 	f, err := c.b.fetch(ctx, d, listed.size, job)
@@ -206,24 +195,37 @@ type packedFile struct {
 	io.Closer
 }
 
-// openPack waits until a pack is here and verified.
-func (c *Copy) openPack(ctx context.Context, pack *blob.Pack, job string) (*blob.Reader, error) {
+// openPacked opens a pack when its first byte is here, and one of its files when the whole pack is verified.
+func (c *Copy) openPacked(ctx context.Context, listed listedFile, job string) (_ io.ReadSeekCloser, err error) {
+	pack := listed.pack
 	c.prepareToSend(ctx, pack.Digest, job)
 	if _, here := c.b.Blobs.Has(pack.Digest); !here && c.unpacked.Load() {
 		return nil, call.Errorf(call.NotFound, "the files of this order are not packed")
 	}
-	r, err := c.b.fetchPack(ctx, pack, job)
-	if err == nil {
-		if err = r.Whole(ctx); err == nil {
-			c.b.packs.add(pack)
-			return r, nil
+	defer func() {
+		if blob.Lasting(err) {
+			c.unpacked.Store(true)
 		}
+	}()
+	r, err := c.b.fetchPack(ctx, pack, job)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { r.Close() })()
+
+	f := packedFile{r, r}
+	if listed.offset == 0 { // On a slow link, a machine would not wait for the whole pack.
+		_, err = r.Read(make([]byte, 1))
+		_, _ = r.Seek(0, io.SeekStart) // This offset is valid.
+	} else {
+		f.ReadSeeker, err = io.NewSectionReader(r, listed.offset, listed.size), r.Whole(ctx)
+	}
+	if err != nil {
 		r.Close()
+		return nil, err
 	}
-	if blob.Lasting(err) {
-		c.unpacked.Store(true)
-	}
-	return nil, err
+	c.b.packs.add(pack)
+	return f, nil
 }
 
 // fetch opens a file that an order names. A sub-overlord downloads it from its parent if necessary.
@@ -236,15 +238,8 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 		return r, err
 	}
 	return sv.Blobs.Fetch(ctx, d, size, func(ctx context.Context, offset int64) (io.ReadCloser, error) {
-		return sv.pullFromParent(ctx, d, offset, job)
+		return sv.askParent(ctx, []blob.Digest{d}, offset, job)
 	})
-}
-
-func (sv *Service) pullFromParent(ctx context.Context, d blob.Digest, offset int64, job string) (io.ReadCloser, error) {
-	if r := sv.segments.open(ctx, d, offset); r != nil {
-		return r, nil
-	}
-	return sv.askParent(ctx, []blob.Digest{d}, offset, job)
 }
 
 // askParent returns the bytes of one or more files, from an offset in the first.
@@ -260,35 +255,24 @@ func (sv *Service) askParent(ctx context.Context, list []blob.Digest, offset int
 	return sv.Parent.Agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }
 
-// longManifest is the size from which reading a manifest delays a copy noticeably: about 1,000 files.
-const longManifest = 128 << 10
-
 // findFile returns where a file is, and whether the order names it.
 func (c *Copy) findFile(ctx context.Context, d blob.Digest, job string) (listedFile, bool, error) {
 	if d == c.manifest {
-		if c.size >= longManifest && c.b.Parent == nil && !c.readAhead.Swap(true) {
-			// The machine reads the list meanwhile. After an error, its first request for a file tries again.
-			c.b.Background.Go(func() { _, _, _ = c.findFile(ctx, blob.Digest{}, job) })
-		}
 		return listedFile{size: c.size}, true, nil
 	}
-	c.loading.Lock()
-	defer c.loading.Unlock()
-	c.mu.Lock()
-	files := c.files
-	c.mu.Unlock()
-	if files == nil {
-		var err error
-		if files, err = c.load(ctx, job); err != nil {
-			return listedFile{}, false, err
-		}
-	}
+	files, err := c.load(ctx, job)
 	listed, ok := files[d]
-	return listed, ok, nil
+	return listed, ok, err
 }
 
-// load reads the manifest. The caller holds c.loading.
+// load returns the manifest's files. The first call that can read them pins them.
 func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]listedFile, error) {
+	c.loading.Lock()
+	defer c.loading.Unlock()
+	if c.files != nil {
+		return c.files, nil
+	}
+
 	c.prepareToSend(ctx, c.manifest, job)
 	r, err := c.b.fetch(ctx, c.manifest, c.size, job)
 	if err != nil {
@@ -339,19 +323,16 @@ func listFiles(m *blob.Manifest) map[blob.Digest]listedFile {
 	return files
 }
 
-// blobOf returns the file that an order's arguments name: a manifest, or a large script.
-func blobOf(p *job.Plan) (digest string, size int64) {
-	switch p.Order.Method {
-	case callargs.MethodPut, upgrade.MethodUpgrade: // both name a manifest in the same fields
-		var in callargs.PutIn
-		if json.Unmarshal(p.Args, &in) == nil {
-			return in.Manifest, in.ManifestSize
-		}
-	case callargs.MethodScript:
-		var in callargs.ScriptIn
-		if json.Unmarshal(p.Args, &in) == nil && len(in.Content) == 0 {
-			return in.Digest, in.Size
+// listRemotes returns the files that an order's arguments name: manifests and large scripts.
+func listRemotes(p *job.Plan) []steps.Remote {
+	only := steps.Step{Call: p.Order.Method, With: p.Args}
+	switch only.Call {
+	case upgrade.MethodUpgrade: // It names a manifest in the same fields.
+		only.Call = callargs.MethodPut
+	case steps.Method:
+		if list, err := steps.Parse(p.Args); err == nil {
+			return list.Remotes()
 		}
 	}
-	return "", 0
+	return (&steps.List{Steps: []steps.Step{only}}).Remotes()
 }

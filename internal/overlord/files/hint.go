@@ -3,6 +3,7 @@ package files
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"time"
 	"weak"
 
@@ -101,12 +102,12 @@ func (h *Hint) ForDelegate(peer *session.Session) []byte {
 // KeepHint puts those files of a parent's hint into the cache that its order names. It ignores errors, because a
 // missing file is fetched.
 func (sv *Service) KeepHint(ctx context.Context, p *job.Plan, hint []byte) {
-	if p.Order.Method != callargs.MethodPut {
+	var in callargs.PutIn
+	if p.Order.Method != callargs.MethodPut || json.Unmarshal(p.Args, &in) != nil {
 		return
 	}
 	files := bundle.ReadHint(hint)
-	name, _ := blobOf(p)
-	manifest, _ := blob.ParseDigest(name) // No file has the zero digest.
+	manifest, _ := blob.ParseDigest(in.Manifest) // No file has the zero digest.
 	m, err := blob.ReadManifest(bytes.NewReader(files[manifest]))
 	if err != nil {
 		return

@@ -32,7 +32,7 @@ func TestSubOverlordKeepsOnlyWhatTheOrderNamesAndPassesItOn(t *testing.T) {
 		t.Errorf("the cache has %d files; want the manifest and its file", files)
 	}
 
-	got := bundle.ReadHint(sv.BeginAll(p).LoadHint(p).files)
+	got := bundle.ReadHint(sv.BeginAll(t.Context(), p).LoadHint(p).files)
 	if len(got) != 2 || string(got[digestOf("named")]) != "named" || got[digestOf(manifest)] == nil {
 		t.Errorf("its own hint has %q", got)
 	}
@@ -44,7 +44,7 @@ func TestOrderThatWaitsForItsTimeHasNoHint(t *testing.T) {
 	must(t, sv.keepWhole(t.Context(), "", digestOf(manifest), []byte(manifest)))
 	p := planCopy(t, manifest)
 	p.Order.IssuedAt, p.Order.NotBefore = time.Now(), time.Now().Add(time.Hour)
-	if h := sv.BeginAll(p).LoadHint(p); h != nil {
+	if h := sv.BeginAll(t.Context(), p).LoadHint(p); h != nil {
 		t.Errorf("the hint is %q", h.files)
 	}
 }

@@ -11,9 +11,11 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/deploy/upgrade"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/job"
+	"dominion/internal/work/steps"
 )
 
 func upload(t *testing.T, sv *Service, content string) blob.Digest {
@@ -45,7 +47,7 @@ func planOf(t *testing.T, method string, in any) *job.Plan {
 func beginCopy(t *testing.T, sv *Service, manifest string) *Copy {
 	t.Helper()
 	in := callargs.PutIn{Manifest: digestOf(manifest).String(), ManifestSize: int64(len(manifest))}
-	return sv.Begin(planOf(t, callargs.MethodPut, in))
+	return sv.BeginAll(t.Context(), planOf(t, callargs.MethodPut, in))[0]
 }
 
 // readAs reads a file as a machine of the copy does.
@@ -77,9 +79,9 @@ func TestOnlyOrdersThatNameAFileHaveACopy(t *testing.T) {
 		"a negative size":      {callargs.MethodPut, callargs.PutIn{Manifest: d, ManifestSize: -1}, false},
 		"a huge manifest":      {callargs.MethodPut, callargs.PutIn{Manifest: d, ManifestSize: blob.MaxManifest + 1}, false},
 	} {
-		c := sv.Begin(planOf(t, tt.method, tt.in))
+		c := sv.BeginAll(t.Context(), planOf(t, tt.method, tt.in))
 		if c.End(); (c != nil) != tt.want || len(sv.copies) > 0 {
-			t.Errorf("%s: Begin = %v, and %d copies are left", name, c, len(sv.copies))
+			t.Errorf("%s: BeginAll = %v, and %d copies are left", name, c, len(sv.copies))
 		}
 	}
 }
@@ -99,6 +101,25 @@ func TestFilesStayUntilTheirLastJobEnds(t *testing.T) {
 	}
 	if second.End(); sv.Blobs.DropUnused(later) != 2 {
 		t.Error("files stay pinned after their last job")
+	}
+}
+
+func TestFilesArePinnedBeforeAMachineAsks(t *testing.T) {
+	t.Parallel()
+	manifest := manifestOf(t, "text")
+	in := map[string]any{"path": "/srv/x", "manifest": digestOf(manifest), "manifest_size": len(manifest)}
+	for method, args := range map[string]any{
+		callargs.MethodPut:    in,
+		upgrade.MethodUpgrade: in,
+		steps.Method:          map[string]any{"steps": []any{map[string]any{"call": callargs.MethodPut, "with": in}}},
+	} {
+		sv := newService(t)
+		upload(t, sv, "text")
+		upload(t, sv, manifest)
+		sv.BeginAll(t.Context(), planOf(t, method, args))
+		if n := sv.Blobs.DropUnused(time.Now().Add(time.Hour)); n != 0 {
+			t.Errorf("%s: %d files of a waiting order can be evicted", method, n)
+		}
 	}
 }
 

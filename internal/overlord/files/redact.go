@@ -3,12 +3,10 @@ package files
 import (
 	"context"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"dominion/blob"
 	"dominion/internal/deploy/upgrade"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/steps"
@@ -27,15 +25,6 @@ func SendsFiles(method string) bool {
 // DropFilesOf removes the files of a job that closed at a time, and returns their number. Nothing remembers which they
 // were, so all files go but those of open jobs, and those that were used both since then and lately.
 func (sv *Service) DropFilesOf(ctx context.Context, closed time.Time) int {
-	sv.mu.Lock()
-	open := slices.Collect(maps.Values(sv.copies))
-	sv.mu.Unlock()
-	for _, c := range open {
-		// Reading a manifest pins its files. A script is no manifest, and is pinned already.
-		if _, here := sv.Blobs.Has(c.manifest); here {
-			_, _, _ = c.findFile(ctx, blob.Digest{}, "")
-		}
-	}
 	if ctx.Err() != nil || sv.Life.Err() != nil { // Jobs give up their pins when the overlord stops.
 		return 0
 	}

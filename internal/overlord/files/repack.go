@@ -34,7 +34,7 @@ type packIndex struct {
 
 func keyOf(d blob.Digest) uint64 { return binary.BigEndian.Uint64(d[:]) }
 
-// add notes a pack that is here.
+// add notes a pack that is here or arriving.
 func (x *packIndex) add(pack *blob.Pack) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -157,7 +157,7 @@ func (sv *Service) fetchPack(ctx context.Context, pack *blob.Pack, job string) (
 	tried := false
 	return sv.Blobs.Fetch(ctx, pack.Digest, pack.Size, func(ctx context.Context, offset int64) (io.ReadCloser, error) {
 		if tried || offset > 0 || sv.costOfLacking(pack) > pack.Size/2 {
-			return sv.pullFromParent(ctx, pack.Digest, offset, job)
+			return sv.askParent(ctx, []blob.Digest{pack.Digest}, offset, job)
 		}
 		tried = true
 		r, w := io.Pipe()
@@ -175,50 +175,38 @@ func (sv *Service) costOfLacking(pack *blob.Pack) (cost int64) {
 	return cost
 }
 
-func (sv *Service) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) error {
-	contents := make(map[blob.Digest][]byte, len(pack.Files))
-	var lacking []blob.Packed
-	for _, f := range pack.Files {
-		content := sv.readSmall(f.Digest)
-		if content == nil || blob.Digest(sha256.Sum256(content)) != f.Digest { // A damaged disk must not spoil the pack.
-			lacking = append(lacking, f)
+// writePack asks once for the files that are not here. A parent up to 0.3.0 sends only the first, and the download
+// then resumes with the rest of the pack.
+func (sv *Service) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) (err error) {
+	contents := make([][]byte, len(pack.Files))
+	var lacking []blob.Digest
+	for i, f := range pack.Files {
+		// A damaged disk must not spoil the pack.
+		if content := sv.readSmall(f.Digest); sha256.Sum256(content) == f.Digest {
+			contents[i] = content
+		} else {
+			lacking = append(lacking, f.Digest)
 		}
-		contents[f.Digest] = content
 	}
 
-	for most := len(lacking); len(lacking) > 0; {
-		got, err := sv.pullSmall(ctx, lacking[:most], contents, job)
-		if got == 0 {
+	var parent io.ReadCloser
+	if len(lacking) > 0 {
+		if parent, err = sv.askParent(ctx, lacking, 0, job); err != nil {
 			return err
 		}
-		lacking = lacking[got:]
-		most = min(got, len(lacking)) // A released parent sends one file for each request.
+		defer parent.Close()
+		defer context.AfterFunc(ctx, func() { parent.Close() })()
 	}
-	_, err := w.Write(assemblePack(pack, contents))
-	return err
-}
-
-// pullSmall asks once for some files, and returns how many of them it has added to contents.
-func (sv *Service) pullSmall(
-	ctx context.Context, files []blob.Packed, contents map[blob.Digest][]byte, job string,
-) (int, error) {
-	digests := make([]blob.Digest, len(files))
-	for i, f := range files {
-		digests[i] = f.Digest
-	}
-	r, err := sv.askParent(ctx, digests, 0, job)
-	if err != nil {
-		return 0, err
-	}
-	defer r.Close()
-	defer context.AfterFunc(ctx, func() { r.Close() })()
-
-	for i, f := range files {
-		content := make([]byte, f.Size)
-		if _, err := io.ReadFull(r, content); err != nil {
-			return i, err
+	for i, content := range contents {
+		if content == nil {
+			content = make([]byte, pack.Files[i].Size)
+			if _, err := io.ReadFull(parent, content); err != nil {
+				return err
+			}
 		}
-		contents[f.Digest] = content
+		if _, err := w.Write(blob.AppendPacked(nil, content)); err != nil {
+			return err
+		}
 	}
-	return len(files), nil
+	return nil
 }

@@ -22,7 +22,7 @@ func TestPackThatArrivedEarlyServesTheNextCopy(t *testing.T) {
 	manifest, err := m.Append(nil)
 	must(t, err)
 	must(t, sv.keepWhole(t.Context(), "", digestOf(string(manifest)), manifest))
-	c, pack := sv.Begin(planCopy(t, string(manifest))), m.Packs()[0]
+	c, pack := beginCopy(t, sv, string(manifest)), m.Packs()[0]
 	defer c.End()
 	listed, _, err := c.findFile(t.Context(), pack.Digest, "")
 	must(t, err)

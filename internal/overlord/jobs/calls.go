@@ -357,7 +357,7 @@ func (jm *Manager) newRunning(ctx context.Context, p *job.Plan, live chan<- *api
 	}
 	r := &Running{
 		jm: jm, Signer: signer, Run: job.NewRun(p, &jm.shared, jm.Log), id: jm.CallID.Add(1), live: live,
-		copied: jm.files.BeginAll(p), gone: make(chan struct{}),
+		copied: jm.files.BeginAll(ctx, p), gone: make(chan struct{}),
 	}
 	r.work = r.describeWork(ctx)
 	return r

@@ -256,10 +256,7 @@ func (k *Keeper) findFiles(ctx context.Context, id string) (_ files.Copies, orde
 	if err != nil {
 		return nil, "", err
 	}
-	if r.files == nil && r.stored.Call != nil {
-		_, err = k.planLocked(k.actAsAuthor(ctx, r.stored), r, r.stored)
-	}
-	return r.files, r.stored.Job, err
+	return r.files, r.stored.Job, nil
 }
 
 // AdmitOrder refuses an order as a whole that the roster denies on a machine, or whose request was rejected.

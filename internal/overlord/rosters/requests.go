@@ -85,6 +85,19 @@ func (k *Keeper) loadRequests(ctx context.Context) error {
 	return err
 }
 
+// PinFiles keeps the files of the stored requests in the cache. Their orders are planned only later.
+func (k *Keeper) PinFiles(ctx context.Context) {
+	k.requests.mu.Lock()
+	defer k.requests.mu.Unlock()
+	for _, r := range k.requests.all {
+		if order, err := call.ParseOrder(r.stored.Call.GetOrder()); err == nil { // A closed request has none.
+			p := &job.Plan{Order: order}
+			p.Args = r.stored.Call.Args
+			r.files = k.Files.BeginAll(ctx, p)
+		}
+	}
+}
+
 func (k *Keeper) useLocked(r *request, m *apipb.ApprovalRequest) {
 	r.stored, r.changed, k.requests.all[r.id], k.requests.eventsAt = m, time.Now(), r, time.Time{}
 	k.requests.created.Store(r.id, m.CreatedMs)
@@ -197,7 +210,7 @@ func (k *Keeper) planLocked(ctx context.Context, r *request, m *apipb.ApprovalRe
 	req.Evidence = m.Evidence
 	p, err := k.Jobs.PlanAhead(ctx, req, r.evidence.Stages)
 	if r.planned = time.Now(); err == nil && r.files == nil {
-		r.files = k.Files.BeginAll(p)
+		r.files = k.Files.BeginAll(ctx, p)
 	}
 	return p, err
 }
