@@ -50,16 +50,22 @@ func startRoutes(t *testing.T) *routes {
 	r := &routes{t: t, today: startRoutesOf(t, program.Today(t))}
 	r.past = startRoutesOf(t, program.Baseline(t, program.Release030))
 
-	r.ssh = r.today[0]
-	r.ssh.link, r.ssh.isSSH = delay.New(t), true
-	s := r.ssh.site
+	r.ssh = startSSHBeside(t, r.today[0])
+	return r
+}
+
+// startSSHBeside returns a route over a new link to an sshd that stands for all machines of a route's site.
+func startSSHBeside(t *testing.T, r route) route {
+	t.Helper()
+	r.link, r.isSSH = delay.New(t), true
+	s := r.site
 	login := s.sshd()
-	_, port, _ := net.SplitHostPort(r.ssh.link.To("127.0.0.1:" + strings.Fields(login)[3]))
+	_, port, _ := net.SplitHostPort(r.link.To("127.0.0.1:" + strings.Fields(login)[3]))
 	login = "Port " + port + "\n" + login + " HostName 127.0.0.1\n StrictHostKeyChecking accept-new\n"
 	s.write("cold", login)
 	s.write("warm", login+" ControlMaster auto\n ControlPath "+s.dir+"/%n.ssh\n ControlPersist 10m\n")
-	t.Cleanup(func() { r.ssh.sh.run("-c", "ssh -F warm -O exit m01") })
-	r.ssh.run("ssh -F warm m01 true")
+	t.Cleanup(func() { r.sh.run("-c", `for c in *.ssh; do ssh -F warm -O exit "${c%.ssh}"; done`) })
+	r.run("ssh -F warm m01 true")
 	return r
 }
 
@@ -301,9 +307,7 @@ func TestScaleCopyToDistantMachines(t *testing.T) {
 	for i := range machines { // Each has a link and a working folder of its own.
 		name, link := fmt.Sprintf("m%02d", i+1), delay.New(t)
 		link.Set(distance, 0)
-		daemons = append(daemons, s.process(name, "sh", "-c", `mkdir "$0.room" && cd "$0.room" && exec "$@"`, name,
-			s.binary, "minion", "--state", s.dir+"/"+name, "--name", name, "--config", s.config, "--pin", s.pin,
-			"--overlord", link.To(s.address)))
+		daemons = append(daemons, s.startAgentInRoom(name, link.To(s.address)))
 	}
 	s.await(machines)
 
@@ -320,4 +324,45 @@ func TestScaleCopyToDistantMachines(t *testing.T) {
 	what := fmt.Sprintf("`copy` of %s to %d machines at 50 ms", budget.FormatBytes(size), machines)
 	budget.Transfers.Time(t, what+" (once)", run.took, budget.NoGoal)
 	budget.Transfers.Bytes(t, "memory of the largest process in it", peak, 300e6)
+}
+
+// startAgentInRoom starts an agent for which /proc/self/cwd is the new folder NAME.room.
+func (s *site) startAgentInRoom(name, overlord string) *daemon {
+	return s.process(name, "sh", "-c", `mkdir "$0.room" && cd "$0.room" && exec "$@"`, name, s.binary, "minion",
+		"--state", s.dir+"/"+name, "--name", name, "--config", s.config, "--pin", s.pin, "--overlord", overlord)
+}
+
+// The operator's link limits clush, so one round is enough. Its copies go to one path, since they share one sshd.
+func TestBenchBesideClushCopy(t *testing.T) {
+	needPrograms(t, "clush", "scp")
+	machines, size := budget.Size(10, 2), budget.Size[int64](100e6, 1e6)
+	ours := startRoutesOf(t, program.Today(t))[0]
+	s, theirs := ours.site, startSSHBeside(t, ours)
+	s.config = s.write("minion.yaml", "inventory_skip: [updates]")
+	for i := range machines {
+		s.startAgentInRoom(fmt.Sprint("mc", i), s.address)
+	}
+	s.await(machines + 1)
+	clush := fmt.Sprintf("clush -S -w 'mc[0-%d]' -o '-F warm' ", machines-1)
+	theirs.run(clush + "true") // This opens the connections.
+
+	rs, prepare := &routes{t: t}, makeFileLine("from", size)
+	took := ours.measure(1, 100, rs.newShellWork(prepare, "dominion copy from 'mc*:/proc/self/cwd/to'", "",
+		"for room in *.room; do cmp from $room/to || exit; done")).took
+	other := theirs.measure(1, 100, rs.newShellWork(prepare, "", clush+"--copy from --dest $PWD/to", "cmp from to"))
+	work := fmt.Sprintf("`copy` of %s to %d machines over 50 ms, 100 Mbit/s", budget.FormatBytes(size), machines)
+	budget.Peers.Compare(t, work, took, "`clush --copy`", other.took, 0.2)
+}
+
+func TestBenchUnchangedStep(t *testing.T) {
+	needPrograms(t, "rsync")
+	ours, files := startRoutesOf(t, program.Today(t))[1], budget.Size(500, 50)
+	file, tree := prepareUnchangedStep(ours.site.site, files)
+	work := (&routes{t: t}).newShellWork("true", "dominion steps "+file+" m01",
+		warmRsync+"-ac "+tree+"/ m01:"+tree+".copy", "diff -r "+tree+" "+tree+".copy")
+
+	what := fmt.Sprintf("round trips of a step with %d unchanged files, on the agent's link", files)
+	budget.Transfers.Number(t, what, float64(ours.measure(1, 0, work).roundTrips), 5)
+	theirs := startSSHBeside(t, ours).measure(1, 0, work)
+	budget.Transfers.Number(t, "round trips of `rsync -ac` for them", float64(theirs.roundTrips), budget.NoGoal)
 }

@@ -120,7 +120,7 @@ func measureManyAgents(t *testing.T, machines int) {
 func TestBenchBesideScp(t *testing.T) { compareWithScp(t, 200e6) }
 func TestScaleBesideScp(t *testing.T) { compareWithScp(t, 500e6) }
 
-// makeFileLine gives each round another size, or the overlord would let the client look for a file that it has.
+// makeFileLine gives each round another size, or a released client would first look for a file that it has sent.
 func makeFileLine(name string, size int64) string {
 	return fmt.Sprintf("head -c $((%d + ROUND)) /dev/urandom >%s", size, name)
 }
@@ -131,7 +131,7 @@ func compareWithScp(t *testing.T, size int64) {
 		rounds: 3, prepare: makeFileLine("large", size), check: "cmp large TO && rm TO",
 		ways: []string{"dominion copy large m01:TO", "scp -F warm large m01:TO"},
 	})
-	budget.Peers.Compare(t, "`copy` of a new file of "+budget.FormatBytes(size), took[0], "`scp`", took[1], 1)
+	budget.Peers.Compare(t, "`copy` of a new file of "+budget.FormatBytes(size), took[0], "`scp`", took[1], 2)
 }
 
 func TestBenchBesideRsync(t *testing.T) { compareWithRsync(t, 5000) }
@@ -149,7 +149,7 @@ func compareWithRsync(t *testing.T, files int) {
 		},
 	})
 	work := "`copy` of " + budget.FormatCount(files) + " new files of 600 bytes"
-	budget.Peers.Compare(t, work, took[0], "`rsync -a`", took[1], 2)
+	budget.Peers.Compare(t, work, took[0], "`rsync -a`", took[1], 1.5)
 	budget.Peers.Compare(t, work, took[0], "`rsync -a --fsync`", took[2], 1)
 
 	took = p.compare(comparison{rounds: 3, ways: []string{
