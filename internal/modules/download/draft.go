@@ -26,12 +26,12 @@ type transfer struct {
 	progress func(have int64)
 	resumed  bool // resumed reports whether bytes of an earlier call were used.
 
-	out   io.Writer // out takes verified bytes. If it is nil, the first ones create the draft.
+	out   io.Writer // out is visible to other programs, so it may get only verified bytes.
 	draft *place.Draft
 }
 
-// WriteDraft returns a draft with the verified content of a manifest's file, which is not empty. The caller commits or
-// discards it. progress gets the number of bytes that are done.
+// WriteDraft returns a draft with the verified content of a manifest's file. The caller commits or discards it.
+// progress gets the number of bytes that are done.
 func (s *Source) WriteDraft(
 	ctx context.Context, at *place.Place, e *blob.Entry, progress func(have int64),
 ) (*place.Draft, error) {
@@ -86,25 +86,30 @@ func (t *transfer) receiveOnce(ctx context.Context, folder string) (err error) {
 		return err
 	}
 
+	var verified *os.File
 	switch {
 	case unnamed == nil:
-		return t.copyStart(ctx, t.deliver, part.file, t.entry.Size)
+		verified = part.file
 	case unnamed.Link() != nil: // Without /proc, only root can do that.
-		return t.copyStart(ctx, t.deliver, unnamed.File, t.entry.Size)
+		verified = unnamed.File
+	default:
+		t.draft = unnamed
+		return nil
 	}
-	t.draft = unnamed
-	return nil
+	if err := t.openOut(); err != nil {
+		return err
+	}
+	return t.copyStart(ctx, t.out, verified, t.entry.Size)
 }
 
-// deliver writes bytes where other programs can see them, so they must be verified.
-func (t *transfer) deliver(verified []byte) (_ int, err error) {
+// openOut creates a draft with a name, unless the caller has given its own writer.
+func (t *transfer) openOut() (err error) {
 	if t.out == nil {
-		if t.draft, err = t.at.Create(); err != nil {
-			return 0, err
+		if t.draft, err = t.at.Create(); err == nil {
+			t.out = &draftWriter{file: t.draft.File, sparse: t.entry.Sparse}
 		}
-		t.out = &draftWriter{file: t.draft.File, sparse: t.entry.Sparse}
 	}
-	return t.out.Write(verified)
+	return err
 }
 
 // canResume reports whether a transfer has ended for another reason than its bytes or its destination.
@@ -135,7 +140,7 @@ func (t *transfer) openUnnamed() (*place.Draft, error) {
 }
 
 // copyStart copies the first n bytes of a file.
-func (t *transfer) copyStart(ctx context.Context, write func([]byte) (int, error), from *os.File, n int64) error {
+func (t *transfer) copyStart(ctx context.Context, w io.Writer, from *os.File, n int64) error {
 	for done := int64(0); done < n; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -144,7 +149,7 @@ func (t *transfer) copyStart(ctx context.Context, write func([]byte) (int, error
 		if _, err := from.ReadAt(piece, done); err != nil {
 			return err
 		}
-		if _, err := write(piece); err != nil {
+		if _, err := w.Write(piece); err != nil {
 			return err
 		}
 		done += int64(len(piece))
@@ -168,7 +173,7 @@ func (r *receiver) receive(ctx context.Context, from *part) error {
 	}
 	if from != nil && from.size > 0 {
 		r.resumed = true
-		if err := r.copyStart(ctx, r.Write, from.file, from.size); err != nil {
+		if err := r.copyStart(ctx, r, from.file, from.size); err != nil {
 			return err
 		}
 	}

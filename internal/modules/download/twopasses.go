@@ -20,6 +20,9 @@ func (t *transfer) receiveInTwoPasses(ctx context.Context) error {
 		t.progress(min(int64(len(sums))*blockSize, size) / 2)
 		return nil
 	}})
+	if err == nil {
+		err = t.openOut()
+	}
 	if err != nil {
 		return err
 	}
@@ -31,7 +34,7 @@ func (t *transfer) receiveInTwoPasses(ctx context.Context) error {
 		}
 		written += int64(len(block))
 		t.progress((size + written) / 2)
-		_, err := t.deliver(block)
+		_, err := t.out.Write(block)
 		return err
 	}})
 }
