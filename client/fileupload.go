@@ -39,7 +39,7 @@ func newOutgoing(d blob.Digest, data []byte) *outgoing {
 // arrived for SendOptions.Reconnect.
 func (s *sender) retry(ctx context.Context, try func() error) error {
 	backoff, hasTold := s.c.timeouts.newBackoff(), false
-	var since time.Time
+	var since, failed time.Time
 	for {
 		err := try()
 		if code := call.CodeOf(err); !IsBroken(err) && code != call.Conflict && code != call.Busy {
@@ -50,9 +50,10 @@ func (s *sender) retry(ctx context.Context, try func() error) error {
 			s.hasAdvanced, hasTold, since = false, false, time.Now()
 			backoff.Reset()
 		}
-		if time.Since(since) > s.opt.Reconnect {
+		if failed.Sub(since) > s.opt.Reconnect { // Only this try could see what the one before had achieved.
 			return err
 		}
+		failed = time.Now()
 		if IsBroken(err) && !hasTold && s.opt.Retrying != nil {
 			hasTold = true
 			s.opt.Retrying(err)
