@@ -79,8 +79,8 @@ func (t *trail) storeRemote(ctx context.Context, source *download.Source, remote
 		return err
 	}
 
-	free, _, _ := diskfree.Of(t.root.Name())
-	hasRoomForAll := free-download.Reserve >= m.Bytes+fileOverhead*int64(len(m.Entries))
+	free, _, isKnown := diskfree.Of(t.root.Name())
+	hasRoomForAll := !isKnown || free-download.Reserve >= m.Bytes+fileOverhead*int64(len(m.Entries))
 	var lacking []download.File
 	isLacking := make(map[download.File]bool)
 	for e, at := range copy.LocateFiles(remote.Put, m) {

@@ -74,7 +74,7 @@ func (m *memory) dropKnown(ctx context.Context, needed []File) (unknown []File) 
 	return unknown
 }
 
-// choosePacks returns the pack of each needed file, or nil if the needed files of that pack are cheaper one by one.
+// choosePacks returns, by their files, the packs that are cheaper than their needed files one by one.
 func choosePacks(m *blob.Manifest, needed []File) map[blob.Digest]*blob.Pack {
 	costOf, packOf := make(map[blob.Digest]int64), make(map[blob.Digest]*blob.Pack)
 	for _, f := range needed {
