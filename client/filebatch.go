@@ -69,7 +69,7 @@ func (s *sender) sendBatch(ctx context.Context) error {
 	}
 
 	wasCut := false
-	err := s.retry(ctx, func() error {
+	err := s.retry(ctx, func(ctx context.Context) error {
 		if wasCut || b.bytes > unaskedBytes {
 			if err := s.dropPresent(ctx, &b); err != nil || len(b.files) == 0 {
 				return err

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -119,6 +120,8 @@ type sender struct {
 	done, all   int64 // bytes
 	takesBlocks bool  // takesBlocks reports whether the overlord has offered compressed uploads.
 	hasAdvanced bool  // hasAdvanced reports whether the current try of retry has seen bytes arrive.
+
+	hasConnected atomic.Bool // hasConnected is atomic, because the transport may dial for a request that has failed.
 }
 
 // walk makes the manifest, without digests.

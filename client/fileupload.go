@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"sync/atomic"
 	"time"
 
@@ -36,13 +37,17 @@ func newOutgoing(d blob.Digest, data []byte) *outgoing {
 }
 
 // retry repeats try while the connection is broken or another request uses its upload. It gives up when no bytes have
-// arrived for SendOptions.Reconnect.
-func (s *sender) retry(ctx context.Context, try func() error) error {
+// arrived for SendOptions.Reconnect, and at once if the overlord was never reached.
+func (s *sender) retry(ctx context.Context, try func(context.Context) error) error {
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { s.hasConnected.Store(true) },
+	})
 	backoff, hasTold := s.c.timeouts.newBackoff(), false
 	var since, failed time.Time
 	for {
-		err := try()
-		if code := call.CodeOf(err); !IsBroken(err) && code != call.Conflict && code != call.Busy {
+		err := try(ctx)
+		isCut := IsBroken(err) && s.hasConnected.Load()
+		if code := call.CodeOf(err); !isCut && code != call.Conflict && code != call.Busy {
 			return err
 		}
 
@@ -54,7 +59,7 @@ func (s *sender) retry(ctx context.Context, try func() error) error {
 			return err
 		}
 		failed = time.Now()
-		if IsBroken(err) && !hasTold && s.opt.Retrying != nil {
+		if isCut && !hasTold && s.opt.Retrying != nil {
 			hasTold = true
 			s.opt.Retrying(err)
 		}
@@ -76,7 +81,7 @@ func (s *sender) askFor(ctx context.Context, f *outgoing) (haveFile, error) {
 func (s *sender) sendSingly(ctx context.Context, files ...*outgoing) error {
 	for _, f := range files {
 		end := s.done + f.size
-		if err := s.retry(ctx, func() error { return s.trySingle(ctx, f) }); err != nil {
+		if err := s.retry(ctx, func(ctx context.Context) error { return s.trySingle(ctx, f) }); err != nil {
 			return err
 		}
 		s.advanceTo(end)

@@ -24,7 +24,8 @@ import (
 
 // A tap lies between a client and the overlord's socket.
 type tap struct {
-	conn *client.Conn
+	conn  *client.Conn
+	close func() error
 
 	mu       sync.Mutex
 	requests []string // requests has the method and the route of each.
@@ -46,6 +47,7 @@ func newTap(t *testing.T, f *fleettest.Fleet) *tap {
 		Transport: &http.Transport{DialContext: dial}, Rewrite: p.note,
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}}
+	p.close = listener.Close
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
 
@@ -192,4 +194,16 @@ func TestCommandsSendTheSameFileAtOnce(t *testing.T) {
 		})
 	}
 	commands.Wait()
+}
+
+func TestSendDoesNotWaitForAnOverlordThatItNeverReached(t *testing.T) {
+	t.Parallel()
+	p := newTap(t, fleettest.Start(t, fleettest.Config()))
+	if err := p.close(); err != nil {
+		t.Fatal(err)
+	}
+	opt := client.SendOptions{Retrying: func(err error) { t.Fatalf("Send waits after: %v", err) }}
+	if _, err := p.conn.Send(t.Context(), t.TempDir(), opt); err == nil {
+		t.Error("Send succeeds")
+	}
 }
