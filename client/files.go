@@ -7,16 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
-	"os"
-	"os/user"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"dominion/blob"
@@ -62,7 +56,7 @@ type Sent struct {
 	RegularFiles int      // It counts neither directories nor links.
 
 	deferred func(context.Context) error // deferred is nil if Send has uploaded everything.
-	gaps     sourceGaps
+	tree     walkedTree
 }
 
 // Send uploads a file or a directory tree to the overlord, and resumes if the connection breaks. A file
@@ -73,10 +67,6 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 		opt.Reconnect = DefaultReconnect
 	}
 	s := &sender{c: c, opt: opt, out: &Sent{}, owners: make(map[[2]uint32]*blob.Owner)}
-	path, err := filepath.EvalSymlinks(path) // only the top path may be a link that is followed
-	if err != nil {
-		return nil, err
-	}
 	if err := s.walk(path); err != nil {
 		return nil, err
 	}
@@ -122,77 +112,6 @@ type sender struct {
 	hasAdvanced bool  // hasAdvanced reports whether the current try of retry has seen bytes arrive.
 
 	hasConnected atomic.Bool // hasConnected is atomic, because the transport may dial for a request that has failed.
-}
-
-// walk makes the manifest, without digests.
-func (s *sender) walk(top string) error {
-	return s.walkSource(top, func(p string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return s.unreadable(p, err)
-		}
-		info, err := d.Info()
-		if err != nil {
-			if err = s.unreadable(p, err); err == nil && d.IsDir() {
-				return fs.SkipDir
-			}
-			return err
-		}
-		rel, err := filepath.Rel(top, p)
-		if err != nil {
-			return err
-		}
-		e := blob.Entry{Path: filepath.ToSlash(rel)}
-		switch {
-		case info.Mode().IsRegular():
-			e.Type, e.Size, e.Sparse = blob.File, info.Size(), blob.Sparse(info)
-		case d.IsDir():
-			e.Type = blob.Dir
-		case info.Mode()&fs.ModeSymlink != 0:
-			e.Type = blob.Link
-			if e.Target, err = os.Readlink(p); err != nil {
-				return s.unreadable(p, err)
-			}
-		default:
-			s.out.LeftOut = append(s.out.LeftOut, p)
-			return nil
-		}
-		if e.Type != blob.Link {
-			s.setMetadata(&e, info)
-		}
-		s.m.Entries, s.paths, s.all = append(s.m.Entries, e), append(s.paths, p), s.all+e.Size
-		if len(s.paths) > blob.MaxEntries {
-			return call.Errorf(call.Invalid, "%s has more than %d files", top, blob.MaxEntries)
-		}
-		return nil
-	})
-}
-
-// setMetadata sets the entry's mode, time and, with opt.Owner, its owner.
-func (s *sender) setMetadata(e *blob.Entry, info fs.FileInfo) {
-	e.Mode, e.Mtime = uint32(info.Mode().Perm()), info.ModTime().UnixNano()
-	if info.Mode()&fs.ModeSticky != 0 {
-		e.Mode |= 0o1000
-	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !s.opt.Owner || !ok {
-		return
-	}
-	for bit, m := range map[uint32]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid} {
-		if info.Mode()&m != 0 {
-			e.Mode |= bit
-		}
-	}
-	if e.Owner = s.owners[[2]uint32{st.Uid, st.Gid}]; e.Owner != nil {
-		return
-	}
-	e.Owner = &blob.Owner{UID: st.Uid, GID: st.Gid}
-	s.owners[[2]uint32{st.Uid, st.Gid}] = e.Owner
-	if u, err := user.LookupId(strconv.FormatUint(uint64(st.Uid), 10)); err == nil && len(u.Username) <= 64 {
-		e.Owner.User = u.Username
-	}
-	if g, err := user.LookupGroupId(strconv.FormatUint(uint64(st.Gid), 10)); err == nil && len(g.Name) <= 64 {
-		e.Owner.Group = g.Name
-	}
 }
 
 // haveFile is the overlord's reply about a file.

@@ -28,7 +28,7 @@ func (s *sender) unreadable(path string, err error) error {
 		return err
 	}
 	s.opt.Unreadable(err)
-	s.out.gaps.unreadable++
+	s.out.tree.hasGaps = true
 	return nil
 }
 

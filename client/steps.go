@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"dominion/call"
@@ -137,7 +138,9 @@ func (c *Conn) SendSteps(ctx context.Context, s *Steps, opt SendOptions) (json.R
 			}
 			continue
 		}
-		sent, err := c.Send(ctx, u.Path, opt)
+		own := opt
+		own.Exclude = slices.Concat(opt.Exclude, u.Exclude)
+		sent, err := c.Send(ctx, u.Path, own)
 		if err != nil {
 			return nil, err
 		}

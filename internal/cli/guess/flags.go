@@ -22,7 +22,7 @@ var flags = []struct {
 		"owner",
 		"directories need no flag; to keep the source's owner and mode, give --owner",
 	}},
-	{"--exclude-from --include --include-from --ignore", FlagAdvice{
+	{"--exclude-from --exclude-file --include --include-from --ignore", FlagAdvice{
 		"exclude-files",
 		"to leave out files, give --exclude-files PATTERN for each pattern",
 	}},

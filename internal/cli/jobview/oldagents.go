@@ -27,6 +27,7 @@ var newerFields = []struct{ name, feature string }{
 	{"login", "--login"},
 	{"delete", "--delete"},
 	{"spare", "--delete"},
+	{"max_delete", "--max-delete"},
 	{"exclude", "--exclude-files"},
 	{"match", "wildcards"},
 }

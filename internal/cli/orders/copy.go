@@ -6,14 +6,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"path"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"dominion/blob"
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -53,8 +50,12 @@ destination that the source does not have, after everything else has been
 copied. It also needs the right to call file.remove. It never deletes excluded
 files, mounted file systems or Dominion's own files, and it follows no symbolic
 link. It refuses an empty source, and a top directory of the system as the
-destination. If the destination directory has a different name than the source,
-the command asks first, unless you give --force.`
+destination.
+
+On a terminal, --delete shows how much each machine would delete, and asks,
+unless you give --yes or --force. In a script, give --max-delete: a machine that
+would delete more then changes nothing. A script needs one of these three flags
+if the destination directory has another name than the source.`
 
 func (a *app) copyCmd() *cobra.Command {
 	var (
@@ -78,6 +79,8 @@ func (a *app) copyCmd() *cobra.Command {
   dominion copy site '@web:/srv/site' --delete --exclude-files /logs --dry-run
   # Deploy a directory, and keep the machines' logs
   dominion copy site '@web:/srv/site' --delete --exclude-files /logs
+  # In a script, limit what a broken build can delete
+  dominion copy dist '@web:/srv/site' --delete --max-delete 50 --yes
   # Include machines below sub-overlords
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,
 		Args: copyWords,
@@ -95,13 +98,10 @@ func (a *app) copyCmd() *cobra.Command {
 		}
 		c := &copying{from: words[0], have: make(map[string]copy.Progress)}
 		c.Ordering = jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Method: callargs.MethodPut, Arguments: c.arguments})
-		if err := cmp.Or(c.setDestination(words[1]), own.set(cmd, c)); err != nil {
+		if err := own.set(cmd, c); err != nil {
 			return err
 		}
-		if err := checkCopyPaths(ctx, words[0], words[1]); err != nil {
-			return err
-		}
-		if err := c.confirmDeletion(ctx); err != nil {
+		if err := c.setDestination(ctx, words[1], own.yes || how.DryRun || mistake.IsForced(ctx)); err != nil {
 			return err
 		}
 		if how.DryRun {
@@ -143,30 +143,13 @@ type copying struct {
 	exclude []string
 	in      callargs.PutIn
 	owner   bool
+	asks    bool // asks reports whether the operator must confirm the deletion.
 
 	sent     *client.Sent
 	unread   int // local files left out after an error
 	began    time.Time
 	unfailed map[string]bool          // Only these machines count for what is left to copy.
 	have     map[string]copy.Progress // by machine
-}
-
-// setDestination parses TARGET:PATH.
-func (c *copying) setDestination(word string) error {
-	where, to, err := targetPath(word)
-	if err != nil {
-		return err
-	}
-	if strings.HasSuffix(to, "/") {
-		name, err := filepath.Abs(c.from)
-		if err != nil {
-			return err
-		}
-		to = path.Join(to, filepath.Base(name))
-	}
-	c.Request.Target, c.to = where, path.Clean(to)
-	c.in.Path, c.in.Escaped = blob.EscapeName(to)
-	return nil
 }
 
 func (c *copying) arguments(s module.Schema) ([]byte, error) {
@@ -216,6 +199,9 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 		return order.Outcome{}, err
 	}
 	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
+	if err := c.confirmDeletion(ctx); err != nil {
+		return order.Outcome{}, err
+	}
 	c.began, c.Feed = time.Now(), c.sent.Finish
 	speed := jobview.NewMeter()
 	v.Bar.More = func() string { return ", " + c.describeProgress(speed) }

@@ -2,57 +2,65 @@ package orders
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
-	"os"
-	"path"
-	"path/filepath"
+	"maps"
+	"slices"
 
 	"dominion/call"
 	"dominion/internal/cli"
-	"dominion/internal/front/ui"
 	"dominion/internal/modules/prune"
-	"dominion/internal/text/filepattern"
-	"dominion/internal/text/shellword"
-	"dominion/internal/work/mistake"
+	"dominion/internal/text/phrase"
 )
 
-// confirmDeletion checks a copy with --delete before anything is sent, and names the directory that it prunes.
+// confirmDeletion names the directory in which a copy deletes. On a terminal it shows how much would go, and asks.
 func (c *copying) confirmDeletion(ctx context.Context) error {
 	if !c.in.Delete {
 		return nil
 	}
-	info, err := os.Stat(c.from)
-	if err != nil {
-		return err
-	}
-	if !info.IsDir() {
-		return cli.Usagef("--delete needs a directory as the source, but %s is not a directory", c.from)
-	}
-	if err := prune.CheckPath(c.to); err != nil {
-		return cli.Usagef("--delete: %s", call.DetailOf(err))
-	}
-	whole, err := filepath.Abs(c.from)
-	if err != nil {
-		return err
-	}
-	if err := filepattern.CheckSpared(c.exclude, whole, c.to); err != nil { // --force only confirms the name.
-		return cli.Usagef("--exclude-files %v", err)
-	}
-
-	name := filepath.Base(whole)
 	if c.Request.DryRun {
 		c.View.Tell("--delete would remove from %s what %s lacks", c.to, c.from)
 		return nil
 	}
 	c.View.Tell("--delete removes from %s what %s lacks", c.to, c.from)
-	if name == path.Base(c.to) || mistake.IsForced(ctx) {
+	if !c.asks {
 		return nil
 	}
 
-	below := shellword.Quote(path.Join(c.to, name))
-	question := fmt.Sprintf("The files go directly into %s, not into %s. Delete all others there?", c.to, below)
-	return c.View.App.AskYes(ctx, ui.EscapeLine(question), ui.EscapeLine(fmt.Sprintf(
-		"%s has another name than the source. Add --force if you mean it, or write the destination as %s", c.to, below)))
+	if err := c.previewDeletion(ctx); ctx.Err() != nil {
+		return context.Cause(ctx)
+	} else if err != nil {
+		c.View.Tell("cannot tell how much that is: %s", call.DetailOf(err))
+	}
+	return c.View.App.AskYes(ctx, "Copy and delete?", "add --yes")
+}
+
+// previewDeletion orders a dry run, and shows what the machines would delete now.
+func (c *copying) previewDeletion(ctx context.Context) error {
+	in := c.in
+	in.DryRun, in.MaxDelete = true, "" // The operator also wants to see a number that is over the limit.
+	job, err := c.Sender.SendTrial(ctx, c.Request, in)
+	if err != nil {
+		return err
+	}
+	defer job.Close()
+
+	machines := make(map[string][]string)
+	for r, err := range job.Results() {
+		if err != nil {
+			return err
+		}
+		var report prune.Report
+		text := fmt.Sprintf("unknown (%s); --dry-run tells more", r.Code)
+		if r.Code == call.OK && json.Unmarshal(r.Output, &report) == nil {
+			text = "would delete " + report.Summarize()
+		}
+		machines[text] = append(machines[text], r.Machine)
+	}
+	for _, text := range slices.Sorted(maps.Keys(machines)) {
+		c.View.Tell("%s: %s", phrase.ReadableNames(machines[text]), text)
+	}
+	return nil
 }
 
 // spareUnsent keeps the machines from deleting what the source has, although it was not sent.

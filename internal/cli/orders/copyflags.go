@@ -17,7 +17,8 @@ import (
 type copyFlags struct {
 	checksum, diff bool
 	mode, owner    string
-	delete         bool
+	delete, yes    bool
+	maxDelete      uint32
 	exclude        []string
 }
 
@@ -30,6 +31,8 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
 	fl.Lookup("owner").NoOptDefVal = "true"
 	fl.BoolVar(&f.delete, "delete", false, "after a complete copy, delete the files that the source lacks")
+	fl.Uint32Var(&f.maxDelete, "max-delete", 0, "change nothing on a machine where --delete would remove more than `N` paths")
+	fl.BoolVar(&f.yes, "yes", false, "do not ask before --delete")
 	registerExcludeFiles(cmd, &f.exclude)
 }
 
@@ -39,6 +42,9 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 		return err
 	}
 	c.in.Delete, c.exclude = f.delete, f.exclude
+	if cmd.Flags().Changed("max-delete") {
+		c.in.MaxDelete = fmt.Sprint(f.maxDelete)
+	}
 
 	// A dry run shows the diff without the field, which an old agent would refuse.
 	c.in.Checksum, c.in.Diff, c.in.Mode = f.checksum, f.diff && !c.Request.DryRun, f.mode

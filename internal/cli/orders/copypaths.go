@@ -2,43 +2,82 @@ package orders
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
 
+	"dominion/blob"
+	"dominion/call"
 	"dominion/internal/cli"
+	"dominion/internal/modules/prune"
 	"dominion/internal/text/shellword"
+	"dominion/internal/work/copysource"
 	"dominion/internal/work/mistake"
 )
 
-// checkCopyPaths refuses an empty source, which would stand for the working directory. It reports a directory that
-// probably arrives in another place than was meant.
-func checkCopyPaths(ctx context.Context, from, destination string) error {
-	if from == "" {
-		return cli.Usagef("the source is empty; name a file or a directory, or . for this one")
-	}
-	_, to, err := targetPath(destination)
-	if err != nil {
+// setDestination parses TARGET:PATH, and checks the copy before anything is sent. isConfirmed says that a deletion
+// needs no question.
+func (c *copying) setDestination(ctx context.Context, word string, isConfirmed bool) (err error) {
+	typed := c.in
+	typed.Spare = c.exclude
+	if c.Request.Target, typed.Path, err = targetPath(word); err != nil {
 		return err
 	}
-	whole, err := filepath.Abs(from)
+	if err := c.checkPaths(ctx, typed.Path); err != nil {
+		return err
+	}
+
+	c.to, err = copysource.Resolve(c.from, typed)
+	hasOtherName := errors.Is(err, copysource.ErrOtherName)
+	if err != nil && !hasOtherName {
+		return cli.Usagef("%v", err)
+	}
+	if err := prune.CheckPath(c.to); err != nil && c.in.Delete {
+		return cli.Usagef("--delete: %s", call.DetailOf(err))
+	}
+	c.in.Path, c.in.Escaped = blob.EscapeName(c.to)
+
+	if isConfirmed {
+		return nil
+	}
+	c.asks = c.View.App.InTerm && (c.View.App.ErrTerm || hasOtherName)
+	if hasOtherName && !c.asks {
+		return cli.Usagef("%v; if you mean that, add --max-delete N or --yes", err)
+	}
+	return nil
+}
+
+// checkPaths refuses an empty source, which would stand for the working directory. It reports a directory that
+// probably arrives in another place than was meant.
+func (c *copying) checkPaths(ctx context.Context, to string) error {
+	if c.from == "" {
+		return cli.Usagef("the source is empty; name a file or a directory, or . for this one")
+	}
+	whole, err := filepath.Abs(c.from)
 	if err != nil {
 		return err
 	}
 
-	if info, err := os.Stat(from); err == nil && info.IsDir() { // The upload reports a source that is missing.
-		mistake.Report(ctx, findMisplacedDirectory(from, filepath.Base(whole), to)...)
+	if info, err := os.Stat(c.from); err == nil && info.IsDir() { // The upload reports a source that is missing.
+		text, isLikely := findMisplacedDirectory(c.from, filepath.Base(whole), to)
+		if isLikely {
+			mistake.Report(ctx, text)
+		} else if text != "" && c.in.Delete {
+			mistake.Note(ctx, text)
+		}
 	}
 	return nil
 }
 
 // findMisplacedDirectory finds the habits of rsync and scp that mean something else to copy, where only the
 // destination's slash counts. from is the directory as it was typed, and name the last part of its absolute path.
-func findMisplacedDirectory(from, name, to string) []string {
+// isLikely is false for a form that also has an honest use.
+func findMisplacedDirectory(from, name, to string) (text string, isLikely bool) {
 	if name == "/" {
-		return []string{"the source is /, so all files of this computer are copied; name the directory that you mean"}
+		return "the source is /, so all files of this computer are copied; name the directory that you mean", true
 	}
 
 	place, below := shellword.Quote(path.Clean(to)), shellword.Quote(path.Join(to, name))
@@ -50,14 +89,15 @@ func findMisplacedDirectory(from, name, to string) []string {
 	}
 
 	switch {
-	case goesBelow && (hasDot || hasSlash && isNamedAlike): // A slash alone often comes from the shell's completion.
-		return []string{fmt.Sprintf("the files go into %s; write the destination as %s to put them directly there, "+
-			"or else as %[1]s", below, place)}
+	case goesBelow && (hasDot || hasSlash):
+		// A slash alone often comes from the shell's completion.
+		return fmt.Sprintf("the files go into %s; write the destination as %s to put them directly there, "+
+			"or else as %[1]s", below, place), hasDot || isNamedAlike
 	case !goesBelow && !hasDot && !hasSlash && !isNamedAlike && isSystemDirectory(to):
-		return []string{fmt.Sprintf("the files go directly into %s, and replace those of the same names; "+
-			"write the destination as %s, or else the source as %s", place, below, shellword.Quote(from+"/."))}
+		return fmt.Sprintf("the files go directly into %s, and replace those of the same names; "+
+			"write the destination as %s, or else the source as %s", place, below, shellword.Quote(from+"/.")), true
 	}
-	return nil
+	return "", false
 }
 
 // isSystemDirectory reports whether a path is a standard directory that many programs share.

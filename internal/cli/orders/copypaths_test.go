@@ -18,8 +18,8 @@ func TestHabitsOfRsyncAndScpAreMistakes(t *testing.T) {
 		{"site/", "site", "/srv/site", ""},
 		{"build", "build", "/srv/app", ""},
 	} {
-		got := strings.Join(findMisplacedDirectory(tt.from, tt.name, tt.to), "\n")
-		if !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
+		got, isLikely := findMisplacedDirectory(tt.from, tt.name, tt.to)
+		if !strings.Contains(got, tt.want) || isLikely != (tt.want != "") {
 			t.Errorf("findMisplacedDirectory(%q, %q) = %q; want %q", tt.from, tt.to, got, tt.want)
 		}
 	}

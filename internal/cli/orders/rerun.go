@@ -258,11 +258,8 @@ func (r *rerun) arguments(s module.Schema) ([]byte, error) {
 	return cli.ParseWords(r.app.Stdin, []module.Schema{s}, r.words)
 }
 
-// transferCommands repeat the jobs whose arguments nobody can type. The job's id follows.
-var transferCommands = map[string]string{
-	callargs.MethodPut: "dominion copy FILE TARGET:PATH --rerun ",
-	copy.MethodGet:     "dominion fetch TARGET:PATH DIR --rerun ",
-}
+// transferCommands repeat the jobs whose arguments nobody can type.
+var transferCommands = map[string]string{callargs.MethodPut: "copy", copy.MethodGet: "fetch"}
 
 // confirmStarts shows the steps that --from-failed leaves out, and asks. Their outcomes are the overlord's word, and
 // the order signs them: a false one would skip a backup, or decide the condition of a later step.

@@ -62,9 +62,8 @@ func (h *rerunHint) String() string {
 	id := h.job.ID.String()
 	again := []string{"job rerun", id}
 	switch {
-	case transferCommands[h.method] != "":
-		head := strings.TrimPrefix(transferCommands[h.method], "dominion ") + id
-		return h.join([]string{head}, h.transferFlags(), h.keptFlags())
+	case transferCommands[h.method] != "": // The job does not record which files the command has left out.
+		return "repeat your " + transferCommands[h.method] + " command with --rerun " + id
 	case h.method == callargs.MethodScript:
 		return h.join([]string{"script FILE '*' --rerun", id}, h.runFlags(), h.keptFlags(), h.scriptWords())
 	case h.method == client.MethodSteps && !h.isTyped("steps"):
@@ -135,7 +134,7 @@ func (h *rerunHint) keptFlags() []string {
 	}
 	if h.job.Timeout > 0 && !h.isTyped("timeout") {
 		words = append(words, "--timeout", phrase.Duration(h.job.Timeout))
-	} else if transferCommands[h.method] == "" && !h.isTyped("timeout") {
+	} else if !h.isTyped("timeout") {
 		words = append(words, "--timeout 0")
 	}
 	if h.job.Rollout == nil || slices.ContainsFunc(stageFlagNames, h.isTyped) {
@@ -208,40 +207,6 @@ func (h *rerunHint) scriptWords() (words []string) {
 		return slices.Concat(words, []string{"--"}, cli.QuoteWords(a.Values))
 	} else if a.Name != "" {
 		return append(words, "-- ARGUMENT...")
-	}
-	return words
-}
-
-// transferFlags returns the flags of a copy that decide what it writes.
-func (h *rerunHint) transferFlags() (words []string) {
-	if formatValue(h.terms.Find("checksum")) == "true" {
-		words = append(words, "--checksum")
-	}
-	spare := h.terms.Find("spare")
-	knowsSpared := spare.Name == "" || spare.Values != nil // Otherwise the hint would delete what the job has spared.
-	if formatValue(h.terms.Find("delete")) == "true" && knowsSpared {
-		words = append(words, "--delete")
-	}
-	for _, a := range []order.Argument{spare, h.terms.Find("exclude")} {
-		if a.Name != "" && a.Values == nil {
-			words = append(words, "--exclude-files", valuePlaceholder)
-		}
-		for _, pattern := range a.Values {
-			words = append(words, "--exclude-files="+shellword.Quote(pattern))
-		}
-	}
-	if mode := h.terms.Find("mode"); mode.Name != "" {
-		words = append(words, "--mode", formatValue(mode))
-	}
-	owner := ":" // Without the colon, the user 0 would mean false.
-	if a := h.terms.Find("owner"); a.Name != "" {
-		owner = formatValue(a) + owner
-	}
-	if a := h.terms.Find("group"); a.Name != "" {
-		owner += formatValue(a)
-	}
-	if owner != ":" {
-		words = append(words, "--owner="+owner)
 	}
 	return words
 }

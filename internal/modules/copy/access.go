@@ -132,6 +132,10 @@ func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
 	case e.Type == blob.File && old != nil && (replaced || !a.sameOwner(accessOf(old))):
 		a.mode &^= setID // the kernel drops these bits on a write or a chown, too
 	}
+	if e.Type == blob.Dir && old == nil { // Whoever may read the files must be able to reach them.
+		readers := p.ordered.mode & 0o444
+		a.mode |= readers | readers>>2
+	}
 	return a
 }
 

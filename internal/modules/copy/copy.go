@@ -42,6 +42,7 @@ type PutOut struct {
 	Failed      []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 	prune.Report
 	nextstart.Notice
+	OtherModes int `json:"other_modes,omitempty" doc:"number of existing files that keep other permissions than their source has; mode=source changes them"`
 }
 
 // Progress is one line of live output of put.

@@ -82,12 +82,17 @@ func (p *putter) deleteAfterCopy(top *place.Place) error {
 	if p.in.DryRun {
 		return d.tree.Preview(p.ctx, top)
 	}
+	if d.isBlocked || p.in.MaxDelete != "" { // Files may have appeared during the copy.
+		if err := d.tree.Check(p.ctx, top, p.in.MaxDelete); err != nil {
+			return call.Errorf(call.Failed, "%s; nothing was deleted", call.DetailOf(err))
+		}
+	}
 	if d.isBlocked {
 		if err := d.tree.DeleteObstacles(p.ctx, top); err != nil {
 			return err
 		}
 		d.isCleared = true
-		p.have, p.walked = 0, 0
+		p.have, p.walked, p.out.OtherModes = 0, 0, 0
 		if err := p.put(); err != nil {
 			return err
 		}
@@ -107,8 +112,10 @@ func (p *putter) prepareDeletion(top *place.Place, m *blob.Manifest) (err error)
 		return call.Errorf(call.Denied, "%s is a link to %s, a directory above itself", printable(typed),
 			printable(top.Path()))
 	}
-	d.tree, err = prune.NewTree(p.ctx, top, m, p.in.Spare)
-	return err
+	if d.tree, err = prune.NewTree(p.ctx, top, m, p.in.Spare); err != nil {
+		return err
+	}
+	return d.tree.Check(p.ctx, top, p.in.MaxDelete)
 }
 
 // isBelow reports whether the last name of a path is in dir or further down, whatever that name leads to.
@@ -117,7 +124,7 @@ func isBelow(name, dir string) bool {
 	return err == nil && strings.HasPrefix(parent+"/", dir+"/")
 }
 
-// isSpared reports whether an entry must not be written. Only a step has such entries: it sends its whole source.
+// isSpared reports whether an entry must not be written. Only a step that 0.4.0 has signed has such entries.
 func (p *putter) isSpared(e *blob.Entry) bool { return p.deletion != nil && p.deletion.tree.Spares(e) }
 
 // isBlocked reports whether an entry must wait for the deletion of the file that has its name.

@@ -3,7 +3,9 @@
 package copy
 
 import (
+	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/module"
 )
 
 // plantTree makes directories (a/), links (a>target) and files in a new directory.
@@ -158,4 +161,40 @@ func TestDeleteSparesTheStateOfAnotherDaemon(t *testing.T) {
 		}
 	}
 	wantTree(t, dir, before+" z")
+}
+
+func TestLimitCountsAllThatWouldBeDeleted(t *testing.T) {
+	const before = "b/ b/in old/ old/z x.log"
+	dir, o := plantTree(t, before), &overlordOf{}
+	in := o.order(t, dir, dirOf("."), o.file("a", "a", 0o644), o.file("b", "b", 0o644))
+	in.Delete, in.Spare = true, []string{"*.log"}
+	for _, in.MaxDelete = range []string{"0", "3"} {
+		for _, in.DryRun = range []bool{true, false} {
+			if out, err := o.put(t, in); err == nil || out.Changed || !strings.Contains(err.Error(), "4 paths") {
+				t.Errorf("the limit %s gives %+v, %v", in.MaxDelete, out, err)
+			}
+			wantTree(t, dir, before)
+		}
+	}
+
+	in.MaxDelete = "4"
+	_, err := o.put(t, in)
+	must(t, err)
+	wantTree(t, dir, "a b x.log")
+}
+
+func TestLimitCoversFilesThatAppearDuringTheCopy(t *testing.T) {
+	dir, o := t.TempDir()+"/new", &overlordOf{}
+	in := o.order(t, dir, dirOf("."), o.file("a", "a", 0o644))
+	in.Delete, in.MaxDelete = true, "0"
+	env := &module.Env{Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+		if digest != in.Manifest {
+			must(t, os.WriteFile(dir+"/upload", nil, 0o600))
+		}
+		return o.blob(ctx, digest, offset)
+	}}
+	if _, err := put(t.Context(), env, in); err == nil {
+		t.Error("the copy has succeeded")
+	}
+	wantTree(t, dir, "a upload")
 }

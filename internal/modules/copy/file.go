@@ -33,6 +33,9 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	if err := place.Regular(old); err != nil {
 		return fmt.Errorf("write %s: %w", at.Path(), err)
 	}
+	if p.in.Mode == "" && e.Owner == nil && old.Mode().Perm() != fs.FileMode(e.Mode).Perm() {
+		p.out.OtherModes++
+	}
 	same, err := p.same(at, old, e)
 	if err != nil {
 		return err
@@ -215,7 +218,8 @@ func (p *putter) link(at *place.Place, e *blob.Entry) error {
 	case err != nil:
 		return err
 	case info.Mode()&fs.ModeSymlink != 0:
-		if to, err := at.Dir.Readlink(at.Base); err == nil && to == e.Target {
+		hasOwner := p.wanted(e, info, false).sameOwner(accessOf(info))
+		if to, err := at.Dir.Readlink(at.Base); err == nil && to == e.Target && hasOwner {
 			return nil
 		}
 	default:
@@ -224,7 +228,12 @@ func (p *putter) link(at *place.Place, e *blob.Entry) error {
 		}
 	}
 	if !p.in.DryRun {
-		if err := at.ReplaceWithSymlink(e.Target); err != nil {
+		err := at.ReplaceWithSymlink(e.Target)
+		if err == nil && p.in.Owner+p.in.Group != "" {
+			to := p.wanted(e, info, true)
+			err = at.ChownLink(to.uid, to.gid)
+		}
+		if err != nil {
 			return fmt.Errorf("write %s: %w", at.Path(), err)
 		}
 	}

@@ -95,6 +95,11 @@ func (p *putter) put() (err error) {
 	if m.Entries[0].Type != blob.Dir && !p.in.DryRun {
 		download.RemoveLeftovers(at.Dir)
 	}
+	if p.deletion == nil || !p.deletion.isCleared {
+		if err := p.checkRoom(at, m); err != nil {
+			return err
+		}
+	}
 	if len(m.Entries) > blob.MinPack && !p.reports() { // A report lists the changes in the manifest's order.
 		p.batch = newBatch()
 	}

@@ -11,11 +11,14 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strconv"
+	"strings"
 
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/sys/place"
 	"dominion/internal/text/filepattern"
+	"dominion/internal/text/phrase"
 )
 
 // Report is a part of the answer of a copy. Its paths are relative to Pruned.
@@ -25,6 +28,15 @@ type Report struct {
 	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"the first of the deleted paths, relative to the directory in pruned. A path that ends in a slash stands for a directory and everything in it"`
 	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"how many more paths were deleted than deleted_paths lists"`
 	Spared       []string `json:"spared,omitempty" doc:"mount points and Dominion's own files that delete left alone, with the reasons; at most 20"`
+}
+
+// Summarize says in one line how much is deleted, and where.
+func (r Report) Summarize() string {
+	text := phrase.Plural(r.Deleted, "path") + " in " + r.Pruned
+	if r.Deleted == 0 {
+		return text
+	}
+	return text + ", such as " + strings.Join(r.DeletedPaths[:min(len(r.DeletedPaths), 5)], ", ")
 }
 
 // Tree is the destination of one copy.
@@ -92,19 +104,25 @@ func IsObstacle(existing fs.FileMode, entry blob.Type) bool {
 
 // Preview adds to the report what DeleteObstacles and DeleteExtra would delete.
 func (t *Tree) Preview(ctx context.Context, top *place.Place) error {
-	if _, err := top.Lstat(); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	return (&walk{Tree: t, obstacles: true, extra: true, isDry: true}).run(ctx, top)
 }
 
-// DeleteObstacles deletes the files for which IsObstacle is true. If one of them must stay, it deletes none.
-func (t *Tree) DeleteObstacles(ctx context.Context, top *place.Place) error {
-	unreported := *t
-	unreported.Report = Report{Pruned: t.Report.Pruned}
-	if err := (&walk{Tree: &unreported, obstacles: true, isDry: true}).run(ctx, top); err != nil {
-		return fmt.Errorf("%w; nothing was deleted", err)
+// Check fails if an obstacle must stay, or if more paths would be deleted than limit allows. limit is the field
+// max_delete. Check changes nothing.
+func (t *Tree) Check(ctx context.Context, top *place.Place, limit string) error {
+	trial := *t
+	trial.Report = Report{Pruned: t.Report.Pruned}
+	if err := (&walk{Tree: &trial, obstacles: true, extra: limit != "", isDry: true}).run(ctx, top); err != nil {
+		return err
 	}
+	if most, _ := strconv.Atoi(limit); limit != "" && trial.Report.Deleted > most { // The schema admits only digits.
+		return call.Errorf(call.Failed, "max_delete is %d, but the copy would delete %s", most, trial.Report.Summarize())
+	}
+	return nil
+}
+
+// DeleteObstacles deletes the files for which IsObstacle is true. The caller runs Check first.
+func (t *Tree) DeleteObstacles(ctx context.Context, top *place.Place) error {
 	return (&walk{Tree: t, obstacles: true}).run(ctx, top)
 }
 

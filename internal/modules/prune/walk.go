@@ -42,6 +42,9 @@ type walk struct {
 
 func (w *walk) run(ctx context.Context, top *place.Place) error {
 	dir, err := top.Directory()
+	if w.isDry && errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

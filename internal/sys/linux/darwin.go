@@ -48,6 +48,8 @@ func LinkUnnamed(*os.File, int, string) error { return errors.ErrUnsupported }
 
 func OpenEntry(int, string) (int, error) { return -1, errors.ErrUnsupported }
 
+func ChownEntry(*os.File, int, int) error { return errors.ErrUnsupported }
+
 func MountID(int) (uint64, error) { return 0, errors.ErrUnsupported }
 
 func PeerClosed(uintptr) bool { return false }

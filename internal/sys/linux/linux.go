@@ -31,6 +31,11 @@ func OpenEntry(dir int, name string) (int, error) {
 	return unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 }
 
+// ChownEntry sets the owner of a file from OpenEntry.
+func ChownEntry(f *os.File, uid, gid int) error {
+	return unix.Fchownat(int(f.Fd()), "", uid, gid, unix.AT_EMPTY_PATH)
+}
+
 // SetTimes implements futimens(3). No library function sets the times of an open file.
 func SetTimes(f *os.File, t time.Time) error {
 	ts, err := unix.TimeToTimespec(t)

@@ -100,12 +100,22 @@ func (p *Place) createEntry(kind fs.FileMode, create func(name string) error) er
 	return p.labelEntry(p.Base, kind)
 }
 
-// labelEntry gives a new entry in the directory the label for p. Another user may have swapped the entry for a hard
-// link to a file elsewhere, which must keep its label.
+// ChownLink sets the owner of the symbolic link at p. An id of -1 stays as it is.
+func (p *Place) ChownLink(uid, gid int) error {
+	return p.changeEntry(p.Base, fs.ModeSymlink, func(link *os.File) error { return linux.ChownEntry(link, uid, gid) })
+}
+
+// labelEntry gives a new entry in the directory the label for p.
 func (p *Place) labelEntry(name string, kind fs.FileMode) error {
 	if !selinux.IsEnabled() {
 		return nil
 	}
+	return p.changeEntry(name, kind, func(entry *os.File) error { return selinux.LabelNew(entry, p.Base) })
+}
+
+// changeEntry passes a new entry of the directory to change. Another user may have swapped the entry for a hard link to
+// a file elsewhere, which must stay as it is.
+func (p *Place) changeEntry(name string, kind fs.FileMode, change func(*os.File) error) error {
 	return p.dirfd(func(dir int) error {
 		fd, err := linux.OpenEntry(dir, name)
 		if err != nil {
@@ -118,6 +128,6 @@ func (p *Place) labelEntry(name string, kind fs.FileMode) error {
 		if err != nil || info.Mode().Type() != kind || !info.IsDir() && Links(info) != 1 {
 			return cmp.Or(err, errChanged)
 		}
-		return selinux.LabelNew(entry, p.Base)
+		return change(entry)
 	})
 }

@@ -3,6 +3,8 @@
 package systemtest_test
 
 import (
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -17,6 +19,7 @@ import (
 	"dominion/client"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/work/steps"
 )
 
 // plantRandomTree fills a new directory from few names, so that two trees often have one name for different kinds.
@@ -27,8 +30,8 @@ func plantRandomTree(t *testing.T, r *rand.Rand, dir string, depth int) {
 	for _, name := range names {
 		switch at, kind := filepath.Join(dir, name), r.IntN(16); {
 		case kind < 4:
-			noError(t, os.WriteFile(at, fmt.Append(nil, r.Uint64()), 0o644))
-			stamp := time.Unix(r.Int64N(1<<30), 0) // rsync skips a file with the same size and time.
+			noError(t, os.WriteFile(at, fmt.Append(nil, r.IntN(12)), 0o644)) // Most files have the same size.
+			stamp := time.Unix(max(r.Int64N(1<<30)-3<<28, 1), 0)             // Most have the fixed time of a reproducible build.
 			noError(t, os.Chtimes(at, stamp, stamp))
 		case kind < 7 && depth > 0:
 			plantRandomTree(t, r, at, depth-1)
@@ -61,7 +64,8 @@ func listContents(t *testing.T, dir string) (lines []string) {
 			noError(t, err)
 			content = string(b)
 		}
-		lines = append(lines, fmt.Sprintf("%q %s %q", strings.TrimPrefix(name, dir), d.Type(), content))
+		lines = append(lines, fmt.Sprintf("%q %s %.20q %x", strings.TrimPrefix(name, dir), d.Type(), content,
+			sha256.Sum256([]byte(content))))
 		return nil
 	}))
 	return lines
@@ -75,50 +79,58 @@ func TestFleetCopyDeleteLeavesWhatRsyncLeaves(t *testing.T) {
 	for round := range uint64(rounds) {
 		dir := filepath.Join(s.dir, "round")
 		noError(t, os.RemoveAll(dir))
-		source, ours, theirs := dir+"/site", dir+"/ours/site", dir+"/theirs"
+		source, byCommand, byStep, theirs := dir+"/site", dir+"/command/site", dir+"/step/site", dir+"/theirs"
 		r := rand.New(rand.NewPCG(seed, 2*round))
 		plantRandomTree(t, r, source, 2)
-		s.write("round/site/index", "index")
-		for _, to := range []string{ours, theirs} {
+		// In every second round, the files do not fit into the list of steps.
+		s.write("round/site/index", strings.Repeat("i", 1+int(round%2)*steps.MaxInline))
+		for _, to := range []string{byCommand, byStep, theirs} {
 			plantRandomTree(t, rand.New(rand.NewPCG(seed, 2*round+1)), to, 2)
 		}
-		before := listContents(t, ours)
+		before := listContents(t, theirs)
 
-		copyWords := []string{"copy", source, "m01:" + ours, "--delete"}
-		rsyncWords := []string{"-a", "--delete", "--itemize-changes", source + "/", theirs}
+		copyWords := []string{"copy", source, "m01:" + byCommand, "--delete"}
+		rsyncWords := []string{"-ac", "--delete", "--itemize-changes", source + "/", theirs}
+		with, hasDirPattern := map[string]any{"delete": true}, false
+		var patterns []string
 		for range r.IntN(4) {
 			pattern := makeRandomPattern(r)
 			copyWords = append(copyWords, "--exclude-files="+pattern)
 			rsyncWords = append(rsyncWords, "--exclude="+pattern)
+			patterns = append(patterns, pattern)
+			with["spare"] = patterns
+			hasDirPattern = hasDirPattern || strings.HasSuffix(pattern, "/") || strings.HasSuffix(pattern, "/***")
 		}
+		list, err := json.Marshal([]map[string]any{{"copy": "site", "to": dir + "/step/", "with": with}})
+		noError(t, err)
+		stepWords := []string{"steps", s.write("round/steps.yaml", string(list)), "m01"}
 		said, rsyncErr := exec.CommandContext(t.Context(), "rsync", rsyncWords...).CombinedOutput()
-		c := s.root.run(copyWords...)
-		got, want := listContents(t, ours), listContents(t, theirs)
 
-		switch told := c.err.String(); {
-		case strings.Contains(told, "has no files to copy"):
-			if strings.Contains(string(said), ">f") || !slices.Equal(got, before) {
-				t.Fatalf("round %d: %s: %s\nrsync: %s", round, c.line, told, said)
+		for ours, words := range map[string][]string{byCommand: copyWords, byStep: stepWords} {
+			c := s.root.run(words...)
+			got, want := listContents(t, ours), listContents(t, theirs)
+			told := c.out.String() + c.err.String()
+			var isRight bool
+			switch {
+			case strings.Contains(told, "has no files"):
+				isRight = !strings.Contains(string(said), ">f") && slices.Equal(got, before)
+			case strings.Contains(told, "must stay"):
+				// A file of the source would replace a directory with excluded files, which rsync cannot do either.
+				// If a pattern excludes that directory and not the file, only rsync deletes it.
+				isRight = (rsyncErr != nil || hasDirPattern) && slices.Equal(got, before)
+			default:
+				c.exits(0)
+				isRight = rsyncErr == nil && slices.Equal(got, want)
+				compared++
 			}
-		case strings.Contains(told, "must stay"):
-			// A file of the source would replace a directory with excluded files, which rsync cannot do either.
-			// If a pattern excludes that directory and not the file, only rsync deletes it.
-			hasDirPattern := slices.ContainsFunc(copyWords, func(word string) bool {
-				return strings.HasSuffix(word, "/") || strings.HasSuffix(word, "/***")
-			})
-			if rsyncErr == nil && !hasDirPattern || strings.Contains(c.out.String(), "deleted_paths") {
-				t.Fatalf("round %d: %s: %s%s\nrsync: %s", round, c.line, c.out, told, said)
+			if !isRight {
+				t.Fatalf("round %d, patterns %q: %s says %s and leaves\n%s\nand rsync (%v: %s)\n%s", round, patterns,
+					c.line, told, strings.Join(got, "\n"), rsyncErr, said, strings.Join(want, "\n"))
 			}
-		default:
-			if c.exits(0); rsyncErr != nil || !slices.Equal(got, want) {
-				t.Fatalf("round %d: %s leaves\n%s\nand rsync (%v: %s)\n%s", round, c.line,
-					strings.Join(got, "\n"), rsyncErr, said, strings.Join(want, "\n"))
-			}
-			compared++
 		}
 	}
-	if compared < rounds/2 {
-		t.Errorf("only %d of %d rounds were compared", compared, rounds)
+	if compared < rounds {
+		t.Errorf("only %d of %d copies were compared", compared, 2*rounds)
 	}
 }
 
@@ -146,7 +158,7 @@ func TestFleetCopyDeleteSparesMountsAndOwnFiles(t *testing.T) {
 	s.shell("test -e data/kept; test -e srv/site/state/root.crt; ln -s srv/site/state link")
 	refused := s.root.ends(3, "copy site m01:"+s.dir+"/link --delete --force --exclude-files *.log -o json")
 	refused.tells("has Dominion's own files")
-	s.root.run("job", "rerun", refused.readKey("job")).tells("--delete --exclude-files='*.log'")
+	s.root.run("job", "rerun", refused.readKey("job")).tells("repeat your copy command with --rerun")
 	s.shell("test ! -e srv/site/state/index")
 }
 
@@ -169,6 +181,31 @@ func TestFleetCopyDeleteNeedsAWholeSourceAndConsent(t *testing.T) {
 			exits(strings.Count(answer, "n"))
 	}
 	s.shell("test ! -e www/extra")
+}
+
+func TestFleetCopyDeleteShowsTheDamageOnATerminal(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 2)
+	to := s.plantDeployment()
+	s.shell("echo hunter2 >site/index")
+
+	for _, flags := range []string{"", "--at +1h", "--canary 1 --confirm", "--max-delete 0 --wait-for 1h"} {
+		s.root.onTerminal(strings.Fields("copy site m01,m02,gone:" + to + " --delete " + flags)...).
+			shows("gone: unknown").shows("m[01-02]: would delete 1 path in " + to + ", such as extra").
+			shows("[y/N]").types("n\n").exits(1)
+		s.shell("test -e srv/site/extra; test ! -e srv/site/index")
+	}
+	jobs, err := s.conn.Jobs(t.Context(), client.JobFilter{})
+	noError(t, err)
+	shown := s.root.run("job", "watch", jobs[0].ID.String()).prints("deleted_paths").out.String()
+	if strings.Contains(shown, "hunter2") {
+		t.Errorf("the dry run has recorded a file's content: %s", shown)
+	}
+
+	for _, flag := range []string{"--yes", "--force"} {
+		s.root.onTerminal("copy", "site", "m01:"+to, "--delete", flag).exits(0)
+		s.shell("test ! -e srv/site/extra; touch srv/site/extra")
+	}
 }
 
 func TestFleetCopyDeleteNeedsTheRightToRemove(t *testing.T) {
@@ -208,6 +245,10 @@ func TestFleetCopyDeleteWaitsForTheApprovalOfARemoval(t *testing.T) {
 		{teams: ops, methods: file.remove, targets: "*", approvals: 1}`)
 	to := s.plantDeployment()
 	s.alice.do("copy site web1:" + to)
+
+	// The question troubles no approver.
+	s.alice.onTerminal("copy", "site", "web1:"+to, "--delete").shows("cannot tell how much").shows("[y/N]").
+		types("n\n").exits(1)
 
 	c := s.alice.start("copy", "site", "web1:"+to, "--delete")
 	c.awaitRequest()

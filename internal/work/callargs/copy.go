@@ -29,6 +29,10 @@ type PutIn struct {
 
 	Delete bool     `json:"delete,omitempty" doc:"once everything is copied, delete the files at the destination that are not in the manifest; the caller also needs the right to call file.remove"`
 	Spare  []string `json:"spare,omitempty" doc:"patterns of paths that delete leaves alone, as for rsync --exclude" max:"1000"`
+
+	// Releases up to 0.4.0 refuse the following field. It is a string, because the limit 0 differs from no limit.
+
+	MaxDelete string `json:"max_delete,omitempty" doc:"with delete: fail before anything is written if more than this number of files, directories and links would be deleted" pattern:"[0-9]{1,9}"`
 }
 
 // Conflicts reports whether it matters which of two copies comes last.

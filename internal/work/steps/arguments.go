@@ -43,7 +43,7 @@ func (r *fileReader) readKind(s *Step, kind string, m mapping) (words, error) {
 		if err != nil {
 			return nil, fmt.Errorf("to: %w", err)
 		}
-		return r.addCopy(text, to)
+		return beginCopy(text, to)
 	}
 	s.Call = input.Lower(text)
 	return words{}, r.findMethod(s.Call)

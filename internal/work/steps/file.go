@@ -50,7 +50,11 @@ type mapping map[string]*yaml.Node
 // ReadFile reads steps in YAML. Scripts and copies are relative to path. methods has all versions of all methods.
 // The error is a *config.Error.
 func ReadFile(path string, content io.Reader, methods map[string][]module.Schema) (*File, error) {
-	r := &fileReader{path: path, dir: filepath.Dir(path), methods: methods}
+	r := &fileReader{path: path, dir: filepath.Dir(path), methods: methods, list: List{Files: map[string][]byte{}}}
+	if dir, err := filepath.EvalSymlinks(r.dir); err == nil { // ../site is the same, whichever way leads to the file.
+		r.dir = dir
+	}
+
 	f, err := r.read(content)
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		e.Path = path
@@ -228,10 +232,12 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 	if s.With, err = r.readArguments(n, m["with"], s.Call, own); err != nil {
 		return err
 	}
-	if err := r.checkDeletion(s, m["copy"]); err != nil {
-		return err
-	}
 	r.list.Steps = append(r.list.Steps, s)
+	if source := m["copy"]; source != nil {
+		if err := r.completeCopy(len(r.list.Steps)-1, source.Value); err != nil {
+			return mistakeAt(source, "copy", err)
+		}
+	}
 	return nil
 }
 

@@ -1,0 +1,116 @@
+package steps
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"dominion/blob"
+	"dominion/internal/work/callargs"
+	"dominion/internal/work/copysource"
+)
+
+// entrySize is about the number of bytes that an entry of a manifest needs beside its path and content.
+const entrySize = 256
+
+// SetManifest completes the step of a copy.
+func (l *List) SetManifest(step int, manifest blob.Digest, size int64) {
+	l.Steps[step].setArgument("manifest", manifest)
+	l.Steps[step].setArgument("manifest_size", size)
+}
+
+func (s *Step) setArgument(name string, value any) {
+	args := membersOf(s.With)
+	args[name] = encode(value)
+	s.With = encode(args)
+}
+
+// beginCopy returns the arguments with which a copy is checked. completeCopy corrects them.
+func beginCopy(from, to string) (words, error) {
+	if !path.IsAbs(to) {
+		return nil, fmt.Errorf("to: %.80q must begin with a slash", to)
+	}
+	if strings.HasSuffix(to, "/") {
+		direct := cmp.Or(strings.TrimRight(to, "/"), "/.")
+		// The name of the directory with the steps differs from one checkout to the next.
+		if name := filepath.Base(filepath.Clean(from)); name == "." || name == ".." {
+			return nil, fmt.Errorf("%q does not name a directory in %s; write to: %[2]sNAME, or to: %s to put the "+
+				"files directly there", from, to, direct)
+		}
+		if filepath.IsAbs(from) && filepath.Base(from) == "." { // Released files mean the content of the directory.
+			to = direct
+		}
+	}
+	return words{"path": {to}, "manifest": {blob.Digest{}.String()}, "manifest_size": {"1"}, "checksum": {"true"}}, nil
+}
+
+// completeCopy gives a step its destination and its files. from is the source as it was typed.
+func (r *fileReader) completeCopy(step int, from string) error {
+	var in callargs.PutIn
+	if err := json.Unmarshal(r.list.Steps[step].With, &in); err != nil {
+		return err
+	}
+	to, err := copysource.Resolve(r.locate(from), in)
+	if errors.Is(err, copysource.ErrOtherName) {
+		if filepath.Base(from) != "." { // A final dot is consent too.
+			return fmt.Errorf("%w; if you mean that, add max_delete", err)
+		}
+	} else if err != nil {
+		return err
+	}
+	r.list.Steps[step].setArgument("path", to)
+
+	var m blob.Manifest
+	size := int64(r.size)
+	tree := copysource.Tree{
+		Top: r.locate(from), Exclude: in.Spare, Unreadable: func(_ string, err error) error { return err },
+	}
+	err = tree.Walk(func(_ string, e blob.Entry, _ fs.FileInfo) error {
+		if size += e.Size + entrySize + int64(len(e.Path)); size > MaxInline {
+			return fs.SkipAll
+		}
+		m.Entries = append(m.Entries, e)
+		return nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case len(tree.LeftOut) > 0:
+		return fmt.Errorf("%s is neither a file, a directory nor a link", tree.LeftOut[0])
+	case size > MaxInline:
+		r.uploads = append(r.uploads, Upload{Step: step, Path: tree.Top, Exclude: in.Spare})
+		return nil
+	}
+	r.size = int(size)
+	return r.embedFiles(step, tree.Top, m)
+}
+
+// embedFiles puts a manifest and its files into the list. A schedule has no other way to carry them.
+func (r *fileReader) embedFiles(step int, top string, m blob.Manifest) error {
+	for i := range m.Entries {
+		if e := &m.Entries[i]; e.Type == blob.File {
+			content, err := os.ReadFile(filepath.Join(top, e.Path))
+			if err != nil {
+				return err
+			}
+			// Holes depend on the local file system, and would make equal schedules differ.
+			e.Size, e.Digest, e.Sparse = int64(len(content)), new(r.embedContent(content)), false
+		}
+	}
+	text, err := m.Append(nil)
+	r.list.SetManifest(step, r.embedContent(text), int64(len(text)))
+	return err
+}
+
+func (r *fileReader) embedContent(content []byte) blob.Digest {
+	digest := blob.Digest(sha256.Sum256(content))
+	r.list.Files[digest.String()] = content
+	return digest
+}
