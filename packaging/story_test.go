@@ -203,7 +203,8 @@ func dailyWork() []page {
 		notes: map[string]note{
 			"motd' --dry-run": {says: "+hello"},
 			"nginx' logs":     {after: "test -e logs/web1/var/log/nginx/error.log"},
-			"--delete":        {before: "dominion run web1 -- touch /srv/site/old.html"},
+			"loads --dry-run": {before: "dominion run web1 -- touch /srv/site/old.html"},
+			"--max-delete":    {after: "dominion run web1 -- test ! -e /srv/site/old.html"},
 			"pipefail":        {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
 			"openssl passwd":  {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
