@@ -201,12 +201,12 @@ func dailyWork() []page {
 		path:   "docs/daily/files.md",
 		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
 		notes: map[string]note{
-			"motd' --dry-run": {says: "+hello"},
-			"nginx' logs":     {after: "test -e logs/web1/var/log/nginx/error.log"},
-			"loads --dry-run": {before: "dominion run web1 -- touch /srv/site/old.html"},
-			"--max-delete":    {after: "dominion run web1 -- test ! -e /srv/site/old.html"},
-			"pipefail":        {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
-			"openssl passwd":  {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
+			"motd' --dry-run":   {says: "+hello"},
+			"nginx' logs":       {after: "test -e logs/web1/var/log/nginx/error.log"},
+			"uploads --dry-run": {before: "dominion run web1 -- touch /srv/site/old.html"},
+			"--max-delete":      {after: "dominion run web1 -- test ! -e /srv/site/old.html"},
+			"pipefail":          {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
+			"openssl passwd":    {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
 	}, {
 		path:   "docs/daily/shell.md",

@@ -31,7 +31,8 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
 	fl.Lookup("owner").NoOptDefVal = "true"
 	fl.BoolVar(&f.delete, "delete", false, "after a complete copy, delete the files that the source lacks")
-	fl.Uint32Var(&f.maxDelete, "max-delete", 0, "change nothing on a machine where --delete would remove more than `N` paths")
+	fl.Uint32Var(&f.maxDelete, "max-delete", 0,
+		"change nothing on a machine where --delete would remove more than `N` paths")
 	fl.BoolVar(&f.yes, "yes", false, "do not ask before --delete")
 	registerExcludeFiles(cmd, &f.exclude)
 }

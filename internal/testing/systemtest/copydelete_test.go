@@ -30,8 +30,9 @@ func plantRandomTree(t *testing.T, r *rand.Rand, dir string, depth int) {
 	for _, name := range names {
 		switch at, kind := filepath.Join(dir, name), r.IntN(16); {
 		case kind < 4:
-			noError(t, os.WriteFile(at, fmt.Append(nil, r.IntN(12)), 0o644)) // Most files have the same size.
-			stamp := time.Unix(max(r.Int64N(1<<30)-3<<28, 1), 0)             // Most have the fixed time of a reproducible build.
+			// Most files have the same size, and the fixed time of a reproducible build.
+			noError(t, os.WriteFile(at, fmt.Append(nil, r.IntN(12)), 0o644))
+			stamp := time.Unix(max(r.Int64N(1<<30)-3<<28, 1), 0)
 			noError(t, os.Chtimes(at, stamp, stamp))
 		case kind < 7 && depth > 0:
 			plantRandomTree(t, r, at, depth-1)
