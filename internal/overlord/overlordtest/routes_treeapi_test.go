@@ -20,6 +20,7 @@ func TestTreeBoundsBadAnswers(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 1)
 	var says atomic.Pointer[func(session.MapArgs) any]
+	says.Store(new(func(session.MapArgs) any { return machines() })) // The overlord asks as soon as mid connects.
 	lies(t, f, "mid", func(in session.MapArgs) any { return (*says.Load())(in) })
 	f.Await(2)
 	always := func(v any) func(session.MapArgs) any { return func(session.MapArgs) any { return v } }

@@ -148,8 +148,8 @@ func showStoppedBranch(top, dc1 *site) {
 
 	old := top.mapText()
 	top.root.do("map build")
-	top.root.do("minions").tells("no answer from dc1, and the map has nothing below: machines may be missing")
-	top.root.run("ping", "*").exits(3).tells("machines may be missing")
+	top.root.do("minions").prints("rack1-2") // The build has lost them, but a silent site is no empty one.
+	top.root.run("ping", "*").exits(3).tells("5 of 9 machines unreachable")
 
 	top.write("overlord/map", old)
 	top.root.do("cert revoke --role overlord dc1")
