@@ -13,9 +13,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/policy"
@@ -243,13 +243,13 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 		pongs := make([]*apipb.Pong, len(res.Unknown))
 		for i, n := range res.Unknown {
 			why := cmp.Or(a.o.routes.Hint(ctx, n), "no machine of that name is enrolled")
-			pongs[i] = fleet.NewPong(n, call.UnknownName, why, 0)
+			pongs[i] = sessiontable.NewPong(n, call.UnknownName, why, 0)
 		}
 		if err := send(pongs); err != nil {
 			return err
 		}
 	}
-	timeout := cmp.Or(time.Duration(r.Msg.TimeoutMs)*time.Millisecond, fleet.DefaultPing)
+	timeout := cmp.Or(time.Duration(r.Msg.TimeoutMs)*time.Millisecond, sessiontable.DefaultPing)
 	if err := a.o.Fleet.Ping(ctx, a.o.CallID.Add(1), res.Names, timeout, send); err != nil {
 		return err
 	}

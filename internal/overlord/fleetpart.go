@@ -12,7 +12,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/wire/session"
 )
 
@@ -60,7 +60,7 @@ func (o *Overlord) refreshFacts(s *session.Session) {
 	}
 
 	o.Background.Go(func() {
-		ctx, stop := context.WithTimeout(o.Life, fleet.CallTimeout)
+		ctx, stop := context.WithTimeout(o.Life, sessiontable.CallTimeout)
 		defer stop()
 
 		stored, err := o.Storage.DB.Minion(ctx, s.Peer().Name)

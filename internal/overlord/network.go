@@ -17,12 +17,12 @@ import (
 	"dominion/delegation"
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/health"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/reading"
 	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/provision/wire"
 	"dominion/internal/sys/limit"
 	"dominion/internal/sys/sockets"
@@ -79,7 +79,7 @@ type sessions struct {
 	options  session.Options
 	routes   session.Routes
 	stats    session.Stats
-	dialer   *fleet.Dialer
+	dialer   *sessiontable.Dialer
 	connects limit.PerMinute     // by machine
 	requests *semaphore.Weighted // limits concurrent requests from machines
 }
@@ -92,7 +92,7 @@ func (o *Overlord) prepareSessions() {
 		Stats: &o.sessions.stats, Log: o.Log,
 	}
 	o.sessions.requests = semaphore.NewWeighted(256)
-	o.sessions.dialer = fleet.NewDialer(&o.Fleet, o.dial)
+	o.sessions.dialer = sessiontable.NewDialer(&o.Fleet, o.dial)
 }
 
 // newListener shares the port between minions and the API.

@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/alerts"
+	"dominion/internal/overlord/annotations"
 	"dominion/internal/overlord/backups"
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/cluster"
@@ -25,7 +26,6 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/machines"
 	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/recovery"
@@ -39,7 +39,7 @@ import (
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/overlord/streams"
 	"dominion/internal/overlord/targets"
-	"dominion/internal/overlord/tree"
+	"dominion/internal/overlord/uplink"
 	"dominion/internal/store"
 	"dominion/internal/sys/process"
 	"dominion/internal/sys/sockets"
@@ -68,7 +68,7 @@ type Overlord struct {
 	files     *files.Service
 	jobs      *jobs.Manager
 	rosters   *rosters.Keeper
-	machines  *machines.Service
+	machines  *annotations.Service
 	streams   *streams.Service
 	presence  *presence.Watcher
 	ephemeral *ephemeral.Keeper
@@ -76,7 +76,7 @@ type Overlord struct {
 	nodes     *nodes.Service
 	hosts     *hosts.Host
 	certs     *certs.Manager
-	tree      *tree.Link
+	tree      *uplink.Link
 	recovery  *recovery.Service
 }
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/testing/fleettest/freeport"
@@ -28,7 +28,7 @@ func TestOneBelowLeavesRoom(t *testing.T) {
 	top := started(t, settings.Config{Name: "top"})
 	mid := below(t, top, top, "mid")
 	low, other := below(t, top, mid, "low"), below(t, top, mid, "other")
-	for range 2 * fleet.AskBurst {
+	for range 2 * sessiontable.AskBurst {
 		if _, err := low.tree.AskRevoke(t.Context(), session.RevokeArgs{Overlord: "low"}); err == nil {
 			t.Fatal("a request without a signature is carried out")
 		}
@@ -70,7 +70,7 @@ func TestReportsLeaveRoomForUrgentRequests(t *testing.T) {
 func TestTimeFor(t *testing.T) {
 	t.Parallel()
 	for ms, want := range map[uint64]time.Duration{
-		0: fleet.CallTimeout, 1: time.Millisecond, 1000: 980 * time.Millisecond, 30_000: fleet.CallTimeout - 20*time.Millisecond, 1 << 60: fleet.CallTimeout,
+		0: sessiontable.CallTimeout, 1: time.Millisecond, 1000: 980 * time.Millisecond, 30_000: sessiontable.CallTimeout - 20*time.Millisecond, 1 << 60: sessiontable.CallTimeout,
 	} {
 		if got := requestTimeout(ms); got != want {
 			t.Errorf("timeFor(%d) = %s; want %s", ms, got, want)

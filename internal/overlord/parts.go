@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/alerts"
+	"dominion/internal/overlord/annotations"
 	"dominion/internal/overlord/backups"
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/cleanups"
@@ -19,7 +20,6 @@ import (
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/machines"
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
@@ -33,7 +33,7 @@ import (
 	"dominion/internal/overlord/signon"
 	"dominion/internal/overlord/streams"
 	"dominion/internal/overlord/targets"
-	"dominion/internal/overlord/tree"
+	"dominion/internal/overlord/uplink"
 	"dominion/internal/wire/session"
 )
 
@@ -102,7 +102,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	})
 	o.schedules.AdmitApproval = o.rosters.AdmitSchedule
 	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected
-	o.machines = machines.New(co, o.access, o.jobs, o.schedules.TellOfMaintenance)
+	o.machines = annotations.New(co, o.access, o.jobs, o.schedules.TellOfMaintenance)
 	o.streams = streams.New(co, o.jobs)
 	o.jobs.OnStart = o.streams.NoteStart
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
@@ -114,7 +114,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
 	})
 	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence})
-	o.tree = tree.New(co, tree.Parts{
+	o.tree = uplink.New(co, uplink.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
 	})

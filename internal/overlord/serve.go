@@ -6,7 +6,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/wire/session"
 )
 
@@ -18,7 +18,7 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 		out.Features = append(out.Features, session.FeaturePatience)
 	}
 	if len(hello.JournalId) > 0 { // the minion keeps the first birth time that it gets
-		out.JournalBirthMs = fleet.JournalBirth(hello, time.Now()).UnixMilli()
+		out.JournalBirthMs = sessiontable.JournalBirth(hello, time.Now()).UnixMilli()
 	}
 	head, err := o.Storage.Head(o.Life, s.Peer().Name, hello.Checkpoints)
 	if err != nil {
@@ -91,7 +91,7 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		return
 	}
 	if !o.Fleet.AllowRequest(s.Peer().Name, route.Allowance, time.Now()) {
-		o.Reply(s, id, nil, call.Errorf(call.Busy, "this machine asks too often; at most %d times at once and once in %s", fleet.AskBurst, fleet.AskEvery))
+		o.Reply(s, id, nil, call.Errorf(call.Busy, "this machine asks too often; at most %d times at once and once in %s", sessiontable.AskBurst, sessiontable.AskEvery))
 		return
 	}
 	if !o.sessions.requests.TryAcquire(1) {
@@ -111,8 +111,8 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 // limit is a little shorter, so that the peer still learns which further step timed out.
 func requestTimeout(ms uint64) time.Duration {
 	const margin = 20 * time.Millisecond
-	if ms == 0 || ms > uint64(fleet.CallTimeout/time.Millisecond) {
-		return fleet.CallTimeout
+	if ms == 0 || ms > uint64(sessiontable.CallTimeout/time.Millisecond) {
+		return sessiontable.CallTimeout
 	}
 	return max(time.Duration(ms)*time.Millisecond-margin, time.Millisecond)
 }
@@ -142,7 +142,7 @@ func (h handler) Closed(s *session.Session, err error) {
 	if err != nil {
 		reason = "disconnected: " + err.Error()
 	}
-	if o.Fleet.Leave(s, time.Now(), fleet.EndReason(err)) {
+	if o.Fleet.Leave(s, time.Now(), sessiontable.EndReason(err)) {
 		o.presence.Left(s.Peer().Name)
 		o.Log.Info("minion disconnected", "machine", s.Peer().Name, "reason", reason)
 		o.sessions.dialer.Wake()

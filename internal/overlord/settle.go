@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/sys/await"
 )
 
@@ -78,7 +78,7 @@ func (o *Overlord) awaitsMachines() bool {
 	}
 
 	for _, m := range o.Fleet.Absent {
-		if m.Reason == fleet.NotBackYet {
+		if m.Reason == sessiontable.NotBackYet {
 			return true
 		}
 	}

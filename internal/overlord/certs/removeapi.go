@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/nameset"
@@ -178,11 +178,11 @@ func (cm *Manager) judgeFormerMachine(ctx context.Context, id pki.Identity) (why
 }
 
 // findOfflineSince returns since when a machine without a session is known to be offline. cert makes it a member.
-func (cm *Manager) findOfflineSince(state *fleet.State, cert enrol.Cert) time.Time {
+func (cm *Manager) findOfflineSince(state *sessiontable.State, cert enrol.Cert) time.Time {
 	switch {
 	case state.Since.IsZero(): // It has never connected.
 		return cert.NotBefore.Add(pki.Backdate)
-	case state.Reason == fleet.NotBackYet: // The overlord went away, and not the machine.
+	case state.Reason == sessiontable.NotBackYet: // The overlord went away, and not the machine.
 		return cm.Started
 	}
 	return state.Since

@@ -15,7 +15,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
@@ -236,7 +236,7 @@ func (w *listSent) Result(s *session.Session, _ uint64, body []byte) {
 func (w *listSent) resend(s *session.Session) {
 	for {
 		var answer []byte
-		ctx, cancel := context.WithTimeout(w.cm.Life, fleet.CallTimeout)
+		ctx, cancel := context.WithTimeout(w.cm.Life, sessiontable.CallTimeout)
 		err := s.Ask(ctx, session.MethodRevocations, session.RevocationsArgs{List: w.list}, &answer)
 		cancel()
 

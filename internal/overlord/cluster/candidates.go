@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/truncate"
@@ -320,7 +320,7 @@ func (c *candidates) raiseAboveCandidate(name string, seen *cluster.Signed, how 
 	}
 	c.raising.Lock()
 	defer c.raising.Unlock()
-	ctx, cancel := context.WithTimeout(c.k.Life, fleet.CallTimeout)
+	ctx, cancel := context.WithTimeout(c.k.Life, sessiontable.CallTimeout)
 	defer cancel()
 	if err := c.k.raiseSerial(ctx, seen.Serial, fmt.Sprintf("%s holds it %ssigned by %s", name, how, pki.Identity{Role: pki.Overlord, Name: seen.Signer})); err != nil {
 		c.k.Log.Error("no version of the cluster data above that of a candidate", "machine", name, "serial", seen.Serial, "error", err)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
@@ -78,7 +78,7 @@ func addressOf(hostport string) string {
 }
 
 // machines returns the inventory at time now.
-func (i *inventoryReader) machines(f *fleet.Fleet, now time.Time) []cluster.Machine {
+func (i *inventoryReader) machines(f *sessiontable.Fleet, now time.Time) []cluster.Machine {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	names := f.Names()

@@ -21,8 +21,8 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/overlord/storage"
@@ -49,7 +49,7 @@ type Core struct {
 	Clock     *wallclock.Watch // see TrustedTime
 	Parent    *Parent          // nil at the top
 
-	Fleet  fleet.Fleet
+	Fleet  sessiontable.Fleet
 	CallID atomic.Uint64 // the last call id used on any session
 
 	// IsSettled is false after a start and after a hold, until all parts have had the time to find their problems

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
@@ -18,7 +18,7 @@ import (
 // Keeper makes each directory from the one before. Reading never waits for the store or the network.
 type Keeper struct {
 	config  *settings.Config
-	fleet   *fleet.Fleet
+	fleet   *sessiontable.Fleet
 	storage *storage.Storage
 	hooks   []Hooks
 
@@ -44,7 +44,7 @@ type stamp struct {
 }
 
 // NewKeeper returns a Keeper that knows only the own machines until Load.
-func NewKeeper(cfg *settings.Config, f *fleet.Fleet, s *storage.Storage) *Keeper {
+func NewKeeper(cfg *settings.Config, f *sessiontable.Fleet, s *storage.Storage) *Keeper {
 	k := &Keeper{config: cfg, fleet: f, storage: s, Outdated: make(chan struct{}, 1)}
 	k.restart(sources{})
 	s.OnStripped = func(ctx context.Context, names nameset.Set) error {

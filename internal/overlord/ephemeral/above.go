@@ -9,7 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -78,7 +78,7 @@ func (k *Keeper) report(ctx context.Context) error {
 }
 
 func (k *Keeper) sendPage(ctx context.Context, page session.EphemeralArgs) error {
-	ctx, stop := context.WithTimeout(ctx, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(ctx, sessiontable.CallTimeout)
 	defer stop()
 	var answer session.EphemeralResult
 	if err := k.Parent.Agent.Ask(ctx, session.MethodEphemeral, page, &answer); err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
@@ -30,7 +30,7 @@ const (
 // ownMachine is an ephemeral machine of this overlord at one look.
 type ownMachine struct {
 	enrol.EphemeralMachine
-	state     fleet.State
+	state     sessiontable.State
 	isExcused bool // isExcused reports whether it is offline for a maintenance or a reboot.
 
 	hasArrived bool // hasArrived reports whether a session has just begun, which may be over already.

@@ -3,7 +3,7 @@ package ephemeral
 import (
 	"time"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 )
 
 // returns follows the machines that were connected when the overlord stopped listening. Until they have had the time to
@@ -48,7 +48,7 @@ func (k *Keeper) loadReturns() {
 	r := &k.returns
 	r.awaited, r.offline = make(map[string]bool), make(map[string]bool)
 	for _, m := range k.Storage.Ephemeral.ListOwn() {
-		if state, _ := k.Fleet.State(m.Name); state.Reason == fleet.NotBackYet {
+		if state, _ := k.Fleet.State(m.Name); state.Reason == sessiontable.NotBackYet {
 			r.awaited[m.Name] = true
 		} else {
 			r.offline[m.Name] = true

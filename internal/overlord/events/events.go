@@ -18,7 +18,7 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/minion/events"
 	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"
@@ -401,11 +401,11 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// withRefusalEvent appends the machine's open fleet.RefusalEvent to rows. Presence closes its own events.
+// withRefusalEvent appends the machine's open sessiontable.RefusalEvent to rows. Presence closes its own events.
 func withRefusalEvent(ctx context.Context, tx *store.Tx, rows []store.Event, machine string) ([]store.Event, error) {
 	own, err := tx.OpenEventsOf(ctx, OwnSource)
 	for _, r := range own {
-		if r.Machine == machine && r.Name == fleet.RefusalEvent {
+		if r.Machine == machine && r.Name == sessiontable.RefusalEvent {
 			rows = append(rows, r)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/target"
 )
@@ -18,7 +18,7 @@ import (
 // Dominion itself are never quiet.
 func (ek *Keeper) isQuiet(e store.Event, now time.Time) bool {
 	periods := ek.Storage.Maintenance()
-	if !periods.Covers(e.Machine, now) || e.Name == fleet.CloneEvent ||
+	if !periods.Covers(e.Machine, now) || e.Name == sessiontable.CloneEvent ||
 		strings.HasPrefix(e.Name, rules.OwnPrefix) || strings.HasPrefix(e.Name, noticePrefix) {
 		return false
 	}

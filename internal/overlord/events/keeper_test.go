@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/sys/wallclock"
@@ -49,7 +49,7 @@ func TestFaultsOfTheStoreAreReportedAndEachEventIsStoredOnce(t *testing.T) {
 		}
 	}
 	warning := []*apipb.Notice{{Subject: "backup", Level: apipb.NoticeWarning}}
-	refusal := fault("db1", fleet.RefusalEvent, 0)
+	refusal := fault("db1", sessiontable.RefusalEvent, 0)
 	refusal.Source = OwnSource
 	for _, c := range []struct {
 		within string

@@ -6,7 +6,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/cleanups"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 )
@@ -43,7 +43,7 @@ func (jm *Manager) fetchLostCleanup(s *session.Session, id call.JobID) error {
 	if jm.Cleanups == nil {
 		return nil
 	}
-	ctx, stop := context.WithTimeout(jm.Life, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 	defer stop()
 
 	var told session.JobResult

@@ -13,7 +13,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/storage"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/store"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/errtext"
@@ -163,7 +163,7 @@ func (jm *Manager) collectBelow(ctx context.Context, j store.Job) {
 
 	// Lower levels wait less, because the parent needs its time to store the results and to ask for further pages.
 	wait := lateBelow / time.Duration(1+len(ways.Via))
-	subs.AskEach(ctx, wait, slices.Values(ways.Reach.GetBelow()), func(ctx context.Context, branch *fleetpb.Branch) {
+	subquery.AskEach(ctx, wait, slices.Values(ways.Reach.GetBelow()), func(ctx context.Context, branch *fleetpb.Branch) {
 		names := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !leadsTo(branch, name) })
 		if err := jm.collectFrom(ctx, branch.Name, j.ID, names); err != nil {
 			jm.Log.Debug("no late results", "hop", branch.Name, "job", j.ID.String(), "error", err)
@@ -181,7 +181,7 @@ func (jm *Manager) collectFrom(ctx context.Context, sub string, id call.JobID, n
 		var told session.LateResult
 		before = len(names)
 		args := session.LateArgs{Job: id.String(), Machines: target.Fold(names)}
-		err = subs.Ask(ctx, jm.Core, sub, session.MethodLate, args, &told)
+		err = subquery.Ask(ctx, jm.Core, sub, session.MethodLate, args, &told)
 		names = slices.DeleteFunc(names, func(name string) bool {
 			r, ok := told[name]
 			if ok && err == nil {

@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -191,7 +191,7 @@ func (r *Running) askByRoutes(
 	}
 
 	id := r.Run.Plan.Order.Job.String()
-	subs.AskEach(ctx, recentWait, maps.Keys(questions), func(ctx context.Context, q question) {
+	subquery.AskEach(ctx, recentWait, maps.Keys(questions), func(ctx context.Context, q question) {
 		if !q.isBelow {
 			var answer session.RecentOutput
 			args := session.OutputArgs{Job: id, From: asked[q.peer], Limit: limit}
@@ -225,12 +225,12 @@ func withinLimit(answer session.RecentOutput, limit int) session.RecentOutput {
 
 // askPeer calls a method of a peer's session. If that fails, it returns the reason as the rest of a sentence.
 func (jm *Manager) askPeer(ctx context.Context, peer, method string, args, answer any) (why string) {
-	switch subs.OutcomeOf(subs.Ask(ctx, jm.Core, peer, method, args, answer)) {
-	case subs.Answered:
+	switch subquery.OutcomeOf(subquery.Ask(ctx, jm.Core, peer, method, args, answer)) {
+	case subquery.Answered:
 		return ""
-	case subs.Offline:
+	case subquery.Offline:
 		return "is not connected"
-	case subs.TooOld:
+	case subquery.TooOld:
 		return "is too old for that; upgrade it"
 	}
 	return "does not answer"

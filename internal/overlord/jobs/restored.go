@@ -9,8 +9,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
@@ -101,7 +101,7 @@ func (jm *Manager) withdrawStrays(s *session.Session, announced [][]byte) {
 // withdrawStray withdraws an order from a machine if it must not start there. It returns false if it has to look again.
 // Steps that have begun are announced after a reboot. They fare like any others, and their running step finishes.
 func (jm *Manager) withdrawStray(s *session.Session, id call.JobID, hasBegun bool) (done bool) {
-	ctx, stop := context.WithTimeout(jm.Life, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 	defer stop()
 	switch j, err := jm.Storage.DB.Job(ctx, id); {
 	case errors.Is(err, store.ErrNotFound):

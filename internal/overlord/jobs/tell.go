@@ -9,8 +9,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
@@ -55,7 +55,7 @@ func (jm *Manager) tellSession(st *stop, s *session.Session, machines []string, 
 	}
 	st.telling++
 	jm.Background.Go(func() {
-		ctx, end := context.WithTimeout(jm.Life, fleet.CallTimeout)
+		ctx, end := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 		defer end()
 		confirmed := jm.tellTwins(ctx, s, func(ctx context.Context, to *session.Session) (confirmed []string) {
 			if isOwn && jm.stopOnMachine(ctx, to, head, own, waits && to == s) {
@@ -349,7 +349,7 @@ func (jm *Manager) stopRepeat(s *session.Session, order []byte) {
 	if err != nil || !o.Timed() || time.Now().After(o.Expiry.Add(call.Tolerance)) {
 		return
 	}
-	ctx, end := context.WithTimeout(jm.Life, fleet.CallTimeout)
+	ctx, end := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 	defer end()
 	head := stopHead{Order: o.Job.String(), Kind: judge.TimedOrder}
 	jm.stopOnMachine(ctx, s, head, stopReason{Error: *errCloned}, true)

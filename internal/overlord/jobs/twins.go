@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
@@ -23,9 +23,9 @@ func (jm *Manager) tellTwins(
 		if confirmed := tell(ctx, twin); len(confirmed) > 0 {
 			return slices.Sorted(slices.Values(confirmed)), nil
 		}
-		return nil, fleet.ErrTwinSilent
+		return nil, sessiontable.ErrTwinSilent
 	}
-	lists, isComplete := fleet.AskTwins(ctx, &jm.Fleet, s, tellOne)
+	lists, isComplete := sessiontable.AskTwins(ctx, &jm.Fleet, s, tellOne)
 	if !isComplete {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (r *Running) takeStopAnswer(machine string, a job.Answer) {
 // askTwins puts the question to every session of the name. A clone has not got the call, or finds it interrupted, and
 // that must not replace the result of the machine that runs it.
 func (a *question) askTwins(args json.RawMessage) {
-	ctx, stop := context.WithTimeout(a.r.jm.Life, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(a.r.jm.Life, sessiontable.CallTimeout)
 	defer stop()
 
 	askOne := func(ctx context.Context, twin *session.Session) (job.Answer, error) {
@@ -57,7 +57,7 @@ func (a *question) askTwins(args json.RawMessage) {
 		err := twin.Ask(ctx, session.MethodJob, args, &doc)
 		return a.answer(doc, err), err
 	}
-	answer := fleet.ChooseAnswer(fleet.AskTwins(ctx, &a.r.jm.Fleet, a.session, askOne))
+	answer := sessiontable.ChooseAnswer(sessiontable.AskTwins(ctx, &a.r.jm.Fleet, a.session, askOne))
 	answer.Number = a.number
 	a.r.Run.DeliverAnswer(a.machine, answer)
 }

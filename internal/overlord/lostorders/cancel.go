@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -16,7 +16,7 @@ import (
 // Cancel cancels an order on all connected machines, and returns those that had it. A repetition that finds further
 // machines is meant for them. One that finds none is a second cancellation, and also stops the cleanup.
 func (w *Withdrawn) Cancel(
-	ctx context.Context, peers *fleet.Fleet, order call.JobID, limit time.Duration,
+	ctx context.Context, peers *sessiontable.Fleet, order call.JobID, limit time.Duration,
 ) ([]string, error) {
 	f := session.Refusal{Code: uint32(call.Cancelled)}
 	had, _, err := Stop(ctx, peers, order, f, limit)

@@ -3,7 +3,7 @@ package lostorders
 import (
 	"context"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/wire/session"
 )
 
@@ -18,7 +18,7 @@ func ListBegunSteps(ctx context.Context, s *session.Session) []string {
 		return nil
 	}
 
-	ctx, stop := context.WithTimeout(ctx, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(ctx, sessiontable.CallTimeout)
 	defer stop()
 	var got session.ChangesResult
 	_ = s.Ask(ctx, session.MethodChanges, session.ChangesArgs{Recall: true}, &got)

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -28,7 +28,7 @@ var ErrDoubted = call.Errorf(call.Denied, "an overlord was restored, and may hav
 // Stop passes a refusal to the machines that it names, or to all if it names none. Each peer has the time limit to
 // answer. It returns the machines that had the order, and the named ones that have not confirmed, both sorted.
 func Stop(
-	ctx context.Context, peers *fleet.Fleet, order call.JobID, f session.Refusal, limit time.Duration,
+	ctx context.Context, peers *sessiontable.Fleet, order call.JobID, f session.Refusal, limit time.Duration,
 ) (had, unreached []string, _ error) {
 	named, err := target.Unfold(f.Machines)
 	if err != nil {
@@ -55,7 +55,7 @@ func Stop(
 
 // Relay is Stop for the refusals of a parent, and returns the answer to it.
 func Relay(
-	ctx context.Context, peers *fleet.Fleet, order call.JobID, refusals []session.Refusal, limit time.Duration,
+	ctx context.Context, peers *sessiontable.Fleet, order call.JobID, refusals []session.Refusal, limit time.Duration,
 ) (session.StopResult, error) {
 	var known, unreached []string
 	for _, f := range refusals {

@@ -8,14 +8,14 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
 )
 
 func TestOnlyMachinesThatHaveStoppedAreConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var peers fleet.Fleet
+		var peers sessiontable.Fleet
 		peers.Load([]string{"busy", "idle", "offline", "old", "silent", "sub"}, nil)
 		connect := func(peer string, answer any, features ...string) {
 			output, _ := json.Marshal(answer)

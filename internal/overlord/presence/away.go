@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/target"
@@ -116,7 +116,7 @@ type absence struct {
 	lasted    time.Duration // counts only the time since this overlord started
 }
 
-func absenceOf(name string, m fleet.State) absence {
+func absenceOf(name string, m sessiontable.State) absence {
 	a := absence{name: name, why: m.Reason, since: m.Since}
 	if m.Sub {
 		a.why += "; a sub-overlord: its machines are out of reach"
@@ -125,11 +125,11 @@ func absenceOf(name string, m fleet.State) absence {
 }
 
 // NewExcuses returns a function that reports whether an offline machine is in maintenance, or in a planned restart.
-func (w *Watcher) NewExcuses(now time.Time) func(name string, m *fleet.State) bool {
+func (w *Watcher) NewExcuses(now time.Time) func(name string, m *sessiontable.State) bool {
 	restarts := slices.DeleteFunc(w.jobs.Table.All(), func(r *jobs.Running) bool {
 		return !r.Run.Plan.Restarts || r.Run.Plan.Order.Early(now)
 	})
-	return func(name string, m *fleet.State) bool {
+	return func(name string, m *sessiontable.State) bool {
 		return w.Storage.Maintenance().Covers(name, now) ||
 			m.Since.After(m.Restart.Add(-together)) && now.Before(m.Restart.Add(restartTime)) ||
 			slices.ContainsFunc(restarts, func(r *jobs.Running) bool { return r.Run.Awaits(name) })
@@ -188,7 +188,7 @@ func awayEventsOf(all []absence, now time.Time) []store.Event {
 	}
 	since := slices.MinFunc(all, func(a, b absence) int { return a.since.Compare(b.since) }).since
 	e := store.Event{Machine: names[0], Name: awayEvent, Level: int(event.Critical), Since: since}
-	e.Text = fleet.AwayText(since, now, truncate.Line(strings.Join(slices.Sorted(maps.Keys(whys)), ", "), fleet.MaxRefusal))
+	e.Text = sessiontable.AwayText(since, now, truncate.Line(strings.Join(slices.Sorted(maps.Keys(whys)), ", "), sessiontable.MaxRefusal))
 	if len(all) > 1 {
 		e.Machines, e.Text = folded, truncate.Line(fmt.Sprintf("%d machines are %s: %s", len(all), e.Text, folded), event.MaxText)
 	}

@@ -9,7 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )
@@ -32,7 +32,7 @@ func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.Chec
 func (w *Watcher) LoadRefusals(ctx context.Context) error {
 	rows, err := w.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
 	for _, r := range rows {
-		if r.Name == fleet.RefusalEvent {
+		if r.Name == sessiontable.RefusalEvent {
 			w.Fleet.SetRefusalEvent(r.Machine, true)
 		}
 	}
@@ -108,7 +108,7 @@ func (w *Watcher) raiseFleetRefusal(ctx context.Context, why string) error {
 	}
 	open, isInherited := false, false
 	for _, r := range rows {
-		if r.Machine == w.Config.Name && r.Name == fleet.RefusalEvent {
+		if r.Machine == w.Config.Name && r.Name == sessiontable.RefusalEvent {
 			open, isInherited = true, r.Time.UnixMilli() < w.began.UnixMilli()
 		}
 	}
@@ -116,7 +116,7 @@ func (w *Watcher) raiseFleetRefusal(ctx context.Context, why string) error {
 		return nil
 	}
 	now := time.Now()
-	e := store.Event{Name: fleet.RefusalEvent, Level: int(event.Critical), Text: why, Since: now}
+	e := store.Event{Name: sessiontable.RefusalEvent, Level: int(event.Critical), Text: why, Since: now}
 	if open {
 		e.Level, e.Text = int(event.OK), "most machines take orders"
 	}

@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 )
@@ -67,7 +67,7 @@ func (w *Watcher) checkMachineOnce(s *session.Session) (heard bool) {
 		return true
 	case call.CodeOf(err) == call.AuditRefused:
 		why := call.DetailOf(err)
-		w.NoteAnswer(s, truncate.Line(why, fleet.MaxRefusal), said)
+		w.NoteAnswer(s, truncate.Line(why, sessiontable.MaxRefusal), said)
 		return true
 	}
 	w.Log.Debug("checkpoint not shown", "machine", s.Peer().Name, "error", err)
@@ -79,7 +79,7 @@ func (w *Watcher) checkMachineOnce(s *session.Session) (heard bool) {
 // question and the proof, an older agent refuses the proof and is asked again. said is the machine's
 // answer, even if it refuses the proof.
 func (w *Watcher) showCheckpoint(s *session.Session) (said session.CheckpointResult, err error) {
-	ctx, cancel := context.WithTimeout(w.Life, fleet.CallTimeout)
+	ctx, cancel := context.WithTimeout(w.Life, sessiontable.CallTimeout)
 	defer cancel()
 	var refused error
 	var before [][]byte

@@ -11,8 +11,8 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/alerts"
+	"dominion/internal/overlord/annotations"
 	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/machines"
 	"dominion/internal/overlord/rights"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
@@ -22,7 +22,7 @@ import (
 // API joins the previews of all settings.
 type API struct {
 	targets.GroupPreview
-	machines.LabelPreview
+	annotations.LabelPreview
 	rules.RulePreview
 	scheduler.SchedulePreview
 	*alerts.DestinationPreview
@@ -31,12 +31,12 @@ type API struct {
 
 // New returns an API.
 func New(
-	tr *targets.Resolver, ms *machines.Service, rk *rules.Keeper,
+	tr *targets.Resolver, ms *annotations.Service, rk *rules.Keeper,
 	sk *scheduler.Keeper, as *alerts.Service, ra rights.API,
 ) API {
 	return API{
 		GroupPreview:       targets.GroupPreview{Resolver: tr},
-		LabelPreview:       machines.LabelPreview{Service: ms},
+		LabelPreview:       annotations.LabelPreview{Service: ms},
 		RulePreview:        rules.RulePreview{Keeper: rk},
 		SchedulePreview:    scheduler.SchedulePreview{Keeper: sk},
 		DestinationPreview: alerts.NewDestinationPreview(as),

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
@@ -107,7 +107,7 @@ func (sv *Service) askAndWait(s *session.Session) {
 
 //nolint:contextcheck,nolintlint // The question outlives the request that prompted it.
 func (sv *Service) fetchLists(s *session.Session) error {
-	ctx, stop := context.WithTimeout(sv.Life, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(sv.Life, sessiontable.CallTimeout)
 	defer stop()
 	args := session.ListsArgs{Seen: [][]byte{pki.ListDigest(sv.Access.SignedRevocations())}}
 	for range pki.MaxHeldLists {
@@ -185,7 +185,7 @@ func (sv *Service) passListUp(ctx context.Context, signed []byte) error {
 		return err
 	}
 	if !bytes.Equal(before, pki.ListDigest(agent.Revocations().Signed()...)) {
-		ctx, stop := context.WithTimeout(ctx, fleet.CallTimeout)
+		ctx, stop := context.WithTimeout(ctx, sessiontable.CallTimeout)
 		defer stop()
 		_ = agent.Ask(ctx, session.MethodLists, struct{}{}, &struct{}{}) // otherwise the parent asks at the next HELLO
 	}

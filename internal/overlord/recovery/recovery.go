@@ -24,7 +24,7 @@ import (
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/storage"
-	"dominion/internal/overlord/tree"
+	"dominion/internal/overlord/uplink"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -41,7 +41,7 @@ type Parts struct {
 	Hosts    *hosts.Host
 	Jobs     *jobs.Manager
 	Presence *presence.Watcher
-	Tree     *tree.Link
+	Tree     *uplink.Link
 }
 
 // Service serves dominion.v1.RecoveryService.

@@ -33,7 +33,7 @@ import (
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
-	"dominion/internal/overlord/tree"
+	"dominion/internal/overlord/uplink"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -74,7 +74,7 @@ func newSite(t *testing.T) *site {
 	})
 	sv := New(co, Parts{
 		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm),
-		Tree: tree.New(co, tree.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
+		Tree: uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
 	})
 	jm.OnAnswer, cm.OnOtherLists = sv.Presence.Answered, sv.AskForLists
 	co.Registrar, err = enrol.New(enrol.Config{

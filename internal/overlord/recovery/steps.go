@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )
@@ -26,7 +26,7 @@ func (sv *Service) stopDoubtedSteps(s *session.Session, orders []string) {
 // stopDoubtedList lets only the running step and the cleanup go on, if no later change of rights could reach the list:
 // because its job is lost, or because the parent gives up on a held one.
 func (sv *Service) stopDoubtedList(s *session.Session, id call.JobID) {
-	ctx, stop := context.WithTimeout(sv.Life, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(sv.Life, sessiontable.CallTimeout)
 	defer stop()
 
 	args := session.JobArgs{Job: id.String(), Cleanup: true}

@@ -9,7 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
 )
@@ -146,7 +146,7 @@ func (sv *Service) callWitnesses(count uint64) (isDone bool) {
 
 // chooseLocked replaces the witnesses that are offline or silent with random machines. Older agents keep no notes, so
 // they do not take the places of newer ones.
-func (ws *witnesses) chooseLocked(f *fleet.Fleet) {
+func (ws *witnesses) chooseLocked(f *sessiontable.Fleet) {
 	maps.DeleteFunc(ws.bySession, func(s *session.Session, _ *witness) bool { return s.Err() != nil })
 
 	taken := make(map[bool]int) // The key says whether the agents keep notes.
@@ -198,7 +198,7 @@ func (sv *Service) sendNotes(s *session.Session, w *witness) {
 		}
 	}
 
-	ctx, stop := context.WithTimeout(sv.Life, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(sv.Life, sessiontable.CallTimeout)
 	defer stop()
 	if err := s.Ask(ctx, session.MethodChanges, args, nil); err != nil {
 		sv.Log.Debug("notes about changes not kept", "machine", s.Peer().Name, "error", err)

@@ -13,8 +13,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/fleet"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
@@ -96,7 +96,7 @@ func (p *peer) Result(s *session.Session, _ uint64, body []byte) {
 	}
 	if call.Code(r.GetCode()) == call.Busy {
 		p.wasBusy.Store(true)
-	} else if why := fleet.ResultError(body); why != "" {
+	} else if why := sessiontable.ResultError(body); why != "" {
 		p.k.Log.Warn("a machine refuses a version of the roster", "machine", s.Peer().Name, "why", why)
 	}
 	p.inFlight.Add(-1)
@@ -155,7 +155,7 @@ func (k *Keeper) ListProtected(ctx context.Context) (protected []string) {
 func (k *Keeper) groupBranch(ctx context.Context) map[roster.State][]string {
 	by := k.groupOwn()
 	var mu sync.Mutex
-	subs.AskEach(ctx, surveyTime, slices.Values(k.Fleet.Subs()), func(ctx context.Context, sub string) {
+	subquery.AskEach(ctx, surveyTime, slices.Values(k.Fleet.Subs()), func(ctx context.Context, sub string) {
 		below := k.askBranch(ctx, sub)
 		mu.Lock()
 		defer mu.Unlock()
@@ -169,10 +169,10 @@ func (k *Keeper) groupBranch(ctx context.Context) map[roster.State][]string {
 
 func (k *Keeper) askBranch(ctx context.Context, sub string) (below []roster.Holders) {
 	state := roster.State{IsAway: true, IsUnknown: true}
-	switch subs.OutcomeOf(subs.Ask(ctx, k.Core, sub, session.MethodRosters, struct{}{}, &below)) {
-	case subs.Answered:
+	switch subquery.OutcomeOf(subquery.Ask(ctx, k.Core, sub, session.MethodRosters, struct{}{}, &below)) {
+	case subquery.Answered:
 		return below[:min(len(below), maxStates)]
-	case subs.TooOld:
+	case subquery.TooOld:
 		state = roster.State{IsTooOld: true}
 	}
 	return []roster.Holders{{State: state, Machines: k.Directory.Now().ListBelow(sub).String()}}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -82,7 +82,7 @@ func (rt *Router) takeCensus(ctx context.Context, ask session.MapArgs) (*census,
 }
 
 // classifyMachine returns the class of a machine. An offline one lacks its version.
-func (rt *Router) classifyMachine(name string, st *fleet.State, periods *storage.Maintenance, labels bool) classKey {
+func (rt *Router) classifyMachine(name string, st *sessiontable.State, periods *storage.Maintenance, labels bool) classKey {
 	key := classKey{isAlive: st.Session != nil, isCloned: rt.Fleet.CloneText(name) != ""}
 	if key.isAlive {
 		key.isRefusing = !st.Refusal.Since.IsZero()

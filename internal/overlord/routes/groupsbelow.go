@@ -14,7 +14,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/machine/where"
 	"dominion/internal/overlord/groupsource"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -33,7 +33,7 @@ func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsR
 	if err := json.Unmarshal(args, &in); err != nil {
 		return session.GroupsResult{}, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
-	if len(in.Names) > session.MaxGroups || in.Hops < 0 || subs.CheckDepth(in.Hops) != nil {
+	if len(in.Names) > session.MaxGroups || in.Hops < 0 || subquery.CheckDepth(in.Hops) != nil {
 		return session.GroupsResult{}, call.Errorf(call.Invalid, "a question about %d groups that went through %d overlords; at most %d and %d are allowed",
 			len(in.Names), in.Hops, session.MaxGroups, call.MaxHops)
 	}
@@ -98,12 +98,12 @@ type groupsAnswer struct {
 // returns those that failed or timed out as silent.
 func (rt *Router) askGroups(ctx context.Context, hops []string, args session.GroupsArgs) (answers []groupsAnswer, silent []string) {
 	body, err := json.Marshal(args)
-	if err != nil || subs.CheckDepth(args.Hops) != nil {
+	if err != nil || subquery.CheckDepth(args.Hops) != nil {
 		return nil, hops
 	}
 
 	var mu sync.Mutex
-	subs.AskEach(ctx, groupsTime, slices.Values(hops), func(ctx context.Context, hop string) {
+	subquery.AskEach(ctx, groupsTime, slices.Values(hops), func(ctx context.Context, hop string) {
 		a, err := rt.askHopForGroups(ctx, hop, body)
 		mu.Lock()
 		defer mu.Unlock()
@@ -118,7 +118,7 @@ func (rt *Router) askGroups(ctx context.Context, hops []string, args session.Gro
 }
 
 func (rt *Router) askHopForGroups(ctx context.Context, hop string, args []byte) (groupsAnswer, error) {
-	b, err := subs.AskHop(ctx, rt.Core, hop, session.MethodGroups, args)
+	b, err := subquery.AskHop(ctx, rt.Core, hop, session.MethodGroups, args)
 	if err != nil {
 		return groupsAnswer{}, err
 	}

@@ -16,7 +16,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/inventories"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -137,7 +137,7 @@ func (rt *Router) askStations(
 ) {
 	request, _ := proto.Marshal(q.Request) // It was just decoded.
 	var mu sync.Mutex
-	subs.AskEach(ctx, inventoryWait, maps.Keys(below), func(ctx context.Context, at *station) {
+	subquery.AskEach(ctx, inventoryWait, maps.Keys(below), func(ctx context.Context, at *station) {
 		machines := below[at]
 		var err error
 		var response []byte
@@ -154,7 +154,7 @@ func (rt *Router) askStations(
 		switch {
 		case at.report == nil:
 			answer.AddUnknown(at.problem, machines...)
-		case subs.OutcomeOf(err) == subs.TooOld:
+		case subquery.OutcomeOf(err) == subquery.TooOld:
 			answer.AddUnknown("sub-overlord "+at.via+", or one above it, is too old", machines...)
 		case err != nil:
 			answer.AddUnknown("sub-overlord "+at.via+": "+call.DetailOf(err), machines...)
@@ -165,7 +165,7 @@ func (rt *Router) askStations(
 func (rt *Router) inventoriesFrom(ctx context.Context, in session.InventoriesArgs) (response []byte, _ error) {
 	first := in.Path[0]
 	in.Path = in.Path[1:]
-	b, err := subs.AskHop(ctx, rt.Core, first, session.MethodInventories, in)
+	b, err := subquery.AskHop(ctx, rt.Core, first, session.MethodInventories, in)
 	if err == nil {
 		err = json.Unmarshal(b, &response)
 	}
@@ -176,12 +176,12 @@ func (rt *Router) inventoriesFrom(ctx context.Context, in session.InventoriesArg
 func (rt *Router) InventoriesBelow(ctx context.Context, args []byte) ([]byte, error) {
 	var in session.InventoriesArgs
 	var request apipb.InventoryRequest
-	if json.Unmarshal(args, &in) != nil || subs.CheckDepth(len(in.Path)) != nil ||
+	if json.Unmarshal(args, &in) != nil || subquery.CheckDepth(len(in.Path)) != nil ||
 		proto.Unmarshal(in.Request, &request) != nil {
 		return nil, call.Errorf(call.Invalid, "the question about inventories is malformed")
 	}
 	if len(in.Path) > 0 {
-		return subs.Relay(ctx, in.Path[0], in, rt.inventoriesFrom)
+		return subquery.Relay(ctx, in.Path[0], in, rt.inventoriesFrom)
 	}
 	machines, malformed := target.Unfold(in.Machines)
 	q, err := inventories.NewQuestion(&request, in.Changes)

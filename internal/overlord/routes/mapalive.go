@@ -12,8 +12,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/fleet"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -43,7 +43,7 @@ func (rt *Router) NewPingingProbe(warn func(text string)) delegation.Probe {
 		}
 		if err != nil {
 			why := truncate.Line(err.Error(), maxWhy)
-			if subs.OutcomeOf(err) == subs.TooOld {
+			if subquery.OutcomeOf(err) == subquery.TooOld {
 				why = "it or an overlord above it is older than 0.3.0"
 			}
 			warn(fmt.Sprintf("%s did not ping its machines, so those with a session stay in the map: %s", path, why))
@@ -61,12 +61,12 @@ func (rt *Router) NewPingingProbe(warn func(text string)) delegation.Probe {
 // probeSettled is Probe, but waits for machines that have not reconnected since their overlord started. The start of a
 // sub-overlord is not known here, so its machines get the time of a ping.
 func (rt *Router) probeSettled(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
-	wait := fleet.DefaultPing
+	wait := sessiontable.DefaultPing
 	if len(path) == 0 {
 		wait = reconnectTime - time.Since(rt.Started)
 	}
 	end := time.Now().Add(limitToHalf(ctx, wait))
-	isExpected := func(m delegation.Machine) bool { return !m.Alive && m.Problem == fleet.NotBackYet }
+	isExpected := func(m delegation.Machine) bool { return !m.Alive && m.Problem == sessiontable.NotBackYet }
 	for {
 		answer, err := rt.Probe(ctx, path)
 		if err != nil || time.Until(end) <= 0 || !slices.ContainsFunc(answer.Machines, isExpected) {
@@ -80,7 +80,7 @@ func (rt *Router) probeSettled(ctx context.Context, path delegation.Path) (deleg
 
 // limitToHalf shortens a wait to half of the time that ctx has left, so that the answers can still return.
 func limitToHalf(ctx context.Context, wait time.Duration) time.Duration {
-	if end, ok := subs.Deadline(ctx); ok {
+	if end, ok := subquery.Deadline(ctx); ok {
 		return min(wait, time.Until(end)/2)
 	}
 	return wait
@@ -88,7 +88,7 @@ func limitToHalf(ctx context.Context, wait time.Duration) time.Duration {
 
 // findSilent has the overlord at a path ping its own machines, and returns the set of those that did not answer.
 func (rt *Router) findSilent(ctx context.Context, path delegation.Path, names []string) (map[string]bool, error) {
-	timeout := limitToHalf(ctx, fleet.DefaultPing)
+	timeout := limitToHalf(ctx, sessiontable.DefaultPing)
 	silent := make(map[string]bool)
 	if len(path) == 0 {
 		return silent, rt.Fleet.Ping(ctx, rt.CallID.Add(1), names, timeout, func(pongs []*apipb.Pong) error {

@@ -10,7 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -35,7 +35,7 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 	if err := json.Unmarshal(args, &in); err != nil {
 		return session.MapResult{}, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
-	if subs.CheckDepth(len(in.Path)) != nil {
+	if subquery.CheckDepth(len(in.Path)) != nil {
 		return session.MapResult{}, call.Errorf(call.Invalid, "a path of %d overlords; at most %d are allowed", len(in.Path), call.MaxHops)
 	}
 	if len(in.After) > call.MaxName {
@@ -47,7 +47,7 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 	if len(in.Path) == 0 {
 		return rt.mapPage(ctx, in)
 	}
-	return subs.Relay(ctx, in.Path[0], in, rt.mapFrom)
+	return subquery.Relay(ctx, in.Path[0], in, rt.mapFrom)
 }
 
 // mapPage returns a page of this overlord's machines, starting after in.After, or their census.
@@ -162,7 +162,7 @@ func (rt *Router) describe(ctx context.Context, names []string) ([]session.MapMa
 func (rt *Router) mapFrom(ctx context.Context, in session.MapArgs) (session.MapResult, error) {
 	hop := in.Path[0]
 	in.Path = in.Path[1:]
-	b, err := subs.AskHop(ctx, rt.Core, hop, session.MethodMap, in)
+	b, err := subquery.AskHop(ctx, rt.Core, hop, session.MethodMap, in)
 	if err != nil {
 		return session.MapResult{}, err
 	}
@@ -190,7 +190,7 @@ func (rt *Router) probePages(
 		observe(machines)
 		return delegation.Answer{Machines: machinesOf(nil, machines)}, err
 	}
-	if err := subs.CheckDepth(len(path)); err != nil {
+	if err := subquery.CheckDepth(len(path)); err != nil {
 		return delegation.Answer{}, err
 	}
 	return allPages(func(after string) (session.MapResult, error) {
@@ -203,7 +203,7 @@ func (rt *Router) probePages(
 // limitProbeSilence makes a probe fail once its overlord has sent nothing for wait.
 func limitProbeSilence(probe delegation.Probe, wait time.Duration) delegation.Probe {
 	return func(ctx context.Context, path delegation.Path) (delegation.Answer, error) {
-		ctx, stop := subs.LimitSilence(ctx, wait, fmt.Errorf("no answer within %s", wait))
+		ctx, stop := subquery.LimitSilence(ctx, wait, fmt.Errorf("no answer within %s", wait))
 		defer stop()
 
 		answer, err := probe(ctx, path)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -89,7 +89,7 @@ func (p *prober) fetchRows(
 		mu       sync.Mutex // mu guards failures.
 	)
 	failures := make(map[*report]error)
-	requests.SetLimit(subs.Width)
+	requests.SetLimit(subquery.Width)
 	for r, names := range wanted {
 		requests.Go(func() error {
 			err := p.askForRows(ctx, r, names, ask, func(row session.MapMachine) bool {

@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -206,7 +206,7 @@ func (rt *Router) reportOwnCensus(ctx context.Context, ask session.MapArgs) (*re
 
 // askBelow asks for a census. A released overlord sends pages of rows instead.
 func (p *prober) askBelow(ctx context.Context, path delegation.Path) (*report, error) {
-	if err := subs.CheckDepth(len(path)); err != nil {
+	if err := subquery.CheckDepth(len(path)); err != nil {
 		return nil, err
 	}
 
@@ -227,9 +227,9 @@ func (p *prober) askBelow(ctx context.Context, path delegation.Path) (*report, e
 
 // askForPages passes each page of an answer to keep. It waits while bytes arrive, until the survey's end.
 func (p *prober) askForPages(ctx context.Context, ask session.MapArgs, keep func(session.MapResult) error) error {
-	ctx, cancel := context.WithDeadlineCause(ctx, p.end, subs.ErrTooSlow(p.opt.total))
+	ctx, cancel := context.WithDeadlineCause(ctx, p.end, subquery.ErrTooSlow(p.opt.total))
 	defer cancel()
-	ctx, stop := subs.LimitSilence(ctx, p.opt.wait, call.Errorf(call.NoAnswer, "no answer within %s", p.opt.wait))
+	ctx, stop := subquery.LimitSilence(ctx, p.opt.wait, call.Errorf(call.NoAnswer, "no answer within %s", p.opt.wait))
 	defer stop()
 
 	_, err := allPages(func(after string) (session.MapResult, error) {

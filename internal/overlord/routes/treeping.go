@@ -14,8 +14,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/fleet"
-	"dominion/internal/overlord/subs"
+	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/subquery"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -31,7 +31,7 @@ const (
 func (a TreeAPI) Ping(
 	ctx context.Context, r *connect.Request[apipb.PingRequest], out *connect.ServerStream[apipb.PingEvent],
 ) error {
-	timeout := cmp.Or(pingTimeout(r.Msg.TimeoutMs), fleet.DefaultPing)
+	timeout := cmp.Or(pingTimeout(r.Msg.TimeoutMs), sessiontable.DefaultPing)
 	s, found, err := a.selectInTree(ctx, &apipb.ResolveRequest{
 		Target: r.Msg.Target, Exclude: r.Msg.Exclude, Limit: r.Msg.Limit, Narrow: r.Msg.Narrow, Among: r.Msg.Among,
 	}, surveyOptions{wait: min(max(timeout, summaryWait), listWait), total: pingSurveyTotal})
@@ -48,7 +48,7 @@ func (a TreeAPI) Ping(
 	}
 	end := time.Now().Add(timeout + pingReturn)
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(subs.Width)
+	g.SetLimit(subquery.Width)
 	for at, names := range byOverlord {
 		if at.via == "" {
 			g.Go(func() error { return a.Fleet.Ping(ctx, a.CallID.Add(1), names, timeout, p.send) })
@@ -78,7 +78,7 @@ func (a TreeAPI) planPings(
 ) ([]*apipb.Pong, map[*station][]string, error) {
 	var settled []*apipb.Pong
 	settle := func(name, via string, code call.Code, detail string) {
-		settled = append(settled, fleet.NewPong(name, code, detail, 0))
+		settled = append(settled, sessiontable.NewPong(name, code, detail, 0))
 		settled[len(settled)-1].Via = via
 	}
 	var lists [3][]string
@@ -155,11 +155,11 @@ func (rt *Router) pingThrough(
 		switch said := at.report.find(name); {
 		case err == nil:
 			out[i] = pongOf(name, at.node.Name, r.Pongs[i])
-		case subs.OutcomeOf(err) != subs.TooOld:
+		case subquery.OutcomeOf(err) != subquery.TooOld:
 			why := truncate.Line(err.Error(), maxWhy)
-			out[i] = fleet.NewPong(name, call.NoAnswer, "sub-overlord "+at.node.Name+" does not answer ("+why+")", 0)
+			out[i] = sessiontable.NewPong(name, call.NoAnswer, "sub-overlord "+at.node.Name+" does not answer ("+why+")", 0)
 		case said.Alive: // an overlord on the way is older than the method
-			out[i] = fleet.NewPong(name, call.OK, "", 0)
+			out[i] = sessiontable.NewPong(name, call.OK, "", 0)
 			out[i].Unmeasured = true
 		default:
 			out[i] = pongOf(name, at.node.Name, session.Pong{Code: uint32(call.NoSession), Detail: said.Problem})
@@ -175,18 +175,18 @@ func pongOf(name, overlord string, p session.Pong) *apipb.Pong {
 	switch p.Code {
 	case uint32(call.OK):
 		took := time.Duration(min(p.TookUs, uint64(call.MaxLife/time.Microsecond))) * time.Microsecond
-		return fleet.NewPong(name, call.OK, "", took)
+		return sessiontable.NewPong(name, call.OK, "", took)
 	case uint32(call.NoSession), uint32(call.SessionLost):
 		code = call.Code(p.Code)
 	}
-	return fleet.NewPong(name, code, truncate.Line(p.Detail, maxWhy)+", at "+overlord, 0)
+	return sessiontable.NewPong(name, code, truncate.Line(p.Detail, maxWhy)+", at "+overlord, 0)
 }
 
 // pingsFrom sends session.pings to the first sub-overlord of a path. The result has one pong for each name.
 func (rt *Router) pingsFrom(ctx context.Context, in session.PingsArgs) (session.PingsResult, error) {
 	first := in.Path[0]
 	in.Path = in.Path[1:]
-	b, err := subs.AskHop(ctx, rt.Core, first, session.MethodPings, in)
+	b, err := subquery.AskHop(ctx, rt.Core, first, session.MethodPings, in)
 	if err != nil {
 		return session.PingsResult{}, err
 	}
@@ -209,19 +209,19 @@ func (rt *Router) PingBelow(ctx context.Context, args []byte) (out session.Pings
 	if err := json.Unmarshal(args, &in); err != nil {
 		return out, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
-	if subs.CheckDepth(len(in.Path)) != nil || len(in.Names) > session.MaxPings {
+	if subquery.CheckDepth(len(in.Path)) != nil || len(in.Names) > session.MaxPings {
 		return out, call.Errorf(call.Invalid,
 			"a ping of %d machines through %d overlords; at most %d and %d are allowed",
 			len(in.Names), len(in.Path), session.MaxPings, call.MaxHops)
 	}
 	if len(in.Path) > 0 {
-		return subs.Relay(ctx, in.Path[0], in, rt.pingsFrom)
+		return subquery.Relay(ctx, in.Path[0], in, rt.pingsFrom)
 	}
 	if err := rt.Storage.CheckNotHeld(); err != nil {
 		return out, err
 	}
 	// A silent machine must not cost the answers of the others.
-	timeout := subs.LimitWait(ctx, pingTimeout(in.TimeoutMs)).Truncate(time.Millisecond)
+	timeout := subquery.LimitWait(ctx, pingTimeout(in.TimeoutMs)).Truncate(time.Millisecond)
 	byName := make(map[string]session.Pong, len(in.Names))
 	names := slices.Compact(slices.Sorted(slices.Values(in.Names)))
 	err = rt.Fleet.Ping(ctx, rt.CallID.Add(1), names, timeout, func(pongs []*apipb.Pong) error {

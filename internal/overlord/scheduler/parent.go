@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	belowTime   = time.Second        // A sub-overlord waits so long for its machines, and reports the others later.
-	reportEvery = 2 * fleet.AskEvery // The other half of its requests is for events and other reports.
+	belowTime   = time.Second               // A sub-overlord waits so long for its machines, and reports the others later.
+	reportEvery = 2 * sessiontable.AskEvery // The other half of its requests is for events and other reports.
 )
 
 // Inherit answers session.schedules on a sub-overlord.
@@ -196,7 +196,7 @@ func (k *Keeper) Forward(ctx context.Context) (err error) {
 		return err
 	}
 	k.nextReport = time.Now().Add(reportEvery)
-	ctx, stop := context.WithTimeout(ctx, fleet.CallTimeout)
+	ctx, stop := context.WithTimeout(ctx, sessiontable.CallTimeout)
 	defer stop()
 	if err := k.Parent.Agent.Ask(ctx, session.MethodRuns, report, new(struct{})); err != nil {
 		return err

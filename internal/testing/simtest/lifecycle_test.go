@@ -28,7 +28,7 @@ var statesOfParts = map[string]string{
 	"hosts":       "(reads the directory at each look)",
 	"inventories": "(deleted and renamed in the transaction of the machine's record)",
 	"jobs":        "orders",
-	"machines":    "labels maintenance",
+	"annotations": "labels maintenance",
 	"methods":     "(each session offers its own)",
 	"nodes":       "(a node outlives its machine on purpose)",
 	"presence":    "events",
@@ -41,7 +41,7 @@ var statesOfParts = map[string]string{
 	"scheduler":   "schedules",
 	"signon":      "(no machines)",
 	"streams":     "(streams belong to jobs)",
-	"tree":        "listed",
+	"uplink":      "listed",
 }
 
 func TestEachPartHasItsRowInTheLifeCycle(t *testing.T) {

@@ -1,0 +1,128 @@
+package annotations
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newService knows web1 and db1. The operator alice may only set the maintenance of web1.
+func newService(t *testing.T) *Service {
+	t.Helper()
+	co := coretest.Open(t)
+	co.Fleet.Load([]string{"db1", "web1"}, nil)
+	catalogue, err := methods.New(co)
+	must(t, err)
+
+	ac := access.New(co, catalogue)
+	rule := "- {operators: alice, methods: " + policy.Maintenance.Name + ", targets: web1}"
+	coretest.WriteFile(t, co, statedir.Policy, rule)
+	must(t, ac.LoadPolicy())
+
+	tr := targets.New(co, ac)
+	rt := routes.New(co, ac, tr)
+	noSchedules := func(context.Context, []string) []*apipb.Unreached { return nil }
+	return New(co, ac, jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac)), noSchedules)
+}
+
+func as(t *testing.T, name string) context.Context {
+	id := pki.Identity{Role: pki.Operator, Name: name}
+	return caller.With(t.Context(), caller.Caller{Identity: id, Local: name == "root"})
+}
+
+func TestLabelsChangeOnlyByAValidAndAllowedRequest(t *testing.T) {
+	s := newService(t)
+	for _, tt := range []struct {
+		name, by, key string
+		isDry         bool
+		code          call.Code
+		labelled      string
+	}{
+		{"without the right", "alice", "rack", false, call.Denied, ""},
+		{"invalid key", "root", "a b", false, call.Invalid, ""},
+		{"dry run", "root", "rack", true, call.OK, ""},
+		{"change", "root", "rack", false, call.OK, "new1,web1"},
+	} {
+		changes := []*apipb.LabelChange{{Machines: "web1,new1", Set: map[string]string{tt.key: "r7"}}}
+		request := &apipb.SetLabelsRequest{Changes: changes, DryRun: tt.isDry}
+		r, err := s.SetLabels(as(t, tt.by), connect.NewRequest(request))
+		if call.CodeOf(err) != tt.code || err == nil && (r.Msg.Changed != "new1,web1" || r.Msg.Unknown != "new1") {
+			t.Errorf("%s: %v, %v; want the code %v, or both changed and new1 unknown", tt.name, r, err, tt.code)
+		}
+
+		list, err := s.Labels(t.Context(), connect.NewRequest(new(apipb.LabelsRequest)))
+		must(t, err)
+		var labelled []string
+		for _, l := range list.Msg.Labels {
+			labelled = append(labelled, l.Machines)
+		}
+		if strings.Join(labelled, " ") != tt.labelled {
+			t.Errorf("%s: %q have labels; want %q", tt.name, labelled, tt.labelled)
+		}
+	}
+}
+
+func beginMaintenance(t *testing.T, s *Service, by, machines string, lengthMs uint64) error {
+	request := &apipb.BeginMaintenanceRequest{Machines: machines, LengthMs: lengthMs, Reason: "disk"}
+	_, err := s.BeginMaintenance(as(t, by), connect.NewRequest(request))
+	return err
+}
+
+func TestRefusedMaintenanceBeginsNowhere(t *testing.T) {
+	s := newService(t)
+	for _, tt := range []struct {
+		by, machines string
+		lengthMs     uint64
+		want         call.Code
+	}{
+		{"alice", "web1,db1", 3_600_000, call.Denied},
+		{"root", "web1,typo", 3_600_000, call.NoMatch},
+		{"root", "web[", 3_600_000, call.Invalid},
+		{"root", "web1", 1<<58 + 3_600_000, call.Invalid}, // In nanoseconds, this overflows to one hour.
+	} {
+		err := beginMaintenance(t, s, tt.by, tt.machines, tt.lengthMs)
+		if call.CodeOf(err) != tt.want || s.Notices() != nil {
+			t.Errorf("%+v: %v, and the notices %v; want none", tt, err, s.Notices())
+		}
+	}
+}
+
+func TestStatusShowsMaintenanceUntilItIsEnded(t *testing.T) {
+	s := newService(t)
+	must(t, beginMaintenance(t, s, "alice", "web1", 3_600_000))
+	end := connect.NewRequest(&apipb.EndMaintenanceRequest{Machines: "web1"})
+	if _, err := s.EndMaintenance(as(t, "bob"), end); call.CodeOf(err) != call.Denied {
+		t.Errorf("ending it without the right: %v; want denied", err)
+	}
+	if n := s.Notices(); len(n) != 1 || !strings.HasPrefix(n[0].Text, "web1;") {
+		t.Errorf("the notices are %v; want one about web1", n)
+	}
+
+	_, err := s.EndMaintenance(as(t, "alice"), end)
+	if err != nil || s.Notices() != nil {
+		t.Errorf("after its end: %v, and the notices %v; want none", err, s.Notices())
+	}
+}

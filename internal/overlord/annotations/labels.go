@@ -1,0 +1,109 @@
+package annotations
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/machine/label"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/store"
+	"dominion/internal/trust/policy"
+	"dominion/target"
+)
+
+// Limits of one request, for which the store's only writer does nothing else.
+const (
+	maxNamed  = label.MaxMachines
+	maxLabels = label.MaxChanges
+)
+
+// Labels implements LabelServiceHandler.
+func (s *Service) Labels(
+	_ context.Context, r *connect.Request[apipb.LabelsRequest],
+) (*connect.Response[apipb.LabelsResponse], error) {
+	names, err := target.Unfold(r.Msg.Machines)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "machines: %v", err)
+	}
+	if r.Msg.Machines == "" {
+		names = s.Directory.Last().OmitRetired(s.Storage.Labels.Machines())
+	}
+	machines := make(map[[2]string][]string)
+	for _, name := range names {
+		for key, value := range s.Storage.Labels.Of(name) {
+			machines[[2]string{key, value}] = append(machines[[2]string{key, value}], name)
+		}
+	}
+	out := new(apipb.LabelsResponse)
+	for pair, names := range machines {
+		out.Labels = append(out.Labels, &apipb.Label{
+			Key: pair[0], Value: pair[1], Machines: target.Fold(names), Count: uint64(len(names)),
+		})
+	}
+	slices.SortFunc(out.Labels, func(a, b *apipb.Label) int {
+		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Value, b.Value))
+	})
+	return connect.NewResponse(out), nil
+}
+
+// SetLabels implements LabelServiceHandler.
+func (s *Service) SetLabels(
+	ctx context.Context, r *connect.Request[apipb.SetLabelsRequest],
+) (*connect.Response[apipb.SetLabelsResponse], error) {
+	c, err := s.access.Admit(ctx, policy.LabelsSet, "labels")
+	if err != nil {
+		return nil, err
+	}
+	changes, names, err := readChanges(r.Msg.Changes)
+	if err != nil {
+		return nil, err
+	}
+	// Changing a label is a way to stop work, so it may use the store's reserve.
+	changed, err := s.Storage.ChangeLabels(store.Important(ctx), c.Actor(), changes, r.Msg.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	s.jobs.Review()
+	return connect.NewResponse(&apipb.SetLabelsResponse{
+		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
+	}), nil
+}
+
+// readChanges checks a request, and also returns all of its machines, sorted.
+func readChanges(in []*apipb.LabelChange) (changes []storage.LabelChange, all []string, err error) {
+	labels := 0
+	for _, c := range in {
+		names, err := target.Unfold(c.Machines)
+		err = cmp.Or(err, label.Set(c.Set).Check())
+		for _, key := range c.Remove {
+			err = cmp.Or(err, label.CheckKey(key))
+		}
+		all, labels = append(all, names...), labels+len(names)*(len(c.Set)+len(c.Remove))
+		switch {
+		case err != nil:
+			return nil, nil, call.Errorf(call.Invalid, "%v", err)
+		case len(c.Remove) > label.PerMachine:
+			return nil, nil, call.Errorf(call.Invalid, "remove at most %d labels at once", label.PerMachine)
+		case len(all) > maxNamed || labels > maxLabels:
+			return nil, nil, call.Errorf(call.TooMany, "change at most %d machines and %d labels at once", maxNamed, maxLabels)
+		}
+		changes = append(changes, storage.LabelChange{Machines: names, Set: c.Set, Remove: c.Remove})
+	}
+	slices.Sort(all)
+	return changes, slices.Compact(all), nil
+}
+
+// ReloadLabels reads the labels if that has failed after a change, and stops the work that they forbid.
+func (s *Service) ReloadLabels(ctx context.Context) error {
+	before := s.Storage.Groups.Version()
+	err := s.Storage.LoadLabels(ctx)
+	if s.Storage.Groups.Version() != before {
+		s.jobs.Review()
+	}
+	return err
+}

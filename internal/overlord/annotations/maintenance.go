@@ -1,0 +1,145 @@
+package annotations
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/truncate"
+	"dominion/internal/trust/policy"
+	"dominion/internal/work/maintenance"
+	"dominion/target"
+)
+
+const maxShownNames = 300 // It counts the bytes of folded names in a message.
+
+func foldShort(names []string) string { return truncate.Marked(target.Fold(names), maxShownNames) }
+
+// ListMaintenance implements MaintenanceServiceHandler.
+func (s *Service) ListMaintenance(
+	ctx context.Context, r *connect.Request[apipb.ListMaintenanceRequest],
+) (*connect.Response[apipb.MaintenanceList], error) {
+	names, err := target.Unfold(r.Msg.Machines)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "machines: %v", err)
+	}
+	now := s.Storage.Maintenance()
+	open := now.SelectOpen()
+	if r.Msg.Machines == "" {
+		names = open.ListMachines()
+	}
+	names = caller.ViewOf(ctx).Select(policy.Names, names)
+	if r.Msg.All {
+		return connect.NewResponse(storage.DescribeTable(open.SelectMachines(names))), nil
+	}
+	return connect.NewResponse(&apipb.MaintenanceList{Maintenance: now.Describe(names)}), nil
+}
+
+// BeginMaintenance implements MaintenanceServiceHandler.
+func (s *Service) BeginMaintenance(
+	ctx context.Context, r *connect.Request[apipb.BeginMaintenanceRequest],
+) (*connect.Response[apipb.BeginMaintenanceResponse], error) {
+	c := caller.From(ctx)
+	names, err := s.admitOn(ctx, r.Msg.Machines, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	if unknown := s.Directory.Now().SelectUnknown(names); len(unknown) > 0 {
+		return nil, call.Errorf(call.NoMatch, "%s: not enrolled, so no maintenance has begun",
+			foldShort(unknown))
+	}
+	length := time.Duration(min(r.Msg.LengthMs, uint64(maintenance.Longest.Milliseconds())+1)) * time.Millisecond
+	period, err := maintenance.Plan(time.Now(), readTime(r.Msg.AtMs), length, c.Name, r.Msg.Reason)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if period.Since.After(time.Now()) { // The policy may grant the right only at some hours.
+		if _, err := s.admitOn(ctx, r.Msg.Machines, period.Since); err != nil {
+			return nil, err
+		}
+	}
+
+	if period, err = s.Storage.BeginMaintenance(ctx, c.Actor(), names, period); err != nil {
+		return nil, err
+	}
+	out := &apipb.BeginMaintenanceResponse{Maintenance: storage.DescribePeriod(period, names)}
+	out.Jobs, out.Unreached = s.jobs.StopForMaintenance(ctx, names)
+	if !period.Since.After(time.Now()) {
+		out.Unreached = append(out.Unreached, s.tellSchedules(ctx, nameset.Sort(slices.Clone(names)))...)
+	}
+	return connect.NewResponse(out), nil
+}
+
+// EndMaintenance implements MaintenanceServiceHandler.
+func (s *Service) EndMaintenance(
+	ctx context.Context, r *connect.Request[apipb.EndMaintenanceRequest],
+) (*connect.Response[apipb.MaintenanceList], error) {
+	names, err := s.admitOn(ctx, r.Msg.Machines, time.Now())
+	if err != nil {
+		return nil, err
+	}
+
+	c := caller.From(ctx)
+	ended := s.Storage.Maintenance().SelectOpen().FindEnded(maintenance.Ending{
+		Machines: names, By: c.Name, IsPlanned: r.Msg.Planned, At: readTime(r.Msg.AtMs),
+	})
+	err = s.Storage.EndMaintenance(ctx, c.Actor(), "", func(machine string, p maintenance.Period) bool {
+		p.IsPlanned = p.IsPlanned || r.Msg.Planned // It may have begun in this instant.
+		return slices.Contains(ended[machine], p)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(storage.DescribeTable(ended)), nil
+}
+
+func readTime(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
+
+// admitOn unfolds machines, and returns an error unless the caller may set the maintenance of each at a time.
+func (s *Service) admitOn(ctx context.Context, folded string, at time.Time) ([]string, error) {
+	names, err := target.Expand(folded)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "machines: %v", err)
+	}
+	r := policy.Request{Calls: policy.CallsOf(policy.Maintenance.Name), Count: len(names), At: at}
+	return names, s.access.AdmitOn(ctx, r, names, foldShort(names))
+}
+
+// AdvanceMaintenance begins and ends the periods whose time has come.
+func (s *Service) AdvanceMaintenance(ctx context.Context) error {
+	hasBegun, err := s.Storage.AdvanceMaintenance(ctx, "overlord/"+s.Config.Name, time.Now())
+	if hasBegun {
+		s.jobs.Review()
+	}
+	return err
+}
+
+// Notices names the machines in maintenance.
+func (s *Service) Notices() []*apipb.Notice {
+	names := s.Storage.Maintenance().Machines()
+	if len(names) == 0 {
+		return nil
+	}
+	text := foldShort(names) + "; see: dominion maintenance list"
+	return []*apipb.Notice{{Subject: "maintenance", Level: apipb.NoticeInfo, Text: text}}
+}
+
+// dropMaintenance finishes and cancels the periods of machines that are gone for good.
+func (s *Service) dropMaintenance(ctx context.Context, c directory.Change) error {
+	isTheirs := func(machine string, _ maintenance.Period) bool { return c.Names.Has(machine) }
+	return s.Storage.EndMaintenance(ctx, cmp.Or(c.Actor, s.Actor()), "the machine was "+string(c.Kind), isTheirs)
+}

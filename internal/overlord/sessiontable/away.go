@@ -1,0 +1,146 @@
+package sessiontable
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/store"
+	"dominion/internal/text/truncate"
+	"dominion/internal/wire/session"
+	"dominion/internal/work/job"
+	"dominion/target"
+)
+
+// ExpectRestart marks the machines that answered reboot.now and are about to restart.
+func (f *Fleet) ExpectRestart(p *job.Plan, g job.Group) {
+	if p.Order.Method != "reboot.now" {
+		return
+	}
+	var in struct {
+		Delay  string `json:"delay"`
+		Wait   bool   `json:"wait"`
+		DryRun bool   `json:"dry_run"`
+	}
+	if json.Unmarshal(p.Args, &in) != nil || in.Wait || in.DryRun {
+		return
+	}
+	if out := (struct{ Changed bool }{true}); json.Unmarshal(g.Output, &out) == nil && !out.Changed {
+		return // with if_wanted, these machines need no restart
+	}
+	delay, _ := time.ParseDuration(in.Delay) // zero if it was left out
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range g.Names {
+		if m := f.known[name]; m != nil {
+			m.Restart = time.Now().Add(delay)
+		}
+	}
+}
+
+// Absent yields the machines that have lost their session. It holds the read lock while it iterates.
+func (f *Fleet) Absent(yield func(name string, m *State) bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for name, m := range f.known {
+		if m.Session == nil && !m.Since.IsZero() && !yield(name, m) {
+			return
+		}
+	}
+}
+
+// EndReason explains to a user why a session ended.
+func EndReason(err error) string {
+	if errors.Is(err, session.ErrDead) {
+		return "no heartbeat for " + session.DeadAfter.String()
+	}
+	if g, ok := errors.AsType[*session.Goaway](err); ok {
+		if g.Code == call.Unavailable {
+			return agentStopped
+		}
+		return "agent left: " + truncate.Line(g.Reason, MaxRefusal)
+	}
+	if e, ok := errors.AsType[*call.Error](err); ok && e.Code != call.SessionLost {
+		return truncate.Line(e.Detail, MaxRefusal)
+	}
+	return "connection lost"
+}
+
+// AwayText returns a text such as "away since 04:19 UTC (agent stopped)".
+func AwayText(since, now time.Time, why string) string {
+	layout := "15:04 UTC"
+	if since.UTC().Format(time.DateOnly) != now.UTC().Format(time.DateOnly) {
+		layout = time.DateOnly + " " + layout
+	}
+	return fmt.Sprintf("away since %s (%s)", since.UTC().Format(layout), why)
+}
+
+// AddPresence adds the absent and the cloned machines to a status.
+func (f *Fleet) AddPresence(out *apipb.StatusResponse, planned ...string) {
+	const named = 10
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	out.Away = uint64(len(f.known) - f.up)
+	for _, name := range planned { // These are sorted, and in maintenance.
+		if m := f.known[name]; m != nil && m.Session == nil {
+			out.Away--
+		}
+	}
+	var away []string
+	for i := 0; i < len(f.names) && len(away) < min(named, int(out.Away)); i++ {
+		if _, excused := slices.BinarySearch(planned, f.names[i]); !excused && f.known[f.names[i]].Session == nil {
+			away = append(away, f.names[i])
+		}
+	}
+	out.AwayNames, out.ClonedNames = target.Fold(away), target.Fold(slices.Collect(maps.Keys(f.clones)))
+}
+
+// Restore loads from stored rows and events when and why machines left, and which are cloned. alive is the
+// previous process's last heartbeat in Unix milliseconds. It returns the machines whose sessions ended
+// with that process.
+func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (cut []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, r := range rows {
+		if m := f.known[r.Name]; m != nil && !r.LastSeen.IsZero() {
+			if m.Since, m.Reason = r.LastSeen, r.Away; r.Away == "" {
+				m.Since, m.Reason = time.UnixMilli(max(alive, apipb.Millis(r.LastSeen))), NotBackYet
+				cut = append(cut, r.Name)
+			}
+		}
+	}
+	for _, e := range open {
+		if m := f.known[e.Machine]; m != nil && e.Name == CloneEvent {
+			f.clones[e.Machine] = &clone{key: e.Value, text: e.Text, mostTwins: 1, seen: time.Now()}
+			f.cloneVersion++
+		}
+	}
+	return cut
+}
+
+// AwayOf returns a plan's machines and sub-overlords that have no session, if the order waits for them.
+func (f *Fleet) AwayOf(p *job.Plan) []string {
+	if !p.Wait {
+		return nil
+	}
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	out := make(map[string]bool)
+	add := func(name string) {
+		if m := f.known[name]; m != nil && m.Session == nil {
+			out[name] = true
+		}
+	}
+	for _, n := range p.Machines() {
+		add(n)
+	}
+	for _, b := range p.Reach.GetBelow() {
+		add(b.Name)
+	}
+	return slices.Sorted(maps.Keys(out))
+}

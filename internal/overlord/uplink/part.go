@@ -1,0 +1,18 @@
+package uplink
+
+import (
+	"dominion/internal/overlord/core"
+	"dominion/internal/wire/session"
+)
+
+// Part adds the requests of sub-overlords to the daemon.
+func (l *Link) Part() core.Part {
+	return core.Part{
+		FromMachines: []session.Route{
+			l.RefuseWhileHeld(session.Handle(session.MethodGrant, l.GrantBelow)),
+			l.RefuseWhileHeld(session.Handle(session.MethodRecover, l.RecoverBelow)),
+			session.Handle(session.MethodRevoke, l.RevokeBelow),
+			session.Handle(session.MethodOrders, l.OrdersOver),
+		},
+	}
+}

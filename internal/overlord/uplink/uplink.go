@@ -1,0 +1,57 @@
+// Package uplink implements an overlord's role as a sub-overlord, and serves the sub-overlords below it.
+package uplink
+
+import (
+	"sync"
+
+	"golang.org/x/sync/semaphore"
+
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/certs"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/rosters"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/scheduler"
+	"dominion/internal/overlord/streams"
+)
+
+// Link connects this overlord to its parent, and passes the requests of sub-overlords on to it.
+type Link struct {
+	*core.Core
+	Parts
+
+	relayed relayLimit
+	taking  *semaphore.Weighted // orders of the parent that are being read
+	refused chan struct{}       // capacity 1: the parent has refused the certificate
+
+	renewing sync.Mutex // held while certificates are requested and saved
+	adopting sync.Mutex // held while a revocation list is taken from the agent
+	unstored bool       // the list in force is not in the store; guarded by adopting
+}
+
+// Parts are the components that serve a parent's requests. All are required.
+type Parts struct {
+	Rosters   *rosters.Keeper
+	Access    *access.Control
+	Certs     *certs.Manager
+	Events    *events.Keeper
+	Files     *files.Service
+	Hosts     *hosts.Host
+	Jobs      *jobs.Manager
+	Methods   *methods.Catalogue
+	Routes    *routes.Router
+	Rules     *rules.Keeper
+	Schedules *scheduler.Keeper
+	Streams   *streams.Service
+}
+
+// New returns a Link. An overlord without a parent needs one too.
+func New(co *core.Core, parts Parts) *Link {
+	return &Link{Core: co, Parts: parts, taking: semaphore.NewWeighted(maxTaking), refused: make(chan struct{}, 1)}
+}
