@@ -171,7 +171,7 @@ func (cm *Manager) judgeFormerMachine(ctx context.Context, id pki.Identity) (why
 	case len(places) > 0 && places[0].Via != "":
 		return isBelow, err
 	case len(places) > 0: // It has the other role.
-	case len(certs) > 0 || d.HasLeft(id.Name):
+	case len(certs) > 0 || d.HasLeft(id.Name) || d.IsRetired(id.Name):
 		return "", err
 	}
 	return isUnknown, err

@@ -153,6 +153,7 @@ func TestRetiredMachinesLeaveNothingButBans(t *testing.T) {
 		stolen := newKey()
 		s.ask(granted, "e1", newKey(), token)
 		s.ask(granted, "e2", stolen, token)
+		s.setLabel("e1", "e2")
 		s.retire("e1")
 		s.retire("e2")
 		must(s.Registrar.Revoke(ctx, "operator/root", pki.Identity{Role: pki.Minion, Name: "e2"}, "", "stolen"))
@@ -176,6 +177,7 @@ func TestRetiredMachinesLeaveNothingButBans(t *testing.T) {
 				s.t.Errorf("after %s more: %d certificates, %d records; want %+v", step.wait, len(certs), records, step)
 			}
 			s.wantKind("e1", "gone")
+			s.wantLabelled(map[int]string{2: "e1 e2"}[step.records])
 		}
 		s.ask(enrol.StateRejected, "e3", stolen, token)
 	})

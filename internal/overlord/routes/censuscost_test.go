@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/wire/session"
@@ -38,5 +41,28 @@ func TestCensusOfTheTreeAllocatesLittleForEachMachine(t *testing.T) {
 	})
 	if limit := subs * each / 2; int(allocations) > limit {
 		t.Errorf("a census of %d machines allocates %.0f times; want at most %d", subs*each, allocations, limit)
+	}
+}
+
+func TestIdleTreeIsSurveyedOnlyForReleasedSubOverlords(t *testing.T) {
+	for sendsNews, want := range map[bool]int64{true: 1, false: 10} {
+		synctest.Test(t, func(t *testing.T) {
+			var surveys atomic.Int64
+			top, answer := newSite(t, "top"), answerWithCensus(0, 10)
+			top.join("site", func(ctx context.Context, method string, args []byte) (any, error) {
+				surveys.Add(1)
+				return answer(ctx, method, args)
+			}, nil)
+			if sendsNews {
+				top.Directory.NoteNews(top.Fleet.Session("site"))
+			}
+
+			ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)
+			defer stop()
+			top.followSites(ctx)
+			if known := top.Directory.Last().ListBelow("site").Len(); surveys.Load() != want || known != 10 {
+				t.Errorf("with news %v: %d surveys, %d machines; want %d and 10", sendsNews, surveys.Load(), known, want)
+			}
+		})
 	}
 }

@@ -132,7 +132,7 @@ func TestListHoldsAlthoughTheStoreFails(t *testing.T) {
 	t.Parallel()
 	s := enrolled(t, 0)
 	signed, list := s.top.list(1)
-	s.faults.FailAll("tree.(*Link).storeList")
+	s.faults.FailAll("uplink.(*Link).storeList")
 	s.Adopt(t.Context(), signed, list)
 	if s.Access.Revocations().Number() != 1 || s.storedList() != 0 || !s.logged("revocation list not stored") {
 		t.Errorf("list %d is in force and %d is stored; want 1, none, and an error in the log",

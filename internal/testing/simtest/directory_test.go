@@ -125,7 +125,7 @@ func TestRetiredMachineReturnsAsItWas(t *testing.T) {
 	})
 }
 
-func TestScaleInStopsNoRolloutButALossDoes(t *testing.T) {
+func TestGoodbyeStopsNoRolloutButALossDoes(t *testing.T) {
 	for _, level := range []string{"top", "below"} {
 		for how, runs := range map[string]int{"goodbye": 2, "loss": 1} {
 			t.Run(level+"/"+how, func(t *testing.T) {
