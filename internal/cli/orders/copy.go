@@ -17,6 +17,7 @@ import (
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/order"
 	"dominion/internal/modules/copy"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
@@ -199,7 +200,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 		return order.Outcome{}, err
 	}
 	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
-	if err := c.confirmDeletion(ctx); err != nil {
+	if err := c.confirmDeletion(ctx, nameset.Of(r.Names...)); err != nil {
 		return order.Outcome{}, err
 	}
 	c.began, c.Feed = time.Now(), c.sent.Finish

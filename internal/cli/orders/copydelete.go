@@ -10,11 +10,13 @@ import (
 	"dominion/call"
 	"dominion/internal/cli"
 	"dominion/internal/modules/prune"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 )
 
 // confirmDeletion names the directory in which a copy deletes. On a terminal it shows how much would go, and asks.
-func (c *copying) confirmDeletion(ctx context.Context) error {
+// The answer holds only for the given machines.
+func (c *copying) confirmDeletion(ctx context.Context, machines nameset.Set) error {
 	if !c.in.Delete {
 		return nil
 	}
@@ -32,7 +34,15 @@ func (c *copying) confirmDeletion(ctx context.Context) error {
 	} else if err != nil {
 		c.View.Tell("cannot tell how much that is: %s", call.DetailOf(err))
 	}
-	return c.View.App.AskYes(ctx, "Copy and delete?", "add --yes")
+	if err := c.View.App.AskYes(ctx, "Copy and delete?", "add --yes"); err != nil {
+		return err
+	}
+
+	now, err := c.Sender.ResolveAhead(ctx, &c.Request) // The order is signed for this answer.
+	if more := nameset.Of(now.Names...).Without(machines); more.Len() > 0 {
+		return fmt.Errorf("the target has gained %s meanwhile; nothing was changed", phrase.ReadableNames(more.List()))
+	}
+	return err
 }
 
 // previewDeletion orders a dry run, and shows what the machines would delete now.

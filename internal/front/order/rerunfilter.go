@@ -59,11 +59,12 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 	return nil
 }
 
-// checkSpared refuses a copy that deletes without one of the patterns that its job had, or may have had.
+// checkSpared refuses a copy that deletes without the limit or a pattern that its job had, or may have had.
 func checkSpared(earlier Terms, method string, args []byte) error {
 	var given struct {
-		Delete bool     `json:"delete"`
-		Spare  []string `json:"spare"`
+		Delete    bool     `json:"delete"`
+		Spare     []string `json:"spare"`
+		MaxDelete string   `json:"max_delete"`
 	}
 	if method != callargs.MethodPut || json.Unmarshal(args, &given) != nil || !given.Delete {
 		return nil //nolint:nilerr // The order reports invalid arguments.
@@ -73,6 +74,8 @@ func checkSpared(earlier Terms, method string, args []byte) error {
 	patterns := earlier.Find("spare").Values
 	isLacking := func(pattern string) bool { return !slices.Contains(given.Spare, pattern) }
 	switch {
+	case given.MaxDelete == "" && earlier.Find("max_delete").Values != nil:
+		return errors.New("had --max-delete; give a limit again, or name the machines without --rerun")
 	case patterns == nil && (hadSome || !earlier.IsComplete):
 		return errors.New("does not show all its arguments, so its --exclude-files cannot be compared with yours; " +
 			"name the machines without --rerun")

@@ -137,18 +137,23 @@ func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
 	}
 }
 
-// fixMetadata sets the mode, owner and mtime of a file whose content is right. It returns false if the file must
-// be rewritten instead, which happens in two cases in an untrusted directory. A file with other hard links
-// may be someone else's. A file that would gain setuid or setgid rights may have been planted just
-// after its content was read.
+// needsRewrite reports whether new metadata need a new file, which happens in two cases in an untrusted directory. A
+// file with other hard links may be someone else's. A file that would gain setuid or setgid rights may have been
+// planted just after its content was read.
+func (c change) needsRewrite(at *place.Place, info fs.FileInfo) bool {
+	grants := c.to.mode&setID != 0 && c.to != accessOf(info)
+	return !at.Trusted && (place.Links(info) != 1 || grants)
+}
+
+// fixMetadata sets the mode, owner and mtime of a file whose content is right. It returns false if the file must be
+// rewritten instead.
 func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 	f, info, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	grants := c.to.mode&setID != 0 && c.to != accessOf(info)
-	if !at.Trusted && (place.Links(info) != 1 || grants) {
+	if c.needsRewrite(at, info) {
 		return false, nil
 	}
 	if !p.in.DryRun {

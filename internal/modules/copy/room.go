@@ -76,6 +76,9 @@ func (p *putter) inspectOld(at *place.Place, e *blob.Entry) (isKept bool, freed 
 		freed = roundToBlocks(old.Size())
 	}
 	isKept, err = p.same(at, old, e)
+	if c := (change{entry: e, old: old, to: p.wanted(e, old, false)}); !c.settled() && c.needsRewrite(at, old) {
+		isKept = false
+	}
 	return isKept || err != nil, freed
 }
 

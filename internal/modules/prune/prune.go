@@ -82,6 +82,12 @@ func NewTree(ctx context.Context, top *place.Place, m *blob.Manifest, spare []st
 			t.children[path.Dir(e.Path)][path.Base(e.Path)] = e.Type
 		}
 	}
+	first, _, _ := strings.Cut(top.Path()[1:], "/")
+	for _, pattern := range spare { // Only the machine knows where the links of the typed path lead.
+		if err := filepattern.CheckStart(pattern, top.Path()); err != nil && t.children[first] == nil {
+			return nil, call.Errorf(call.Invalid, "the pattern %v", err)
+		}
+	}
 	t.Report.Pruned = printable(top.Path())
 	return t, nil
 }

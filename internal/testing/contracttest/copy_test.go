@@ -128,6 +128,8 @@ func roomRows() []row {
 		{name: "room for only some files", given: `fill 500K d/js/old`, want: refused, guard: true},
 		{name: "room that replaced files free", given: older},
 		{name: "room that hard links keep", given: older + `; ln d/js/a d/js/snapshot`, want: refused},
+		{name: "room for equal files with hard links", given: `cp app/js/* d/js; touch -d @1 d/js/*
+			for f in a b; do ln d/js/$f d/js/$f.old; done`, want: refused},
 		{name: "no room is needed for equal files", given: `cp app/js/* d/js; fill 200K d/js/old`},
 	}
 	for i := range rows {

@@ -203,6 +203,12 @@ func TestFleetCopyDeleteShowsTheDamageOnATerminal(t *testing.T) {
 		t.Errorf("the dry run has recorded a file's content: %s", shown)
 	}
 
+	s.root.do("group set web m01")
+	asking := s.root.onTerminal("copy", "site", "@web:"+to, "--delete").shows("[y/N]")
+	s.root.do("group add web m02")
+	asking.types("y\n").shows("has gained m02").exits(1)
+	s.shell("test -e srv/site/extra")
+
 	for _, flag := range []string{"--yes", "--force"} {
 		s.root.onTerminal("copy", "site", "m01:"+to, "--delete", flag).exits(0)
 		s.shell("test ! -e srv/site/extra; touch srv/site/extra")

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"dominion/blob"
+	"dominion/call"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/copysource"
 )
@@ -87,6 +88,9 @@ func (r *fileReader) completeCopy(step int, from string) error {
 	case size > MaxInline:
 		r.uploads = append(r.uploads, Upload{Step: step, Path: tree.Top, Exclude: in.Spare})
 		return nil
+	}
+	if _, err := tree.ListSpared(); in.Delete && err != nil { // The machine would refuse it only after the earlier steps.
+		return errors.New(call.DetailOf(err))
 	}
 	r.size = int(size)
 	return r.embedFiles(step, tree.Top, m)

@@ -11,7 +11,7 @@ import (
 
 func TestCopyMeansTheSameFromEveryDirectory(t *testing.T) {
 	top := t.TempDir()
-	if err := errors.Join(os.MkdirAll(top+"/repo/shop/site", 0o755), os.Symlink("repo/shop", top+"/link"),
+	if err := errors.Join(os.MkdirAll(top+"/repo/shop/site/empty", 0o755), os.Symlink("repo/shop", top+"/link"),
 		os.WriteFile(top+"/repo/shop/site/index", []byte("text"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
@@ -26,6 +26,7 @@ func TestCopyMeansTheSameFromEveryDirectory(t *testing.T) {
 		"site/, to: /srv/www/":         `"path":"/srv/www/site"`,
 		"../shop/site, to: /srv/www/":  `"path":"/srv/www/site"`,
 		"site, to: /srv/www":           "add max_delete",
+		"site/empty, to: /srv/www/":    "has no files",
 		"site/index, to: /srv/www/":    "needs a directory",
 		top + "/link/., to: /srv/www/": `"path":"/srv/www"`,
 	} {
