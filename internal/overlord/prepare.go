@@ -75,7 +75,7 @@ func (o *Overlord) prepareRegistrar() error {
 		Banned:   func(id pki.Identity) string { return o.Storage.Restore().Banned[id.String()] },
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted, OnReplaced: o.jobs.StopReplaced,
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
-		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.ephemeral.IsTakenBelow,
+		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.Directory.IsTakenBelow,
 		Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
 	})
 	if err != nil {

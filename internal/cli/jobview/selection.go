@@ -10,6 +10,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/order"
+	"dominion/internal/text/nameset"
 	"dominion/internal/wire/mapchoice"
 )
 
@@ -44,7 +45,7 @@ func ResolveNames(
 	names, found.Conflicts = slices.Concat(found.Names, found.Conflicts), nil // What is set belongs to the name.
 	if r.Options.Where == "" {
 		// A machine below a sub-overlord counts if it is spelled out, so the advice to add --delegate would be wrong.
-		names = append(names, found.Unknown...)
+		names = append(names, nameset.Subtract(found.Unknown, found.Unjudged)...)
 		found.Hints = slices.DeleteFunc(found.Hints, func(hint string) bool {
 			name, _, _ := strings.Cut(hint, ": ")
 			return slices.Contains(found.Unknown, name)

@@ -22,6 +22,9 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	}
 	switch {
 	case len(r.Unjudged) == 0:
+	case o.Where == "":
+		tell("left out, because %s may have them in an excluded group: %s",
+			phrase.FoldedNames(r.Silent), phrase.FoldedNames(r.Unjudged))
 	case len(r.Silent) > 0:
 		tell("left out, because --where got no answer from %s, or they lack its %s: %s",
 			phrase.FoldedNames(r.Silent), lacked, phrase.FoldedNames(r.Unjudged))

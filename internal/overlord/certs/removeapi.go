@@ -167,10 +167,10 @@ func (cm *Manager) chooseRevoked(ctx context.Context, names []string, w *removin
 func (cm *Manager) judgeFormerMachine(ctx context.Context, id pki.Identity) (why string, _ error) {
 	d := cm.Directory.Now()
 	certs, err := cm.Storage.DB.CertsOf(ctx, string(id.Role), id.Name)
-	switch places := d.Find(id.Name); {
-	case len(places) > 0 && places[0].Via != "":
+	switch {
+	case d.IsOwn(id.Name): // It has the other role.
+	case d.IsBelow(id.Name):
 		return isBelow, err
-	case len(places) > 0: // It has the other role.
 	case len(certs) > 0 || d.HasLeft(id.Name) || d.IsRetired(id.Name):
 		return "", err
 	}
@@ -194,7 +194,9 @@ func (cm *Manager) noteEffects(ctx context.Context, w *removing, m enrol.Removal
 	if m.Err == nil {
 		loses = cm.affectedBy(ctx, m.Identity, m.Revocation)
 	}
-	loses.Groups, loses.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
+	if !cm.Directory.Last().IsBelow(name) { // Otherwise another machine still needs them.
+		loses.Groups, loses.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
+	}
 	if m.Err == nil || len(loses.Groups)+len(loses.Labels) > 0 || cm.Directory.Last().HasLeft(name) {
 		w.loses[name] = loses
 		return nil

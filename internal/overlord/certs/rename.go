@@ -103,8 +103,12 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked poli
 	}
 	if isTaken, err := cm.Routes.IsInTree(ctx, r.New); err != nil {
 		return err
-	} else if isNode || isTaken || cm.Directory.Last().IsRetired(r.New) && cm.Storage.IsPinned(r.New) {
+	} else if isNode || isTaken {
 		return call.Errorf(call.Conflict, "another machine or a node has the name %s", r.New)
+	}
+	if d := cm.Directory.Last(); (d.HasLeft(r.New) || d.IsRetired(r.New)) && cm.Storage.IsPinned(r.New) {
+		return call.Errorf(call.Conflict, "%s still has the labels or groups of a former machine; first run: "+
+			"dominion machines remove %[1]s", r.New)
 	}
 	var others []string
 	for _, open := range cm.Jobs.Table.All() {

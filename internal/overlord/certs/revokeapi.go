@@ -72,7 +72,7 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	}
 	if role == pki.Operator {
 		out.Rules, out.Schedules = cm.Rules.SignedBy(name, v), cm.Schedules.SignedBy(name, v)
-	} else if gone {
+	} else if gone && !cm.Directory.Last().IsBelow(name) { // Otherwise another machine still needs them.
 		out.Groups, out.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
 	}
 	if r.Msg.DryRunName == "" {

@@ -10,8 +10,8 @@ import (
 	"dominion/internal/text/nameset"
 )
 
-// MayClaim reports whether a machine would get its name. Two machines that both get one name are a conflict.
-func (d *Directory) MayClaim(m Machine) bool {
+// mayClaim reports whether a machine would get its name. Two machines that both get one name are a conflict.
+func (d *Directory) mayClaim(m Machine) bool {
 	return d.judgeClaim(m, d.accepted.find(m.Name), d.listHolders(m.Name))
 }
 
@@ -21,7 +21,7 @@ func (d *Directory) LeadsTo(sub, name string) bool {
 	claim, places := Machine{Name: name, Via: sub}, d.Find(name)
 	switch {
 	case len(places) == 0: // The news of it may be on its way.
-		return len(d.refused.find(name)) == 0 && d.MayClaim(claim)
+		return len(d.refused.find(name)) == 0 && d.mayClaim(claim)
 	case len(places) > 1 && (d.Conflicts.Has(name) || slices.ContainsFunc(places, d.IsMapped)):
 		return d.IsMapped(claim)
 	}
@@ -47,18 +47,21 @@ func (s *sources) judgeClaim(m Machine, rivals, holders machines) bool {
 	isOurs := isEphemeralHere && s.isPinned(m.Name) || !isEphemeralHere && s.own.Has(m.Name)
 
 	switch {
-	case m.Via != "" && isOurs:
-		return s.IsMapped(m) // Only the map gives an own machine a second route.
 	case holders.has(m):
 		return true
+	case m.Via != "" && isOurs:
+		return s.IsMapped(m) // Only the map gives an own machine a second route.
 	case m.IsEphemeral && (slices.ContainsFunc(rivals, isPermanentElsewhere) || s.isMappedElsewhere(m)):
 		return false
 	case len(holders) == 0 || !s.isPinned(m.Name):
 		return true
 	case m.IsEphemeral || holders[0].IsEphemeral:
 		return false // A successor gets the name once the keeper has stripped it.
+	case !slices.ContainsFunc(holders, rivals.has):
+		return !s.isLive || s.IsMapped(m) // Without live_map, orders follow the file anyway.
 	}
-	return !s.isLive || s.IsMapped(m) // Without live_map, orders follow the file anyway.
+	// The holder is still there, although its site may be silent. So this is a conflict, or a second route.
+	return m.Via != "" && (!s.isLive || s.IsMapped(m) && slices.ContainsFunc(holders, s.IsMapped))
 }
 
 // isMappedElsewhere reports whether orders by the map's file would take a machine for one of another branch.
@@ -154,7 +157,8 @@ func (d *Directory) findHolders(last *Directory, now time.Time) map[string]holde
 		}
 
 		isDisputed := stays >= 0 && len(d.refused.find(name)) > 0
-		if (isDisputed || !h.Left.IsZero()) && d.isPinned(name) {
+		precedesOwn := stays >= 0 && d.own.Has(name)
+		if precedesOwn || (isDisputed || !h.Left.IsZero()) && d.isPinned(name) {
 			holders[name] = h
 		}
 	}

@@ -84,6 +84,8 @@ func TestWhoGetsAName(t *testing.T) {
 		{"two sites at once", "a/x=1 b/x=2", "conflict", "conflict"},
 		{"the intruder gives up", "a/x; a/x=1 b/x=2; a/x", "a/x", "a/x"},
 		{"a second route", "a/x; a/x=1 b/x=1", "a/x b/x", "a/x"},
+		{"a build while the holder's site is silent", "a/x; a/x=1 b/x=2 {b:{x}}", "conflict", "a/x refused"},
+		{"an own machine comes second", "a/x; a/x=1 x=2", "conflict", "conflict"},
 		{"an own name", "x; x b/x", "refused x", "refused x"},
 		{"an own name as a hop", "x; x b/x/ b/x/y", "refused x", "refused x"},
 		{"an own name as the hop of a pool", "x; x b/x/y#1", "x", "x"},

@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 
+	"dominion/delegation"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/target"
@@ -114,6 +115,22 @@ func (d *Directory) Find(name string) []Machine { return d.accepted.find(name) }
 // IsOwn reports whether a machine of a name is enrolled here.
 func (d *Directory) IsOwn(name string) bool { return d.own.Has(name) }
 
+// IsBelow reports whether a machine below a sub-overlord has a name.
+func (d *Directory) IsBelow(name string) bool {
+	return slices.ContainsFunc(d.Find(name), func(m Machine) bool { return m.Via != "" })
+}
+
+// FindClash returns the places of a name if permanent machines with different keys claim it, accepted or not.
+func (d *Directory) FindClash(name string) (places []delegation.Place) {
+	claims := slices.Concat(d.accepted.find(name), d.refused.find(name))
+	if claims = slices.DeleteFunc(claims, func(m Machine) bool { return m.Key == "" }); claims.haveDifferentKeys() {
+		for _, m := range claims {
+			places = append(places, delegation.Place{Path: strings.Split(m.Path(), "/"), Fingerprint: m.Key})
+		}
+	}
+	return places
+}
+
 // IsPermanent reports whether a permanent machine has a name.
 func (d *Directory) IsPermanent(name string) bool {
 	return slices.ContainsFunc(d.Find(name), isPermanent)
@@ -152,8 +169,7 @@ func (d *Directory) ListDeparted() nameset.Set {
 
 // IsRetired reports whether a name is hidden, because its ephemeral machine has left and may return.
 func (d *Directory) IsRetired(name string) bool {
-	isBelow := slices.ContainsFunc(d.Find(name), func(m Machine) bool { return m.Via != "" })
-	return !isBelow && (d.isRetiredHere(name) || d.holders[name].IsEphemeral && !d.own.Has(name))
+	return !d.IsBelow(name) && (d.isRetiredHere(name) || d.holders[name].IsEphemeral && !d.own.Has(name))
 }
 
 // OmitRetired returns a new list without the names for which IsRetired is true.

@@ -139,6 +139,11 @@ func (k *Keeper) HasEphemeral() bool {
 	return len(k.Last().reports) > 0 || !k.storage.Ephemeral.IsEmpty()
 }
 
+// IsTakenBelow reports whether a new machine of this overlord may not claim a name.
+func (k *Keeper) IsTakenBelow(name string, isEphemeral bool) bool {
+	return !k.Last().mayClaim(Machine{Name: name, IsEphemeral: isEphemeral})
+}
+
 // SetFile names the map's file, which may be nil.
 func (k *Keeper) SetFile(file *Routes) *Directory {
 	return k.update(func(src *sources) bool {

@@ -127,11 +127,6 @@ func (k *Keeper) announceRetired(ctx context.Context, names ...string) error {
 	return k.Directory.Announce(ctx, directory.Change{Kind: directory.Retired, Names: nameset.Of(names...)})
 }
 
-// IsTakenBelow reports whether the directory would refuse a name to a new ephemeral machine of this overlord.
-func (k *Keeper) IsTakenBelow(name string) bool {
-	return !k.Directory.Last().MayClaim(directory.Machine{Name: name, IsEphemeral: true})
-}
-
 // publishOffline explains in the status why some machines are not connected, and are no problem.
 func (k *Keeper) publishOffline(offline []sighting) {
 	var names []string

@@ -175,6 +175,7 @@ type groupsFinder struct {
 	asked    bool                // the query included a condition
 	verdicts map[string]verdicts // on the condition, by the overlord's path
 
+	onlyLists   bool            // onlyLists reports whether the machines are only shown or pinged.
 	view        *policy.View    // It limits the groups to what the caller may know.
 	labelsBelow map[string]bool // Sub-overlords know these labels of the condition.
 	packages    where.SeenPackages

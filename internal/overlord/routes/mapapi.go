@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -174,8 +175,14 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	if err != nil {
 		return nil, err
 	}
-	b.rt.Directory.SetSites(listSites(m, m.Index(), nil), began)
-	conflicts := delegation.Conflicts(m) // before OnlyAlive: silent machines count too
+	d := b.rt.Directory.SetSites(b.rt.listSites(m, m.Index(), nil), began)
+	conflicts := delegation.Conflicts(m)                                      // before OnlyAlive: silent machines count too
+	for _, name := range d.ListRefused().With(d.Conflicts.List()...).List() { // So do those of a silent site.
+		isFound := slices.ContainsFunc(conflicts, func(c delegation.Conflict) bool { return c.Name == name })
+		if places := d.FindClash(name); places != nil && !isFound {
+			conflicts = append(conflicts, delegation.Conflict{Name: name, Places: places})
+		}
+	}
 	if b.req.OnlyAlive {
 		for path, n := range m.All() {
 			switch {

@@ -8,6 +8,7 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -15,7 +16,8 @@ import (
 // Part adds the map and the views of the whole tree to the daemon.
 func (rt *Router) Part() core.Part {
 	return core.Part{
-		Run: rt.followSites,
+		Life: directory.Hooks{directory.Arrived: rt.compareKeys},
+		Run:  rt.followSites,
 		Arrived: func(s *session.Session) {
 			if s.Peer().Role == pki.Overlord {
 				rt.Directory.Refresh()

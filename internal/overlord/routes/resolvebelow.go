@@ -121,11 +121,39 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 		slices.Sort(unjudged)
 		res.UsedGroups = res.UsedGroups || len(cond.refs) > 0
 	}
+	if doubtful := g.findDoubtful(e, names); len(doubtful) > 0 { // An order counts them as unreachable.
+		names = nameset.Subtract(names, doubtful)
+		unknown, unjudged = nameset.Sort(append(unknown, doubtful...)), nameset.Sort(append(unjudged, doubtful...))
+	}
 	g.advice.Add(groupAdvice)
 	return match{
 		names: target.Fold(names), unknown: target.Fold(unknown), conflicts: target.Fold(conflicts), count: len(names), unknownCount: len(unknown),
 		usedGroups: res.UsedGroups, unjudged: target.Fold(unjudged), unjudgedCount: len(unjudged),
 	}, nil
+}
+
+// findDoubtful returns those of the matched machines that a silent sub-overlord may have in an excluded group. Work
+// for them could run when it returns.
+func (g *groupsFinder) findDoubtful(e *target.Expr, matched []string) []string {
+	if g.onlyLists || len(g.mute) == 0 || !e.UsesGroups() {
+		return nil
+	}
+
+	var behind []string
+	routing := g.ix.Routes(matched, g.usable)
+	for _, b := range routing.Behind {
+		routing.Paths = append(routing.Paths, g.ix.Ways(b.Name)[0])
+	}
+	for _, way := range routing.Paths {
+		if slices.ContainsFunc(way[:len(way)-1], func(hop string) bool { return g.mute[hop] }) {
+			behind = append(behind, way[len(way)-1])
+		}
+	}
+	sure, _ := e.Resolve(target.Env{Known: matched, Group: func(name string) ([]string, bool) { // Each group exists.
+		members, _ := g.group(name)
+		return slices.Concat(members, behind), true
+	}})
+	return nameset.Subtract(nameset.Sort(behind), sure.Names)
 }
 
 // ScopeOf returns the machines of an order and, if it uses the map, the routes to them.

@@ -31,6 +31,15 @@ func (rt *Router) settleDirectory(ctx context.Context) error {
 	return rt.Directory.Settle(ctx, now)
 }
 
+// compareKeys asks for the keys of a name that an own machine has come to share with one below.
+func (rt *Router) compareKeys(_ context.Context, c directory.Change) error {
+	isShared := func(name string) bool { return rt.Directory.Last().IsBelow(name) && rt.Directory.Now().IsOwn(name) }
+	if slices.ContainsFunc(c.Names.List(), isShared) {
+		rt.Directory.Refresh()
+	}
+	return nil
+}
+
 // followSites surveys the tree whenever the directory may be out of date.
 func (rt *Router) followSites(ctx context.Context) {
 	for isComplete := true; ctx.Err() == nil; {
@@ -53,7 +62,9 @@ func (rt *Router) followSites(ctx context.Context) {
 
 // listSites returns the permanent machines of the overlords that have answered in a build or a survey. reports is that
 // of the survey. Only the keys of names with several places matter.
-func listSites(tree delegation.Map, ix *delegation.Index, reports map[string]*report) (sites []directory.Site) {
+func (rt *Router) listSites(
+	tree delegation.Map, ix *delegation.Index, reports map[string]*report,
+) (sites []directory.Site) {
 	add := func(via string, below []delegation.Node) {
 		names, keys := make([]string, 0, len(below)), make(map[string]string)
 		var subs []string
@@ -67,7 +78,7 @@ func listSites(tree delegation.Map, ix *delegation.Index, reports map[string]*re
 			if n.Overlord {
 				subs = append(subs, n.Name)
 			}
-			if n.Fingerprint != "" && len(ix.Ways(n.Name)) > 1 {
+			if n.Fingerprint != "" && (len(ix.Ways(n.Name)) > 1 || rt.Directory.Last().FindClash(n.Name) != nil) {
 				keys[n.Name] = n.Fingerprint
 			}
 		}

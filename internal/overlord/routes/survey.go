@@ -32,6 +32,8 @@ type surveyOptions struct {
 	ask   session.MapArgs // It has only Details, Facts and Groups.
 	wait  time.Duration   // It limits the silence of a sub-overlord.
 	total time.Duration   // It limits the whole survey.
+
+	isForWork bool // isForWork reports whether the caller may sign something for the machines.
 }
 
 // survey is the tree as the overlords report it now. Behind an overlord that did not answer it has the machines of
@@ -116,7 +118,7 @@ func (rt *Router) surveyTree(ctx context.Context, opt surveyOptions) (*survey, e
 			return nil, err
 		}
 		if !hasAsked {
-			rt.Directory.SetSites(listSites(s.tree, s.ix, s.reports), p.end.Add(-opt.total))
+			rt.Directory.SetSites(rt.listSites(s.tree, s.ix, s.reports), p.end.Add(-opt.total))
 			rt.rememberNames(s)
 			return s, nil
 		}

@@ -85,7 +85,7 @@ func (a TreeAPI) selectInTree(
 	}
 	narrowSurvey(ctx, s)
 	g := a.newGroupsFinder(s.ix)
-	g.usable = s.answered
+	g.usable, g.onlyLists = s.answered, !opt.isForWork
 	m, err := g.match(ctx, e, cond)
 	if err != nil {
 		return nil, nil, err
@@ -98,7 +98,7 @@ func (a TreeAPI) selectInTree(
 func (a TreeAPI) Resolve(
 	ctx context.Context, r *connect.Request[apipb.ResolveRequest],
 ) (*connect.Response[apipb.ResolveResponse], error) {
-	_, out, err := a.selectInTree(ctx, r.Msg, surveyOptions{wait: listWait, total: listTotal})
+	_, out, err := a.selectInTree(ctx, r.Msg, surveyOptions{wait: listWait, total: listTotal, isForWork: true})
 	if err != nil {
 		return nil, err
 	}

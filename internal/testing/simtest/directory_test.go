@@ -190,3 +190,57 @@ func TestRestoreWaitsForNoFormerInstance(t *testing.T) {
 		p.start("n5")
 	})
 }
+
+func TestSilentSiteDefeatsNoExclusion(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		east.enrol("web1")
+		west.enrol("web2")
+		east.root.do("group set db web1")
+		top.root.do("group set db east")
+		east.Down()
+		top.Await(1)
+
+		ran := top.ledger("ran")
+		top.root.try("run web*!@db --wait-for 1h --shell --", ran.Line).exits(3).tells("in an excluded group: web1")
+		top.root.do("label set web* -x @db rack=7").tells("in an excluded group: web1")
+		top.root.do("label list").prints("web2").lacks("web[1,2]")
+		top.root.try("schedule set often web*!@db --every 10s --shell --", ran.Line).tells("east", "web1")
+		east.Up()
+		time.Sleep(time.Minute)
+		ran.once(1)
+	})
+}
+
+func TestBuildDuringAnOutageGivesNoNameAway(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		east.enrol("db1")
+		top.root.do("group set db db1")
+		west.enrol("db1")
+		east.Down()
+		top.Await(1)
+		top.root.do("map build").tells("db1 is not routed")
+		top.root.ends(3, "call @db test.ping")
+		top.root.ends(3, "func @db call test ping")
+	})
+}
+
+func TestNewcomerAtTheTopInheritsNothingFromBelow(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		east.enrol("db1")
+		top.root.do("group set db db1")
+		top.createPool(top.root, "--name db1").launchAs("db1", "above")
+		top.root.sees("cert pending -o json", "below a sub-overlord has this name")
+		top.root.do("cert sign db1 --replace")
+		time.Sleep(newsTime)
+		top.root.ends(3, "call @db test.ping").tells("different keys")
+		top.root.do("machines remove db1")
+		top.root.do("call @db test.ping -o json").account("db1")
+
+		east.root.do("machines remove db1")
+		west.enrol("web1")
+		top.root.ends(3, "machines rename web1 db1").tells("labels or groups of a former machine")
+	})
+}

@@ -85,6 +85,8 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 		detail = "a hook of the overlord refuses this; for the reason, run there: dominion cert pending"
 	case a.twin != nil:
 		detail = a.taken
+	case p.Conflict == takenBelow:
+		detail = "waiting for an operator: " + takenBelow
 	case a.awaitsName:
 		detail = "another machine of the pool has this name; waiting until that one has been offline for a minute"
 	case p.Conflict != "" && a.Identity.Role != pki.Operator && a.taken == "" && len(membershipCerts(a.certs)) == 0:

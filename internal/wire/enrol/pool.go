@@ -105,10 +105,16 @@ func (r *Registrar) claimName(a *asking, t Token, conflict string) (remaining st
 	return conflict, nil
 }
 
+const takenBelow = "a machine below a sub-overlord has this name, or has left its labels or groups here"
+
+func (r *Registrar) isTakenBelow(a *asking, isEphemeral bool) bool {
+	return a.Identity.Role == pki.Minion && r.cfg.IsTakenBelow != nil && r.cfg.IsTakenBelow(a.Identity.Name, isEphemeral)
+}
+
 // checkNameInTree sets a.taken if a token would give an ephemeral machine the name of one below a sub-overlord.
 func (r *Registrar) checkNameInTree(a *asking, t Token) {
-	if t.Ephemeral > 0 && r.cfg.IsTakenBelow != nil && r.cfg.IsTakenBelow(a.Identity.Name) {
-		a.taken = "a machine below a sub-overlord has this name, or has left its labels or groups; choose another name"
+	if t.Ephemeral > 0 && r.isTakenBelow(a, true) {
+		a.taken = takenBelow
 	}
 }
 

@@ -100,8 +100,8 @@ type Config struct {
 	// Vacate retires the ephemeral machine with a name, if it has been offline long enough for a successor. It is not
 	// called during a transaction. May be nil.
 	Vacate func(ctx context.Context, name string) error
-	// IsTakenBelow reports whether no ephemeral machine may get a name. Nil means that there are no sub-overlords.
-	IsTakenBelow func(name string) bool
+	// IsTakenBelow reports whether a new machine would take the name of one below a sub-overlord. Nil means never.
+	IsTakenBelow func(name string, isEphemeral bool) bool
 
 	// Life returns the lifetime of a certificate that this transaction grants to the named minion; nil, or
 	// zero: pki.MinionLife.

@@ -310,6 +310,9 @@ func (r *Registrar) conflict(a *asking) string {
 			a.Identity, owner.Fingerprint, day(owner.NotAfter))
 	}
 	out := len(membershipCerts(a.certs)) == 0 // certificates from the same second come in any order
+	if out && r.isTakenBelow(a, false) {
+		return takenBelow
+	}
 	for i, c := range a.certs {
 		switch {
 		case c.Fingerprint == a.fingerprint:
