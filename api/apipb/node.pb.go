@@ -68,7 +68,11 @@ type Node struct {
 	BmcHasPassword bool   `protobuf:"varint,35,opt,name=bmc_has_password,json=bmcHasPassword,proto3" json:"bmc_has_password,omitempty"` // true if a password for the BMC is stored; no response ever contains the password
 	Ip             string `protobuf:"bytes,36,opt,name=ip,proto3" json:"ip,omitempty"`                                                  // its fixed address, for the DHCP server; empty if there is none
 	// MAC=ADDRESS or MAC=none for each network card that does not use the address in ip
-	CardIps       []string `protobuf:"bytes,37,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`
+	CardIps []string `protobuf:"bytes,37,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`
+	// the capsule with which the node's connected agent has booted; empty if it is offline, or if that is not known.
+	// Only Nodes sets this field and the next
+	RunningVnfs   string            `protobuf:"bytes,38,opt,name=running_vnfs,json=runningVnfs,proto3" json:"running_vnfs,omitempty"`
+	Labels        map[string]string `protobuf:"bytes,39,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the labels that its node scripts get; see the configuration key provision.labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -358,6 +362,20 @@ func (x *Node) GetIp() string {
 func (x *Node) GetCardIps() []string {
 	if x != nil {
 		return x.CardIps
+	}
+	return nil
+}
+
+func (x *Node) GetRunningVnfs() string {
+	if x != nil {
+		return x.RunningVnfs
+	}
+	return ""
+}
+
+func (x *Node) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
 	}
 	return nil
 }
@@ -672,6 +690,7 @@ type AddNodeRequest struct {
 	Vnfs          string `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`
 	Enabled       *bool  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"` // the default is true
 	Debug         uint32 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"`
+	Boot          string `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"` // provision, local or hold; empty means provision
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -746,6 +765,13 @@ func (x *AddNodeRequest) GetDebug() uint32 {
 		return x.Debug
 	}
 	return 0
+}
+
+func (x *AddNodeRequest) GetBoot() string {
+	if x != nil {
+		return x.Boot
+	}
+	return ""
 }
 
 type AddNodeResponse struct {
@@ -2072,7 +2098,7 @@ var File_apipb_node_proto protoreflect.FileDescriptor
 
 const file_apipb_node_proto_rawDesc = "" +
 	"\n" +
-	"\x10apipb/node.proto\x12\vdominion.v1\"\xa0\b\n" +
+	"\x10apipb/node.proto\x12\vdominion.v1\"\xb5\t\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06hwaddr\x18\x02 \x01(\tR\x06hwaddr\x12\x14\n" +
@@ -2119,7 +2145,12 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\abmc_pin\x18\" \x01(\tR\x06bmcPin\x12(\n" +
 	"\x10bmc_has_password\x18# \x01(\bR\x0ebmcHasPassword\x12\x0e\n" +
 	"\x02ip\x18$ \x01(\tR\x02ip\x12\x19\n" +
-	"\bcard_ips\x18% \x03(\tR\acardIps\"@\n" +
+	"\bcard_ips\x18% \x03(\tR\acardIps\x12!\n" +
+	"\frunning_vnfs\x18& \x01(\tR\vrunningVnfs\x125\n" +
+	"\x06labels\x18' \x03(\v2\x1d.dominion.v1.Node.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +
 	"\fNodesRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\"\x8c\x01\n" +
@@ -2144,14 +2175,15 @@ const file_apipb_node_proto_rawDesc = "" +
 	"NodeCounts\x12\x10\n" +
 	"\x03all\x18\x01 \x01(\x04R\x03all\x12\x12\n" +
 	"\x04held\x18\x02 \x01(\x04R\x04held\x12\x18\n" +
-	"\aclaimed\x18\x03 \x01(\x04R\aclaimed\"\xa7\x01\n" +
+	"\aclaimed\x18\x03 \x01(\x04R\aclaimed\"\xbb\x01\n" +
 	"\x0eAddNodeRequest\x12\x16\n" +
 	"\x06hwaddr\x18\x01 \x01(\tR\x06hwaddr\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x12\n" +
 	"\x04vnfs\x18\x04 \x01(\tR\x04vnfs\x12\x1d\n" +
 	"\aenabled\x18\x05 \x01(\bH\x00R\aenabled\x88\x01\x01\x12\x14\n" +
-	"\x05debug\x18\x06 \x01(\rR\x05debugB\n" +
+	"\x05debug\x18\x06 \x01(\rR\x05debug\x12\x12\n" +
+	"\x04boot\x18\a \x01(\tR\x04bootB\n" +
 	"\n" +
 	"\b_enabled\"[\n" +
 	"\x0fAddNodeResponse\x12%\n" +
@@ -2299,7 +2331,7 @@ func file_apipb_node_proto_rawDescGZIP() []byte {
 	return file_apipb_node_proto_rawDescData
 }
 
-var file_apipb_node_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_apipb_node_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_apipb_node_proto_goTypes = []any{
 	(*Node)(nil),                 // 0: dominion.v1.Node
 	(*NodesRequest)(nil),         // 1: dominion.v1.NodesRequest
@@ -2327,44 +2359,46 @@ var file_apipb_node_proto_goTypes = []any{
 	(*BootsRequest)(nil),         // 23: dominion.v1.BootsRequest
 	(*BootProgress)(nil),         // 24: dominion.v1.BootProgress
 	(*BootsResponse)(nil),        // 25: dominion.v1.BootsResponse
+	nil,                          // 26: dominion.v1.Node.LabelsEntry
 }
 var file_apipb_node_proto_depIdxs = []int32{
-	0,  // 0: dominion.v1.NodesResponse.nodes:type_name -> dominion.v1.Node
-	3,  // 1: dominion.v1.NodesResponse.provision:type_name -> dominion.v1.ProvisionInfo
-	0,  // 2: dominion.v1.AddNodeResponse.node:type_name -> dominion.v1.Node
-	8,  // 3: dominion.v1.SetNodesRequest.bmc:type_name -> dominion.v1.BMCChange
-	0,  // 4: dominion.v1.SetNodesResponse.nodes:type_name -> dominion.v1.Node
-	0,  // 5: dominion.v1.ApproveNodesResponse.nodes:type_name -> dominion.v1.Node
-	0,  // 6: dominion.v1.ReplaceNodeResponse.node:type_name -> dominion.v1.Node
-	8,  // 7: dominion.v1.NodeImport.bmc:type_name -> dominion.v1.BMCChange
-	16, // 8: dominion.v1.ImportNodesRequest.nodes:type_name -> dominion.v1.NodeImport
-	0,  // 9: dominion.v1.ImportedNode.node:type_name -> dominion.v1.Node
-	18, // 10: dominion.v1.ImportNodesResponse.nodes:type_name -> dominion.v1.ImportedNode
-	21, // 11: dominion.v1.PowerResponse.nodes:type_name -> dominion.v1.PowerResult
-	24, // 12: dominion.v1.BootsResponse.boots:type_name -> dominion.v1.BootProgress
-	1,  // 13: dominion.v1.NodeService.Nodes:input_type -> dominion.v1.NodesRequest
-	5,  // 14: dominion.v1.NodeService.AddNode:input_type -> dominion.v1.AddNodeRequest
-	7,  // 15: dominion.v1.NodeService.SetNodes:input_type -> dominion.v1.SetNodesRequest
-	10, // 16: dominion.v1.NodeService.ApproveNodes:input_type -> dominion.v1.ApproveNodesRequest
-	12, // 17: dominion.v1.NodeService.DeleteNodes:input_type -> dominion.v1.DeleteNodesRequest
-	14, // 18: dominion.v1.NodeService.ReplaceNode:input_type -> dominion.v1.ReplaceNodeRequest
-	17, // 19: dominion.v1.NodeControlService.ImportNodes:input_type -> dominion.v1.ImportNodesRequest
-	20, // 20: dominion.v1.NodeControlService.Power:input_type -> dominion.v1.PowerRequest
-	23, // 21: dominion.v1.NodeControlService.Boots:input_type -> dominion.v1.BootsRequest
-	2,  // 22: dominion.v1.NodeService.Nodes:output_type -> dominion.v1.NodesResponse
-	6,  // 23: dominion.v1.NodeService.AddNode:output_type -> dominion.v1.AddNodeResponse
-	9,  // 24: dominion.v1.NodeService.SetNodes:output_type -> dominion.v1.SetNodesResponse
-	11, // 25: dominion.v1.NodeService.ApproveNodes:output_type -> dominion.v1.ApproveNodesResponse
-	13, // 26: dominion.v1.NodeService.DeleteNodes:output_type -> dominion.v1.DeleteNodesResponse
-	15, // 27: dominion.v1.NodeService.ReplaceNode:output_type -> dominion.v1.ReplaceNodeResponse
-	19, // 28: dominion.v1.NodeControlService.ImportNodes:output_type -> dominion.v1.ImportNodesResponse
-	22, // 29: dominion.v1.NodeControlService.Power:output_type -> dominion.v1.PowerResponse
-	25, // 30: dominion.v1.NodeControlService.Boots:output_type -> dominion.v1.BootsResponse
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	26, // 0: dominion.v1.Node.labels:type_name -> dominion.v1.Node.LabelsEntry
+	0,  // 1: dominion.v1.NodesResponse.nodes:type_name -> dominion.v1.Node
+	3,  // 2: dominion.v1.NodesResponse.provision:type_name -> dominion.v1.ProvisionInfo
+	0,  // 3: dominion.v1.AddNodeResponse.node:type_name -> dominion.v1.Node
+	8,  // 4: dominion.v1.SetNodesRequest.bmc:type_name -> dominion.v1.BMCChange
+	0,  // 5: dominion.v1.SetNodesResponse.nodes:type_name -> dominion.v1.Node
+	0,  // 6: dominion.v1.ApproveNodesResponse.nodes:type_name -> dominion.v1.Node
+	0,  // 7: dominion.v1.ReplaceNodeResponse.node:type_name -> dominion.v1.Node
+	8,  // 8: dominion.v1.NodeImport.bmc:type_name -> dominion.v1.BMCChange
+	16, // 9: dominion.v1.ImportNodesRequest.nodes:type_name -> dominion.v1.NodeImport
+	0,  // 10: dominion.v1.ImportedNode.node:type_name -> dominion.v1.Node
+	18, // 11: dominion.v1.ImportNodesResponse.nodes:type_name -> dominion.v1.ImportedNode
+	21, // 12: dominion.v1.PowerResponse.nodes:type_name -> dominion.v1.PowerResult
+	24, // 13: dominion.v1.BootsResponse.boots:type_name -> dominion.v1.BootProgress
+	1,  // 14: dominion.v1.NodeService.Nodes:input_type -> dominion.v1.NodesRequest
+	5,  // 15: dominion.v1.NodeService.AddNode:input_type -> dominion.v1.AddNodeRequest
+	7,  // 16: dominion.v1.NodeService.SetNodes:input_type -> dominion.v1.SetNodesRequest
+	10, // 17: dominion.v1.NodeService.ApproveNodes:input_type -> dominion.v1.ApproveNodesRequest
+	12, // 18: dominion.v1.NodeService.DeleteNodes:input_type -> dominion.v1.DeleteNodesRequest
+	14, // 19: dominion.v1.NodeService.ReplaceNode:input_type -> dominion.v1.ReplaceNodeRequest
+	17, // 20: dominion.v1.NodeControlService.ImportNodes:input_type -> dominion.v1.ImportNodesRequest
+	20, // 21: dominion.v1.NodeControlService.Power:input_type -> dominion.v1.PowerRequest
+	23, // 22: dominion.v1.NodeControlService.Boots:input_type -> dominion.v1.BootsRequest
+	2,  // 23: dominion.v1.NodeService.Nodes:output_type -> dominion.v1.NodesResponse
+	6,  // 24: dominion.v1.NodeService.AddNode:output_type -> dominion.v1.AddNodeResponse
+	9,  // 25: dominion.v1.NodeService.SetNodes:output_type -> dominion.v1.SetNodesResponse
+	11, // 26: dominion.v1.NodeService.ApproveNodes:output_type -> dominion.v1.ApproveNodesResponse
+	13, // 27: dominion.v1.NodeService.DeleteNodes:output_type -> dominion.v1.DeleteNodesResponse
+	15, // 28: dominion.v1.NodeService.ReplaceNode:output_type -> dominion.v1.ReplaceNodeResponse
+	19, // 29: dominion.v1.NodeControlService.ImportNodes:output_type -> dominion.v1.ImportNodesResponse
+	22, // 30: dominion.v1.NodeControlService.Power:output_type -> dominion.v1.PowerResponse
+	25, // 31: dominion.v1.NodeControlService.Boots:output_type -> dominion.v1.BootsResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_apipb_node_proto_init() }
@@ -2382,7 +2416,7 @@ func file_apipb_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_node_proto_rawDesc), len(file_apipb_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

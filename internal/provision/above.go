@@ -8,10 +8,12 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"path"
 	"strings"
 	"time"
 
 	"dominion/api/auditpb"
+	"dominion/internal/provision/vnfs"
 	"dominion/internal/text/truncate"
 )
 
@@ -44,6 +46,9 @@ type Above func(ctx context.Context, name string, hops int, stranger bool) (*Rem
 // Look describes a file for a sub-overlord: the local file, or else the parent's. The error is a *Refusal
 // if the file is missing or forbidden.
 func (s *Service) Look(ctx context.Context, name string, hops int) (FileInfo, error) {
+	if isScripts, _ := path.Match("vnfs/*/"+scriptsFolder, name); isScripts {
+		return FileInfo{}, s.findScripts(ctx, name, hops)
+	}
 	info, body, err := s.own(ctx, "", s.anyFile(name))
 	if err == nil {
 		return info, body.Close()
@@ -53,6 +58,33 @@ func (s *Service) Look(ctx context.Context, name string, hops int) (FileInfo, er
 		return FileInfo{}, err
 	}
 	return r.FileInfo, nil
+}
+
+// findScripts returns nil if a capsule's folder of node scripts has any, on the nearest overlord with that capsule.
+// Between overlords, such a folder looks like an empty file.
+func (s *Service) findScripts(ctx context.Context, folder string, hops int) error {
+	if found, _ := fs.Glob(s.root.FS(), folder+"/*/*"); len(found) > 0 { // A malformed name has none.
+		return nil
+	}
+	if vnfs.IsHere(s.root, path.Dir(folder)) {
+		return noFile("", folder)
+	}
+	_, err := s.above(ctx, noFile("", folder), "", folder, hops, false)
+	return err
+}
+
+// explainScriptsAbove returns "" unless a capsule has node scripts that are not here. They are programs, so an
+// overlord does not take them from its parent.
+func (s *Service) explainScriptsAbove(ctx context.Context, capsule string) (string, error) {
+	if capsule == "" || s.cfg.Above == nil || vnfs.IsHere(s.root, "vnfs/"+capsule) {
+		return "", nil
+	}
+	_, err := s.cfg.Above(ctx, path.Join("vnfs", capsule, scriptsFolder), 0, false)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return fmt.Sprintf("the capsule's node scripts are only on an overlord above; run there: "+
+		"dominion vnfs export %s - | ssh SITE dominion vnfs import - %[1]s", capsule), err
 }
 
 // Open is Look, but also returns the content. The caller closes it.

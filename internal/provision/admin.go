@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -23,6 +24,7 @@ type Spec struct {
 	VNFS    string // empty: none
 	Enabled bool
 	Debug   int
+	Boot    Boot // empty: BootProvision
 }
 
 // maxAuditDetail limits the detail of an operator's audit record, in bytes.
@@ -48,7 +50,8 @@ func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Non
 
 // Add creates an approved node. Codes: Invalid, Conflict, Busy.
 func (s *Service) Add(ctx context.Context, actor string, spec Spec) (n Node, err error) {
-	c := Change{MACs: []string{spec.HWAddr}, Group: &spec.Group, VNFS: &spec.VNFS, Debug: &spec.Debug}
+	spec.Boot = cmp.Or(spec.Boot, BootProvision)
+	c := Change{MACs: []string{spec.HWAddr}, Group: &spec.Group, VNFS: &spec.VNFS, Debug: &spec.Debug, Boot: &spec.Boot}
 	if err := c.check(); err != nil {
 		return Node{}, err
 	}
@@ -61,7 +64,7 @@ func (s *Service) Add(ctx context.Context, actor string, spec Spec) (n Node, err
 	if err := n.changeCards(c); err != nil {
 		return Node{}, call.Errorf(call.Invalid, "%v", err)
 	}
-	n.Group, n.VNFS, n.Enabled, n.Debug = *c.Group, spec.VNFS, spec.Enabled, spec.Debug
+	n.Group, n.VNFS, n.Enabled, n.Debug, n.Boot = *c.Group, spec.VNFS, spec.Enabled, spec.Debug, *c.Boot
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error { return s.add(tx, actor, &n) })
 	return n, err
 }
@@ -106,6 +109,9 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 		}
 	}
 	detail := fmt.Sprintf("%s group=%s vnfs=%s enabled=%t debug=%d", strings.Join(n.MACs(), ","), n.Group, n.VNFS, n.Enabled, n.Debug)
+	if n.Boot != BootProvision {
+		detail += " boot=" + string(n.Boot)
+	}
 	if ips := n.fixedIPs(); len(ips) > 0 {
 		detail += " ip=" + strings.Join(ips, ",")
 	}

@@ -22,6 +22,7 @@ type BootScript struct {
 	// The rest is for BootProvision.
 	VNFS   string // empty: none
 	Nonce  string
+	Args   string // the kernel arguments of the overlord and of the capsule
 	Pin    string
 	Server string // host:port of provision/1
 	Files  string // host:port of /boot/
@@ -58,7 +59,7 @@ func (s *Service) boot(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if b.Boot == BootProvision {
-		b.KernelSum, b.InitramfsSum = s.pairSums(r.Context(), b.VNFS)
+		s.addKernel(r.Context(), &b, from)
 	}
 	b.Pin = s.cfg.Pin
 	b.Server, b.Files = s.cfg.At(reached(r))
@@ -86,6 +87,9 @@ func (s *Service) begin(tx Tx, n Node, hwaddr string, from netip.Addr) (string, 
 	text, now := hex.EncodeToString(b[:]), s.cfg.Now()
 	nonce := Nonce{Node: n.Name, Hash: sha256.Sum256([]byte(text)), Source: from, Created: now, Expires: now.Add(NonceLife), Cards: cards, Failures: n.Failures}
 	if err := tx.PutNonce(nonce); err != nil {
+		return "", err
+	}
+	if err := tx.UpdateBooted(n.Name, func(b *Booted) { b.Kernel = n.VNFS }); err != nil {
 		return "", err
 	}
 	n.Addr, n.Contact = from, now

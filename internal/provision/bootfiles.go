@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"dominion/internal/provision/vnfs/rootfs"
 )
 
 // BootHandler serves /boot/ to firmware over plain HTTP. Kernels and initramfs images are public and hold
@@ -170,13 +172,17 @@ func (s *Service) bootSum(ctx context.Context, vnfs, what string) string {
 	return ""
 }
 
-// BootPartner returns the initramfs beside a kernel, and the reverse. It returns "" for other files.
+// BootPartner returns the initramfs beside a kernel, the manifest beside an image, and the reverse, or else "".
 func BootPartner(name string) string {
 	switch dir, file := path.Split(name); file {
 	case "kernel":
 		return dir + "initramfs"
 	case "initramfs":
 		return dir + "kernel"
+	case rootfs.ImageName:
+		return dir + rootfs.ManifestName
+	case rootfs.ManifestName:
+		return dir + rootfs.ImageName
 	}
 	return ""
 }

@@ -165,7 +165,7 @@ func (c *legacyConn) withHeartbeat(ctx context.Context, work func(ctx context.Co
 // assemble builds a script and records that the node gets it.
 func (l *legacyServer) assemble(ctx context.Context, c *legacyConn, a legacyAsk, n Node) (*nodescript.Script, error) {
 	n.Addr = c.from
-	made, err := l.s.cfg.Scripts.Assemble(ctx, n.forScripts(c.reached.String()), a.State)
+	made, err := l.s.assemble(ctx, n, c.reached.String(), a.State)
 	if err != nil {
 		return nil, fmt.Errorf("assemble the script of %s in state %s: %w", n.Name, a.State, err)
 	}

@@ -252,3 +252,5 @@ func (t memoryTx) Alarm(node string, open bool, text string) error {
 	}
 	return nil
 }
+
+func (memoryTx) UpdateBooted(string, func(*Booted)) error { return nil }

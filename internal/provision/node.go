@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dominion/internal/provision/mac"
-	"dominion/internal/provision/nodescript"
 )
 
 // Boot is what a node does when it boots by network.
@@ -78,13 +77,6 @@ type Run struct {
 
 // held reports whether the node still waits for approval.
 func (n *Node) held() bool { return n.Approved.IsZero() }
-
-// forScripts returns the node as node scripts see it.
-func (n *Node) forScripts(master string) nodescript.Node {
-	return nodescript.Node{
-		Name: n.Name, ID: n.HWAddr, Group: n.Group, VNFS: n.VNFS, Enabled: n.Enabled, Debug: n.Debug, Addr: addressText(n.Addr), Master: master,
-	}
-}
 
 // Nonce grants one boot of one node, from one address, access to the state init.
 type Nonce struct {

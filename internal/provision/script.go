@@ -97,11 +97,11 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	if req.State == StateInit {
 		s.progress.reach(n.Name, from, StageScript)
 	}
-	made, err := s.cfg.Scripts.Assemble(r.Context(), n.forScripts(addressText(reached(r))), req.State)
+	made, err := s.assemble(r.Context(), n, addressText(reached(r)), req.State)
 	if err != nil {
 		return fmt.Errorf("assemble the script of %s in state %s: %w", n.Name, req.State, err)
 	}
-	if err := s.recordScript(r.Context(), r, req, p, made); err != nil {
+	if err := s.recordScript(r.Context(), r, req, p, made, n.VNFS); err != nil {
 		return err
 	}
 	if req.State == StateInit {
@@ -117,11 +117,29 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+// assemble makes the script of a node that has reached this host at master.
+func (s *Service) assemble(ctx context.Context, n Node, master, state string) (*nodescript.Script, error) {
+	missing, err := s.explainScriptsAbove(ctx, n.VNFS)
+	if err != nil {
+		return nil, err
+	}
+	return s.cfg.Scripts.Assemble(ctx, nodescript.Node{
+		Name: n.Name, ID: n.HWAddr, Group: n.Group, VNFS: n.VNFS, Enabled: n.Enabled, Debug: n.Debug,
+		Addr: addressText(n.Addr), Master: master, IP: addressText(n.IP), Labels: s.cfg.Labels(n.Name),
+		Missing: missing,
+	}, state)
+}
+
 // recordScript records a script for a node before it is sent. It authenticates the node again, because its access
 // may have been withdrawn during the assembly.
-func (s *Service) recordScript(ctx context.Context, r *http.Request, req wire.Request, p proof, made *nodescript.Script) error {
+func (s *Service) recordScript(
+	ctx context.Context, r *http.Request, req wire.Request, p proof, made *nodescript.Script, vnfs string,
+) error {
 	return s.cfg.Store.Update(ctx, func(tx Tx) error {
 		n, err := s.authenticate(tx, r, req, p)
+		if err == nil && req.State == StateInit {
+			err = tx.UpdateBooted(n.Name, func(b *Booted) { b.Image, b.At = vnfs, s.cfg.Now() })
+		}
 		if err != nil {
 			return err
 		}

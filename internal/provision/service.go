@@ -57,6 +57,10 @@ type Config struct {
 	Proven func(r *http.Request)
 	// Token creates a single-use join token for a node's minion, replacing any earlier one.
 	Token func(ctx context.Context, node string) (text, id string, err error)
+	// Labels returns the labels that a node's scripts get. It may be nil.
+	Labels func(node string) map[string]string
+	// KernelArgs are for all nodes, and may be empty.
+	KernelArgs string
 	// Above looks up files that are not here. Nil: there is no parent.
 	Above Above
 	// IPXE writes the script that a node boots with.
@@ -134,6 +138,9 @@ func New(cfg Config) (*Service, error) {
 	}
 	if cfg.Proven == nil {
 		cfg.Proven = func(*http.Request) {}
+	}
+	if cfg.Labels == nil {
+		cfg.Labels = func(string) map[string]string { return nil }
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

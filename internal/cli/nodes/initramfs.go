@@ -22,7 +22,11 @@ type initramfsFlags struct {
 	statedir                                                    statedirFlag
 	root, version, kernel, busybox, provisiond, pin, kernelCopy string
 	modules, omit                                               []string
+
+	shared string // shared is the initramfs that the new one inherits from, or empty.
 }
+
+const defaultBusybox = "/bin/busybox"
 
 func (a *app) bootInitramfsCmd() *cobra.Command {
 	var f initramfsFlags
@@ -35,9 +39,9 @@ or a directory with unpacked packages. Drivers from DKMS and vendors are include
 It warns of every driver and firmware file that it cannot pack.
 
 Without FILE it replaces STATEDIR/boot/kernel and STATEDIR/boot/initramfs, which
-all nodes boot. It replaces both files or neither, so it is safe to run while
-nodes boot.`,
-		Example: `  # Let all nodes boot the kernel of this host
+nodes boot unless their capsule has its own. It replaces both files or neither,
+so it is safe to run while nodes boot.`,
+		Example: `  # Let nodes boot the kernel of this host
   dominion boot build-initramfs --kernel-version "$(uname -r)"
   # Unpack packages without installing them
   for p in linux-image-*.deb firmware-bnx2x_*.deb; do dpkg-deb -x "$p" kernel; done
@@ -61,7 +65,7 @@ nodes boot.`,
 	fl.StringVar(&f.root, "root", "/", "`DIR` with the kernel, its modules and firmware")
 	fl.StringVar(&f.version, "kernel-version", "", "`VERSION` of the kernel, if --root has several")
 	fl.StringVar(&f.kernel, "kernel", "", "`FILE` with the kernel image (default: found in --root)")
-	fl.StringVar(&f.busybox, "busybox", "/bin/busybox", "`FILE` with a static busybox (Debian: busybox-static)")
+	fl.StringVar(&f.busybox, "busybox", defaultBusybox, "`FILE` with a static busybox (Debian: busybox-static)")
 	fl.StringVar(&f.provisiond, "provisiond", "", "`FILE` with provisiond (default: the one beside this program, or this program)")
 	fl.StringArrayVar(&f.modules, "module", nil, "also pack the module `NAME`; may be a list, or repeated")
 	fl.StringArrayVar(&f.omit, "omit-module", nil, "leave out the module `NAME` and its firmware; may be a list, or repeated")
@@ -98,6 +102,9 @@ func (a *app) buildForAll(ctx context.Context, f *initramfsFlags) error {
 	if err != nil {
 		return err
 	}
+	if own, _ := fs.Glob(os.DirFS(dir), "vnfs/*/initramfs"); len(own) > 0 { // The pattern is valid.
+		a.Note("this does not change the capsules that have their own: %s", strings.Join(own, ", "))
+	}
 	return a.showBuilt(filepath.Join(dir, "boot", "initramfs"), pair, built, notes)
 }
 
@@ -114,9 +121,30 @@ func (a *app) buildFiles(ctx context.Context, out string, f *initramfsFlags) err
 	return a.showBuilt(out, pair, built, notes)
 }
 
+// buildForCapsule is vnfs.Import.BuildPair. If the image's kernel cannot be used, nodes boot the shared one.
+func (a *app) buildForCapsule(ctx context.Context, f initramfsFlags, capsule string) error {
+	pair, built, err := a.buildPair(ctx, &f, true)
+	isDemanded := len(f.modules) > 0 || f.version != ""
+	if err != nil && !isDemanded && ctx.Err() == nil {
+		built.Warnings = []string{fmt.Sprintf("the capsule gets no kernel of its own, because "+
+			"dominion boot build-initramfs fails for it: %v", err)}
+		err = nil
+	} else if err == nil {
+		a.Note("its nodes boot its own kernel, %s", pair.Version)
+		_, err = pair.WriteFiles(ctx, filepath.Join(capsule, "initramfs"), filepath.Join(capsule, "kernel"))
+	}
+	for _, text := range built.Warnings {
+		a.Note("warning: %s", strings.NewReplacer(f.root+"/", "/", f.root, "the image").Replace(text))
+	}
+	return err
+}
+
 // buildPair builds and checks both files in memory.
 func (a *app) buildPair(ctx context.Context, f *initramfsFlags, withKernel bool) (pair boot.Pair, built boot.Built, err error) {
 	i, err := f.parts()
+	if err == nil && f.shared != "" {
+		err = i.Inherit(f.shared)
+	}
 	if err != nil {
 		return pair, built, err
 	}

@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/text/input"
 	"dominion/target"
 )
 
@@ -52,9 +53,9 @@ func (a *app) missingVNFS(name string) {
 
 func (a *app) nodeAddCmd() *cobra.Command {
 	var (
-		group, vnfs string
-		enabled     bool
-		debug       uint32
+		group, vnfs, mode string
+		enabled           bool
+		debug             uint32
 	)
 	cmd := &cobra.Command{
 		Use: "add MAC[,MAC...] [NAME]", Short: "Add and approve a node before its first boot",
@@ -64,7 +65,10 @@ card a fixed IPv4 address; cards without an address share the address of the
 first card.
 
 A MAC address may have colons, dashes, Cisco's dots, no separators, or PXE's 01- in
-front.`,
+front.
+
+A node is provisioned at its next network boot. If NAME is an enrolled machine, add
+therefore asks on a terminal, and warns in a script, unless --boot is given.`,
 		Example: `  # With an automatic name
   dominion node add 52:54:00:12:34:56
   # With name, group and image
@@ -80,9 +84,17 @@ front.`,
 		if len(words) == 2 {
 			req.Name = words[1]
 		}
+		req.Boot = input.Lower(mode)
+		if err := confirmEnrolled(ctx, a.App, conn, true, &apipb.NodeImport{Name: req.Name, Boot: &mode}); err != nil {
+			return err
+		}
 		resp, err := conn.Nodes.AddNode(ctx, connect.NewRequest(req))
 		if err != nil {
 			return err
+		}
+		if n := resp.Msg.GetNode(); mode != "" && n.GetBoot() != req.Boot {
+			return fmt.Errorf("the overlord is too old for --boot, and has added the node without it; "+
+				"run: dominion node set %s boot=%s", n.GetName(), mode)
 		}
 		a.missingVNFS(resp.Msg.GetMissingVnfs())
 		if a.Output != cli.OutText {
@@ -93,11 +105,24 @@ front.`,
 	fl := cmd.Flags()
 	fl.StringVar(&group, "group", "", "the node's primary `GROUP`, which it joins")
 	fl.StringVar(&vnfs, "vnfs", "", "the node's capsule (`VNFS` image)")
+	addBootFlag(cmd, &mode, "the node's boot `MODE`: provision (the default), local or hold")
 	fl.BoolVar(&enabled, "enabled", true, "with false, the standard node scripts refuse to provision the node")
 	fl.Uint32Var(&debug, "debug", 0, "the debug `LEVEL` of the node's scripts, 0 to 9")
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })
 	a.CompleteFlag(cmd, "vnfs", func(ctx context.Context, conn *client.Conn) ([]string, error) { return remoteCapsules(ctx, conn, "") })
 	return cmd
+}
+
+func addBootFlag(cmd *cobra.Command, mode *string, usage string) {
+	cmd.Flags().StringVar(mode, "boot", "", usage)
+	completeWith(cmd, "boot", "provision", "local", "hold")
+}
+
+func completeWith(cmd *cobra.Command, flag string, values ...string) {
+	complete := cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+	if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
+		panic(err) // a bug: the flag does not exist
+	}
 }
 
 func (a *app) nodeApproveCmd() *cobra.Command {

@@ -53,7 +53,8 @@ does not import.
 A node without a name gets the next free name. If a node of that name exists,
 the MAC addresses in the file replace its current ones. New nodes are
 provisioned at their next network boot, unless the file or --boot says
-otherwise.`,
+otherwise. If that would hit an enrolled machine, import asks on a terminal, and
+warns in a script.`,
 		Example: `  # See what would happen
   dominion node import nodes.csv --dry-run
   # Take over installed machines without provisioning them again
@@ -71,14 +72,10 @@ otherwise.`,
 	fl.StringVar(&f.format, "format", "", "the `FORMAT` of the files (default: detected)")
 	fl.StringVar(&f.group, "group", "", "put all nodes into this `GROUP`, whatever the files say")
 	fl.StringVar(&f.vnfs, "vnfs", "", "give all nodes this `VNFS` capsule, whatever the files say")
-	fl.StringVar(&f.boot, "boot", "", "set the boot `MODE` of all nodes: provision, local or hold")
+	addBootFlag(cmd, &f.boot, "set the boot `MODE` of all nodes: provision, local or hold")
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })
 	a.CompleteFlag(cmd, "vnfs", func(ctx context.Context, conn *client.Conn) ([]string, error) { return remoteCapsules(ctx, conn, "") })
-	for flag, values := range map[string][]string{"format": nodefile.Formats(), "boot": {"provision", "local", "hold"}} {
-		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-			panic(err) // a bug: the flag does not exist
-		}
-	}
+	completeWith(cmd, "format", nodefile.Formats()...)
 	return cmd
 }
 
@@ -148,6 +145,9 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 		return err
 	}
 	defer conn.Close()
+	if err := confirmEnrolled(ctx, a.App, conn, !f.dry, req.GetNodes()...); err != nil {
+		return err
+	}
 	resp, err := conn.NodeControl.ImportNodes(ctx, connect.NewRequest(req))
 	if err != nil {
 		return err

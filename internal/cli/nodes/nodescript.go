@@ -234,6 +234,7 @@ the node would get, and exits with status 1.`,
 		}
 		assembler, err := nodescript.New(nodescript.Config{
 			Statedir: dir, Rules: rules, OnFailure: onFailure, Shell: f.shell, Transfer: f.transfer, Time: f.time,
+			OverlordState: a.StateDir(),
 		})
 		if err != nil {
 			return cli.Usagef("%v", err)

@@ -65,6 +65,7 @@ func (f *nodeFlags) fill(cmd *cobra.Command, n *apipb.Node) {
 	take("debug", func() { f.node.Debug = int(n.GetDebug()) })
 	take("ip", func() { f.node.Addr = n.GetAddress() })
 	take("id", func() { f.node.ID = n.GetHwaddr() })
+	f.node.IP, f.node.Labels = n.GetIp(), n.GetLabels()
 }
 
 // asProvisioned copies the overlord's settings for running scripts, except those that flags have set.

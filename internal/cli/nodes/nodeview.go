@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,6 +50,8 @@ type nodeInfo struct {
 	Failed    *failedDoc `json:"failed,omitempty"`
 	BMC       *bmcDoc    `json:"bmc,omitempty"`
 	CardIPs   []string   `json:"card_ips,omitempty"` // MAC=ADDRESS or MAC=none for each card that does not share IP
+
+	Running string `json:"running_vnfs,omitempty"` // the capsule with which its connected agent has booted
 }
 
 // failedDoc counts the failed boots in a row.
@@ -94,7 +97,7 @@ func nodeInfoOf(n *apipb.Node) nodeInfo {
 		ApprovedBy: n.GetApprovedBy(), Address: n.GetAddress(), State: n.GetState(), Contact: document.TimeOfMs(n.GetContactMs()),
 		Script: hex.EncodeToString(n.GetScriptSha256()), Failure: n.GetFailure(),
 		OtherMACs: n.GetOtherMacs(), IP: n.GetIp(), Installed: document.TimeOfMs(n.GetInstalledMs()),
-		CardIPs: n.GetCardIps(),
+		CardIPs: n.GetCardIps(), Running: n.GetRunningVnfs(),
 	}
 	if n.GetFailedBoots() > 0 {
 		d.Failed = &failedDoc{n.GetFailedBoots(), n.GetFailedReason(), n.GetStopped()}
@@ -205,10 +208,18 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 
 func (a *app) nodeListCmd() *cobra.Command {
 	return a.nodeViewCmd("list", "List nodes with their MAC addresses",
-		"List shows each node's MAC addresses, its boot mode, and any problem.",
+		`List shows each node's MAC addresses, its boot mode, and any problem. VNFS is the
+capsule that is set. RUNNING is the one that the node has booted, if its agent is
+connected.`,
 		func(docs []nodeInfo) error {
-			return cli.List(a.App, "nodes", docs, []string{"NAME", "HWADDR", "BOOT", "NOTE"}, func(d nodeInfo) []string {
-				return []string{d.Name, d.macs(), d.Boot, a.AddressHints(d.note())}
+			noteAt := 3 // Scripts expect it there. On a terminal it comes last, because it is long.
+			if a.OutTerm {
+				noteAt = 5
+			}
+			head := slices.Insert([]string{"NAME", "HWADDR", "BOOT", "VNFS", "RUNNING"}, noteAt, "NOTE")
+			return cli.List(a.App, "nodes", docs, head, func(d nodeInfo) []string {
+				row := []string{d.Name, d.macs(), d.Boot, d.VNFS, d.Running}
+				return slices.Insert(row, noteAt, a.AddressHints(d.note()))
 			})
 		})
 }
@@ -270,6 +281,7 @@ func (a *app) showNode(d *nodeInfo) error {
 		{"hwaddr", d.HWAddr},
 		{"group", d.Group},
 		{"vnfs", d.VNFS},
+		{"running_vnfs", d.Running},
 		{"enabled", fmt.Sprint(d.Enabled)},
 		{"debug", fmt.Sprint(d.Debug)},
 		{"boot", d.Boot},

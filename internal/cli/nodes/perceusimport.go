@@ -29,6 +29,7 @@ import (
 type siteImport struct {
 	a                 *cli.App
 	dry, replace, run bool
+	isConfirmed       bool // isConfirmed reports whether confirmEnrolled has passed.
 
 	site    *perceussite.Site
 	conn    *client.Conn         // nil in a dry run without an overlord
@@ -260,6 +261,12 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 	}
 	if s.conn == nil {
 		return byOutcome, nil
+	}
+	if !s.isConfirmed {
+		if err := confirmEnrolled(ctx, s.a, s.conn, !s.dry, req.GetNodes()...); err != nil {
+			return nil, err
+		}
+		s.isConfirmed = true
 	}
 	resp, err := s.conn.NodeControl.ImportNodes(ctx, connect.NewRequest(req))
 	if err != nil {

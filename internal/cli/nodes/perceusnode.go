@@ -320,6 +320,9 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 			return failedf("Node not added to database")
 		}
 	}
+	if err := confirmEnrolled(ctx, p.a.App, p.conn, true, &apipb.NodeImport{Name: req.Name}); err != nil {
+		return err
+	}
 	resp, err := p.conn.Nodes.AddNode(ctx, connect.NewRequest(req))
 	if err != nil {
 		code, text := cli.Verdict(cli.Ran(err))

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
+	"dominion/internal/provision/boot"
 	"dominion/internal/provision/vnfs"
 	"dominion/internal/text/phrase"
 )
@@ -132,6 +133,8 @@ func (a *app) capsuleMade(c vnfs.Capsule, statedir string) error {
 func (a *app) vnfsImportCmd() *cobra.Command {
 	var f statedirFlag
 	var in vnfs.Import
+	var isShared bool
+	own := initramfsFlags{busybox: defaultBusybox}
 	cmd := &cobra.Command{
 		Use: "import SOURCE [NAME]", Short: "Make a capsule from a directory, a tar or a container image",
 		Long: `Import makes a capsule from SOURCE: a directory, a tar, or "-" for a tar on
@@ -147,7 +150,10 @@ SOURCE holds one of these, at its top or in its only folder:
   a capsule            from vnfs export, or a .vnfs file of Perceus. Import copies it
                        and links its scripts in nodescripts/STATE/ for its nodes.
 
-Nodes boot the kernel and initramfs in STATEDIR/boot, unless the capsule has its own.`,
+If a root file system or a container image has exactly one kernel, import builds an
+initramfs for it, and the capsule's nodes boot that kernel. This initramfs also gets the
+pin and the modules of the shared one. Nodes of other capsules boot the shared kernel
+and initramfs in STATEDIR/boot.`,
 		Example: `  # A chroot from debootstrap or mkosi
   dominion vnfs import /srv/chroots/debian13
   # A container image
@@ -165,6 +171,15 @@ Nodes boot the kernel and initramfs in STATEDIR/boot, unless the capsule has its
 			return cli.Usagef("a capsule from standard input needs a name: dominion vnfs import - NAME")
 		}
 		in.Stdin, in.Progress, in.Note = a.Stdin, Packing(a.App), a.Note
+		if err := boot.CheckArgs(in.KernelArgs); err != nil {
+			return cli.Usagef("--kernel-args: %v", err)
+		}
+		if !isShared && in.Kernel+in.Initramfs == "" {
+			in.BuildPair = func(root, capsule string) error {
+				own.root, own.shared = root, filepath.Join(s.Dir(), "boot", "initramfs")
+				return a.buildForCapsule(ctx, own, capsule)
+			}
+		}
 		c, err := s.Import(ctx, name, in)
 		if err != nil {
 			return err
@@ -175,6 +190,11 @@ Nodes boot the kernel and initramfs in STATEDIR/boot, unless the capsule has its
 	cmd.Flags().StringVar(&in.Image, "image", "", "tag, platform or ID (`NAME`) of the container image, if SOURCE holds several")
 	cmd.Flags().StringVar(&in.Kernel, "kernel", "", "`FILE` with the kernel that provisions its nodes")
 	cmd.Flags().StringVar(&in.Initramfs, "initramfs", "", "`FILE` with the initramfs for that kernel")
+	cmd.Flags().StringVar(&in.KernelArgs, "kernel-args", "", "further kernel arguments (`TEXT`) for its nodes")
+	cmd.Flags().StringVar(&own.version, "kernel-version", "", "`VERSION` of the kernel, if the image has several")
+	cmd.Flags().StringArrayVar(&own.modules, "module", nil,
+		"also pack the module `NAME` into its initramfs; may be a list")
+	cmd.Flags().BoolVar(&isShared, "shared-kernel", false, "let its nodes boot the shared kernel, not the image's")
 	return cmd
 }
 

@@ -27,11 +27,30 @@ type joiningPage struct {
 	Pager     pager
 	Held      []*apipb.Node
 	Boots     []*apipb.BootProgress
+	Capsules  []capsuleRow
 	MoreNodes int // It counts the held and booting nodes that are left out.
 	HasNodes  bool
 	Pin       string
 	Uses      int
 	Life      time.Duration
+}
+
+// capsuleRow has the nodes that are set to one capsule, and run one.
+type capsuleRow struct{ Set, Running, Nodes string }
+
+func groupByCapsule(nodes []*apipb.Node) (rows []capsuleRow) {
+	names := make(map[capsuleRow][]string)
+	for _, n := range nodes {
+		row := capsuleRow{Set: n.GetVnfs(), Running: n.GetRunningVnfs()}
+		if names[row] == nil && row != (capsuleRow{}) {
+			rows = append(rows, row)
+		}
+		names[row] = append(names[row], n.GetName())
+	}
+	for i, row := range rows {
+		rows[i].Nodes = phrase.FoldedNames(names[row])
+	}
+	return rows
 }
 
 func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
@@ -50,11 +69,12 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 	if d.Known, err = admin.FindKnownKeys(ctx, c.conn, d.Requests...); err != nil {
 		return v, err
 	}
-	if nodes.GetHeld() > 0 {
+	if nodes.GetAll() > 0 {
 		resp, err := c.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 		if err != nil {
 			return v, err
 		}
+		d.Capsules = groupByCapsule(resp.Msg.GetNodes())
 		d.Held = slices.DeleteFunc(resp.Msg.GetNodes(), func(n *apipb.Node) bool { return n.GetApprovedMs() != 0 })
 	}
 	if nodes.GetAll() > 0 && r.pulse.status.GetLevel() > 0 {

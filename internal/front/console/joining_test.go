@@ -6,9 +6,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"dominion/api/apipb"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
@@ -53,5 +55,17 @@ func TestRequestWithAnotherKeyIsMarked(t *testing.T) {
 	form := url.Values{"name": {"web1"}, "role": {"minion"}, "fingerprint": {fingerprint}}
 	if _, question := v.post("/joining/sign", form.Encode()); !strings.Contains(question, warning) {
 		t.Errorf("the question lacks the warning: %s", question)
+	}
+}
+
+func TestNodesAreGroupedByTheirCapsules(t *testing.T) {
+	got := groupByCapsule([]*apipb.Node{
+		{Name: "c1", Vnfs: "v2", RunningVnfs: "v2"},
+		{Name: "c2", Vnfs: "v2", RunningVnfs: "v1"},
+		{Name: "c3", Vnfs: "v2", RunningVnfs: "v1"},
+		{Name: "web1"},
+	})
+	if want := []capsuleRow{{"v2", "v2", "c1"}, {"v2", "v1", "c[2-3]"}}; !slices.Equal(got, want) {
+		t.Errorf("groupByCapsule = %v; want %v", got, want)
 	}
 }

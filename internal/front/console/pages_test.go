@@ -66,6 +66,7 @@ func TestWhatMachinesSayStaysText(t *testing.T) {
 	event := document.Event{Machine: hostile, Name: hostile, Text: hostile, Value: hostile}
 	showNodes := func(context.Context, *request) (view, error) {
 		return view{template: "joining", data: joiningPage{
+			Capsules: []capsuleRow{{hostile, hostile + "1", hostile}},
 			HasNodes: true, Held: []*apipb.Node{{Name: hostile, Source: hostile}},
 			Requests: []*apipb.PendingRequest{{Name: hostile, Conflict: hostile}},
 			Boots:    []*apipb.BootProgress{{Name: hostile, Stage: hostile, Detail: hostile, File: hostile, FileSize: 1}},

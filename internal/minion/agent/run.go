@@ -103,7 +103,7 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	}
 	env := &module.Env{
 		Machine: a.name, Job: o.Job, Operator: w.verdict.operator, Version: a.version,
-		Keep: a.keeper(w),
+		Keep: a.keepAndAnnounce(ctx, w),
 		Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
 			return a.blob(ctx, w, digest, offset)
 		},

@@ -164,6 +164,12 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 			}
 			return m.Run(ctx, newEnv(keep), args)
 		},
+		AnnounceRestart: func(ctx context.Context, args steps.Restart) (bool, error) {
+			if args.Steps != nil {
+				args.Job = w.Order().Job.String()
+			}
+			return a.announceRestart(ctx, w, args)
+		},
 		Resume: func(ctx context.Context, method string, note []byte) ([]byte, error) {
 			m, _ := table.Lookup(method) // Only built-in methods leave a note.
 			return m.Resume(ctx, newEnv(nil), note)

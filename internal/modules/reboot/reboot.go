@@ -34,7 +34,9 @@ var Module = module.Module{
 	Name: "reboot",
 	Doc: "Restarts the machine through systemd-logind. With wait=true, reboot.now finishes when the machine and " +
 		"its agent are back online. The call fails if the machine has not restarted 25 minutes after the planned " +
-		"time, or if another job replaces or cancels the restart. With if_wanted=true, and without force or delay, " +
+		"time, or if another job replaces or cancels the restart. On a diskless node, it also fails if the " +
+		"network boot fails, or brings another capsule than the one that is set. " +
+		"With if_wanted=true, and without force or delay, " +
 		"reboot.now first lets package changes finish. If a restart is wanted then, it waits for the changes, " +
 		"commands and lists of steps that were running at its arrival; at its timeout it fails and does not " +
 		"restart. If another job's restart is due within a minute, it shares that restart. Any other reboot.now " +
@@ -98,6 +100,7 @@ type Planned struct {
 	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores, because force is set or systemd is older than version 257"`
 	WaitsFor  []string   `json:"waits_for,omitempty" doc:"in a dry run: the running jobs that would finish before the restart"`
 	Kills     []string   `json:"kills,omitempty" doc:"the jobs that were running when the restart was planned, except reads; it kills those that do not finish in time"`
+	VNFS      string     `json:"vnfs,omitempty" doc:"on a node that was provisioned at this boot: the capsule that it runs now"`
 }
 
 // bootNote is the note that a waiting call saves.
@@ -248,6 +251,14 @@ func (m machine) resume(ctx context.Context, _ *module.Env, note []byte) (any, e
 		out.BootedAt = &at
 	}
 	return out, nil
+}
+
+// DescribeReimage returns the answer that an overlord gives for a node which has lost its note. It has no times, so
+// the answers of a whole stage fold into one.
+func DescribeReimage(note []byte, capsule string) Planned {
+	var n bootNote
+	_ = json.Unmarshal(note, &n) // A malformed note names no jobs.
+	return Planned{Changed: true, Back: true, Kills: n.Kills, VNFS: capsule}
 }
 
 // bootedAt returns the kernel's boot time (proc(5)).

@@ -34,6 +34,8 @@ type question struct {
 	id      uint64 // call id of the query
 	session *session.Session
 	birth   time.Time // of the machine's journal
+
+	isHandedOver bool // isHandedOver reports whether the machine has announced a restart for this call.
 }
 
 // newCallID returns an id for resending a machine's call. A result under the job's first id still counts.
@@ -99,6 +101,7 @@ func (r *Running) Ask(machine string, number uint64, cancel bool) error {
 		return call.Errorf(call.Internal, "encode the question: %v", err)
 	}
 	a := &question{r: r, machine: machine, number: number, id: r.jm.CallID.Add(1), session: s, birth: birth}
+	_, a.isHandedOver = r.jm.restarts.Load(nameRestart(r.Run.Plan.Order.Job.String(), machine))
 	if r.jm.Fleet.MayHaveTwin(machine) {
 		r.jm.Background.Go(func() { a.askTwins(args) })
 		return nil
@@ -196,6 +199,8 @@ func (a *question) answer(doc []byte, err error) job.Answer {
 		err = errTooLong
 	}
 	switch {
+	case err == nil && p.State == session.JobNone && a.isHandedOver:
+		out.State = job.Running // followRestarts finishes the call.
 	case err == nil && p.State == session.JobNone:
 		out.State = job.None
 	case err == nil && p.State == session.JobRunning:

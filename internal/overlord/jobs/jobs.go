@@ -51,6 +51,7 @@ type Manager struct {
 	shared     job.Shared
 	resumed    atomic.Bool // the open jobs of the store are in Table, so any other job is closed
 	collecting sync.Map    // set of lateKey; see collectLate
+	restarts   sync.Map    // each restart, by nameRestart
 	finishing  *semaphore.Weighted
 
 	watchers sync.Map            // the *liveWatcher of each job that has one, by its id

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"context"
 	"net/http"
 	"time"
 
@@ -15,13 +16,20 @@ import (
 // Part adds the stopping, watching and history of jobs to the daemon.
 func (jm *Manager) Part() core.Part {
 	return core.Part{
-		Life:    directory.Hooks{directory.Retired: jm.stopRetired},
-		Load:    jm.LoadStops,
+		Life: directory.Hooks{directory.Retired: jm.stopRetired},
+		Load: func(ctx context.Context) error {
+			if err := jm.loadRestarts(ctx); err != nil {
+				return err
+			}
+			return jm.LoadStops(ctx)
+		},
 		Notices: jm.Notices,
 		Tasks: []core.Task{
 			core.Every(time.Second, "apply conditions on the time", jm.ReviewTime),
 			core.Every(RetellEvery, "tell machines to stop", jm.Retell),
+			core.Every(time.Second, "follow the restarts of nodes", jm.followRestarts),
 		},
+		FromMachines: []session.Route{session.HandleJSON(session.MethodRestart, jm.takeRestart)},
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodLate, jm.LateForParent),
 			core.AnswerParent(session.MethodOutputs, jm.OutputsForParent),

@@ -48,8 +48,13 @@ type parentFiles struct {
 	width     *semaphore.Weighted
 	strangers *rate.Limiter
 
-	mu    sync.Mutex // guards known
-	known map[string]*aboveReply
+	// These belong to keepServed.
+	unpin  func()
+	pinned time.Time
+
+	mu     sync.Mutex // guards the fields below
+	known  map[string]*aboveReply
+	served servedFiles // served is replaced, and never changed.
 }
 
 // aboveReply is the answer to one lookup. ready is closed once the other fields are set.
@@ -59,11 +64,14 @@ type aboveReply struct {
 	remote *provision.Remote
 	err    error
 	before *provision.Remote // the answer that this one replaces; may be nil
+
+	isForNode bool // isForNode reports whether an authenticated node has asked.
 }
 
 func newParentFiles(o *Service) *parentFiles {
 	return &parentFiles{
-		ns: o, width: semaphore.NewWeighted(aboveWidth), known: make(map[string]*aboveReply),
+		unpin: func() {},
+		ns:    o, width: semaphore.NewWeighted(aboveWidth), known: make(map[string]*aboveReply),
 		strangers: rate.NewLimiter(rate.Every(strangerEvery), strangerBurst),
 		agent:     func() parentAgent { return o.Parent.Agent },
 	}
@@ -98,7 +106,8 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 	// A file that existed is exempt from the rate limit. Strangers who ask for made-up names must not keep
 	// others from booting.
 	there := old != nil && old.err == nil
-	if stranger && !there && !a.strangers.AllowN(now, 1) {
+	_, isServed := a.served[name]
+	if stranger && !there && !isServed && !a.strangers.AllowN(now, 1) {
 		return nil, call.Errorf(call.Busy, "too many files are looked for at the overlord above")
 	}
 	if len(a.known) >= maxAbove {
@@ -111,7 +120,7 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 			return nil, call.Errorf(call.Busy, "too many files are looked for at the overlord above")
 		}
 	}
-	f := &aboveReply{ready: make(chan struct{})}
+	f := &aboveReply{ready: make(chan struct{}), isForNode: !stranger}
 	if there {
 		f.before = old.remote
 	}
@@ -139,10 +148,14 @@ func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 }
 
 func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provision.Remote, error) {
-	info, d, err := a.callLookup(ctx, name, hops)
+	info, _, err := a.callLookup(ctx, name, hops)
+	if call.CodeOf(err) == call.Unavailable {
+		info, err = a.findServed(name, err)
+	}
 	if err != nil {
 		return nil, err
 	}
+	d := blob.Digest(info.Sum)
 	from := func(ctx context.Context, offset int64) (io.ReadCloser, error) {
 		return a.pull(ctx, name, hops, d, offset)
 	}

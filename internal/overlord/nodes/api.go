@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/provision"
 	"dominion/internal/store"
@@ -37,6 +38,7 @@ type Service struct {
 
 	listAddresses func(reached string) []string // listAddresses is provision.Config.Overlords.
 
+	above       *parentFiles        // idle without a parent
 	prov        *provisioning       // nil: provisioning is off
 	fileLookups limit.Slots[string] // of sub-overlords
 }
@@ -46,6 +48,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Servi
 	listAddresses func(reached string) []string,
 ) *Service {
 	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm, events: ek, listAddresses: listAddresses}
+	ns.above = newParentFiles(ns)
 	co.Metrics.MustRegister(collector{ns})
 	return ns
 }
@@ -57,10 +60,7 @@ func (ns *Service) resolve(ctx context.Context, s *provision.Service, expr, excl
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	names := make([]string, len(all))
-	for i, n := range all {
-		names[i] = n.Name
-	}
+	names := listNames(all)
 	if hw, err := provision.ParseHWAddr(expr); err == nil && !slices.Contains(names, input.Lower(expr)) {
 		if i := slices.IndexFunc(all, func(n provision.Node) bool { return n.HasMAC(hw) }); i >= 0 {
 			expr = names[i]
@@ -101,6 +101,13 @@ func (ns *Service) match(ctx context.Context, names []string, expr, exclude stri
 	return matches, res.Unknown, nil
 }
 
+func listNames(nodes []provision.Node) (names []string) {
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	return names
+}
+
 func errNoMatch(expr string) error {
 	return call.Errorf(call.NoMatch, "no node matches %q; dominion node list shows them", expr)
 }
@@ -112,9 +119,7 @@ func (ns *Service) names(ctx context.Context, s *provision.Service, expr string)
 	if err != nil {
 		return nil, "", err
 	}
-	for _, n := range nodes {
-		names = append(names, n.Name)
-	}
+	names = listNames(nodes)
 	if len(names) == 0 && len(missing) == 0 {
 		return nil, "", errNoMatch(expr)
 	}
@@ -162,8 +167,15 @@ func (ns *Service) Nodes(ctx context.Context, r *connect.Request[apipb.NodesRequ
 		Statedir: c.Statedir, Rules: cmp.Or(c.Rules, "documented"), OnFailure: c.OnFailure, Shell: c.Shell,
 		Method: c.VNFS.Method, Master: c.VNFS.Master, Prefix: c.VNFS.Prefix, States: c.States, BootAddress: ns.prov.boot, Capsules: capsules, CapsulesAbove: ns.Parent != nil,
 	}}
+	booted, err := storage.MetaBooted.GetMany(ctx, ns.Storage.DB, listNames(nodes))
+	if err != nil {
+		return nil, err
+	}
 	for _, n := range nodes {
-		out.Nodes = append(out.Nodes, nodePB(n, boots[n.Name]))
+		pb := nodePB(n, boots[n.Name])
+		status := provision.Status{Booted: booted[n.Name], AgentBirth: ns.jobs.FindAgentBirth(n.Name)}
+		pb.RunningVnfs, pb.Labels = status.FindRunning(), ns.listLabels(n.Name)
+		out.Nodes = append(out.Nodes, pb)
 	}
 	return connect.NewResponse(out), nil
 }
@@ -176,6 +188,7 @@ func (ns *Service) AddNode(ctx context.Context, r *connect.Request[apipb.AddNode
 	}
 	n, err := s.Add(ctx, c.Actor(), provision.Spec{
 		HWAddr: r.Msg.Hwaddr, Name: r.Msg.Name, Group: r.Msg.Group, VNFS: r.Msg.Vnfs, Enabled: r.Msg.Enabled == nil || *r.Msg.Enabled, Debug: int(r.Msg.Debug),
+		Boot: provision.Boot(r.Msg.Boot),
 	})
 	if err != nil {
 		return nil, err
@@ -259,10 +272,7 @@ func (ns *Service) DeleteNodes(ctx context.Context, r *connect.Request[apipb.Del
 	if err != nil {
 		return nil, err
 	}
-	gone := make([]string, len(nodes))
-	for i, n := range nodes {
-		gone[i] = n.Name
-	}
+	gone := listNames(nodes)
 	return connect.NewResponse(&apipb.DeleteNodesResponse{Deleted: target.Fold(gone), Count: uint64(len(gone)), Unknown: unknown}), nil
 }
 

@@ -122,7 +122,7 @@ func TestSilentFirmwareIsCutOffAfterTheGracePeriod(t *testing.T) {
 
 func TestFirmwareGetsAScriptEvenIfNoneCanBeWritten(t *testing.T) {
 	t.Parallel()
-	if got := string(ipxe("")(provision.BootScript{})); !strings.HasPrefix(got, "#!ipxe\necho dominion: no script") {
+	if got := string(writeIPXE(provision.BootScript{})); !strings.HasPrefix(got, "#!ipxe\necho dominion: no script") {
 		t.Errorf("the script is %q", got)
 	}
 }

@@ -3,6 +3,7 @@ package nodes
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -14,12 +15,16 @@ import (
 // Part adds the API of provisioning to the daemon.
 func (ns *Service) Part() core.Part {
 	return core.Part{
-		Load: func(ctx context.Context) error {
+		Load: func(ctx context.Context) (err error) {
+			if ns.above.served, _, err = metaServed.Get(ctx, ns.Storage.DB); err != nil {
+				return err
+			}
 			if err := ns.ReportBrokenCycles(ctx); err != nil {
 				return err
 			}
 			return ns.Open()
 		},
+		Tasks:        []core.Task{core.Every(time.Second, "keep the parent's files for nodes", ns.above.keepServed)},
 		FromMachines: []session.Route{session.HandleOnReader(session.MethodProvisionFile, ns.ServeProvisionFile)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewNodeServiceHandler(ns, options))

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -65,7 +67,7 @@ func (ns *Service) Open() error {
 		return err
 	}
 	scripts, err := nodescript.New(nodescript.Config{
-		Statedir: c.Statedir, Rules: rules, OnFailure: onFailure, Shell: c.Shell,
+		Statedir: c.Statedir, Rules: rules, OnFailure: onFailure, Shell: c.Shell, OverlordState: ns.Dir.Path(),
 		Transfer: nodescript.Transfer{Method: c.VNFS.Method, Master: c.VNFS.Master, Prefix: c.VNFS.Prefix}, Log: ns.Log,
 	})
 	if err != nil {
@@ -78,16 +80,17 @@ func (ns *Service) Open() error {
 	p := &provisioning{cfg: c}
 	var above provision.Above
 	if ns.Parent != nil {
-		above = newParentFiles(ns).look
+		above = ns.above.look
 	}
 	var legacy *provision.Legacy
 	if c.LegacyListen != "" {
 		legacy = &provision.Legacy{Rules: rules, Neighbour: neighbour(arpTable), Enrolled: func(name string) bool { _, is := ns.Fleet.State(name); return is }}
 	}
 	p.service, err = provision.New(provision.Config{
-		Above: above,
+		Above: above, Labels: ns.listLabels, KernelArgs: c.KernelArgs,
 		Store: provStore{ns}, Scripts: scripts, Statedir: c.Statedir, States: c.States, Approve: approve, Names: c.Pattern(),
-		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: ipxe(c.KernelArgs), At: p.at, Pin: ns.Keys.Pin(), Legacy: legacy, Log: ns.Log,
+		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: writeIPXE, At: p.at, Pin: ns.Keys.Pin(),
+		Legacy: legacy, Log: ns.Log,
 		Sealer: ns.Storage.DB.SealKey(), Roster: ns.findRosterDigest, Overlords: ns.listAddresses,
 	})
 	if err != nil {
@@ -95,6 +98,13 @@ func (ns *Service) Open() error {
 	}
 	ns.prov = p
 	return nil
+}
+
+// listLabels implements provision.Config.Labels.
+func (ns *Service) listLabels(node string) map[string]string {
+	labels := maps.Clone(ns.Storage.Labels.Of(node))
+	maps.DeleteFunc(labels, func(key, _ string) bool { return !slices.Contains(ns.prov.cfg.Labels, key) })
+	return labels
 }
 
 // at returns the addresses of the API and of /boot on the IP address at which this host was reached.

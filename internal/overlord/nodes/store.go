@@ -145,7 +145,21 @@ func (t provTx) DeleteNode(name string) error {
 	if err := t.clearPowerMark(name, "the node was removed"); err != nil {
 		return err
 	}
+	if err := storage.MetaBooted.At(name).Delete(t.ctx, t.tx); err != nil {
+		return err
+	}
 	return t.tx.DeleteNode(t.ctx, name)
+}
+
+// UpdateBooted implements provision.NonceTx.
+func (t provTx) UpdateBooted(node string, change func(*provision.Booted)) error {
+	key := storage.MetaBooted.At(node)
+	booted, _, err := key.Get(t.ctx, t.tx)
+	if err != nil {
+		return err
+	}
+	change(&booted)
+	return key.Set(t.ctx, t.tx, booted)
 }
 
 // PutNonce implements provision.NonceTx.

@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"dominion/internal/machine/label"
 	"dominion/internal/provision"
 	"dominion/internal/provision/boot"
 	"dominion/internal/provision/nodescript"
@@ -42,6 +43,10 @@ type ProvisionConfig struct {
 	// Boot states for which nodes may request scripts. The list must contain `init`.
 	// Default: `[init, ready]`. Example: `[init, ready, burnin]`.
 	States []string `yaml:"states"`
+	// Keys of the labels that node scripts get, each as the variable `LABEL_key`. Whoever may set labels chooses
+	// these values, so scripts must quote them.
+	// Default: none. Example: `[ib, disk]`.
+	Labels []string `yaml:"labels"`
 	// These keys tell node scripts how and from where nodes fetch their files.
 	VNFS VNFSConfig `yaml:"vnfs"`
 	// Address on which the overlord serves /boot to booting nodes, in plain HTTP. The overlord writes the address in
@@ -134,6 +139,11 @@ func (c *ProvisionConfig) applyDefaults(state string) error {
 	}
 	if c.VNFS.Method != "http" && c.VNFS.Method != "nfs" {
 		return fmt.Errorf("provision.vnfs.method: %q is not http or nfs", c.VNFS.Method)
+	}
+	for _, key := range c.Labels {
+		if err := label.CheckKey(key); err != nil {
+			return fmt.Errorf("provision.labels: %w", err)
+		}
 	}
 	if err := c.checkStates(); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dominion/internal/provision"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/trust/pki"
@@ -12,6 +13,9 @@ import (
 // MetaHeld holds the name of a node whose approval a revocation withdrew, by MAC address. The mark outlives the node;
 // otherwise deleting the node would let a rule approve it again.
 var MetaHeld = meta.NewFamily[string]("held/", meta.Text, meta.Fail)
+
+// MetaBooted holds the capsule that each node has booted, by its name.
+var MetaBooted = meta.NewFamily[provision.Booted]("booted/", meta.JSON, meta.Warn)
 
 // Approvals implements enrol.NodeTx.
 func (t EnrolTx) Approvals(id pki.Identity) (names []string, err error) {

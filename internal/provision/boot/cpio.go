@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"path"
 	"strconv"
 	"strings"
@@ -120,30 +121,43 @@ const (
 // initramfsVersion returns the kernel version whose modules an initramfs holds, or "" if it has none or
 // another format than ours.
 func initramfsVersion(r io.Reader) string {
-	z, err := gzip.NewReader(r)
-	if err != nil {
-		return ""
-	}
-	in := io.LimitReader(z, 4*maxFile)
-	header := make([]byte, cpioHeader)
-	for {
-		if _, err := io.ReadFull(in, header); err != nil {
-			return ""
-		}
-		size, sizeErr := strconv.ParseUint(string(header[cpioFileSize:][:8]), 16, 32)
-		nameSize, nameErr := strconv.ParseUint(string(header[cpioNameSize:][:8]), 16, 12)
-		if sizeErr != nil || nameErr != nil {
-			return ""
-		}
-		name := make([]byte, (cpioHeader+nameSize+3)&^3-cpioHeader)
-		if _, err := io.ReadFull(in, name); err != nil {
-			return ""
-		}
-		if version, ok := strings.CutPrefix(strings.TrimRight(string(name), "\x00"), modulesDir[1:]+"/"); ok && isVersion(version) {
+	for name := range listArchive(r) {
+		if version, ok := strings.CutPrefix(name, modulesDir[1:]+"/"); ok && isVersion(version) {
 			return version
 		}
-		if _, err := io.CopyN(io.Discard, in, int64((size+3)&^3)); err != nil {
-			return ""
+	}
+	return ""
+}
+
+// listArchive yields the name and the content of each entry of an initramfs, up to the first that is not in our format.
+func listArchive(r io.Reader) iter.Seq2[string, io.Reader] {
+	return func(yield func(string, io.Reader) bool) {
+		z, err := gzip.NewReader(r)
+		if err != nil {
+			return
+		}
+		in := io.LimitReader(z, 4*maxFile)
+		header := make([]byte, cpioHeader)
+		for {
+			if _, err := io.ReadFull(in, header); err != nil {
+				return
+			}
+			size, sizeErr := strconv.ParseUint(string(header[cpioFileSize:][:8]), 16, 32)
+			nameSize, nameErr := strconv.ParseUint(string(header[cpioNameSize:][:8]), 16, 12)
+			if sizeErr != nil || nameErr != nil {
+				return
+			}
+			name := make([]byte, (cpioHeader+nameSize+3)&^3-cpioHeader)
+			if _, err := io.ReadFull(in, name); err != nil {
+				return
+			}
+			content := &io.LimitedReader{R: in, N: int64(size)}
+			if !yield(strings.TrimRight(string(name), "\x00"), content) {
+				return
+			}
+			if _, err := io.CopyN(io.Discard, in, content.N+int64(-size&3)); err != nil {
+				return
+			}
 		}
 	}
 }

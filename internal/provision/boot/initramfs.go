@@ -25,6 +25,12 @@ var dhcpScript []byte
 //go:embed initramfs/network.sh
 var networkScript []byte
 
+// Names in an initramfs.
+const (
+	dhcpFile = "etc/udhcpc.script"
+	pinFile  = "etc/dominion/pin"
+)
+
 // Initramfs lists the parts of an initramfs.
 type Initramfs struct {
 	Busybox    []byte // a static busybox with modprobe, ip, udhcpc and switch_root; required
@@ -36,6 +42,8 @@ type Initramfs struct {
 	Extra   []string // more modules, by name
 	Omit    []string // modules to leave out, with all that need them
 	Pin     string   // of the fleet's root, stored as /etc/dominion/pin; overrides the kernel's command line; empty: none
+
+	inherited []string // inherited has the files of the shared initramfs; see Inherit.
 }
 
 // Built describes a finished initramfs.
@@ -65,10 +73,10 @@ func (i Initramfs) Write(ctx context.Context, w io.Writer) (Built, error) {
 	a.file("bin/busybox", 0o755, i.Busybox)
 	a.link("bin/sh", "busybox")
 	a.file("sbin/provisiond", 0o755, i.Provisiond)
-	a.file("etc/udhcpc.script", 0o755, dhcpScript)
+	a.file(dhcpFile, 0o755, dhcpScript)
 	a.file("etc/network.sh", 0o644, networkScript)
 	if i.Pin != "" {
-		a.file("etc/dominion/pin", 0o644, []byte(i.Pin+"\n"))
+		a.file(pinFile, 0o644, []byte(i.Pin+"\n"))
 	}
 	if i.Root != "" {
 		if built, err = i.drivers(ctx, a, machine); err != nil {
@@ -134,6 +142,7 @@ func (i Initramfs) drivers(ctx context.Context, a *archive, machine elf.Machine)
 	if err := c.takeNamed(ctx, named); err != nil {
 		return built, err
 	}
+	c.takeInherited(ctx, i.inherited)
 	if err := c.takeNetwork(ctx); err != nil {
 		return built, err
 	}
@@ -153,7 +162,7 @@ func (i Initramfs) drivers(ctx context.Context, a *archive, machine elf.Machine)
 	a.file("etc/modprobe.d/dominion.conf", 0o644, c.modprobeConfig(named))
 	err = c.packFirmware(ctx, a, &built)
 	built.Warnings = c.warnings
-	return built, err
+	return built, cmp.Or(err, i.checkInheritedFirmware(built))
 }
 
 // moduleNames reads lists of modules as people write them, also as file names.

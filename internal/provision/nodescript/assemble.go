@@ -44,6 +44,9 @@ type Config struct {
 	Time      time.Duration // the timeout of one script. Zero: DefaultTime
 	Output    int           // bytes of one assembled script. Zero: DefaultOutput
 	Log       *slog.Logger  // gets the scripts' standard error, and failures. Nil: discarded
+
+	// OverlordState is the overlord's state directory. If it is set, scripts can run this program to ask the overlord.
+	OverlordState string
 }
 
 // check returns the configuration with its defaults.
@@ -70,7 +73,11 @@ func (c Config) check() (Config, error) {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	c.OnFailure = c.OnFailure.under(c.Rules)
-	return c, nil
+	var err error
+	if c.OverlordState != "" { // Scripts run in /.
+		c.OverlordState, err = filepath.Abs(c.OverlordState)
+	}
+	return c, err
 }
 
 // Script is the assembled script for a node, with its sources.
@@ -137,7 +144,7 @@ func (a *Assembler) Assemble(ctx context.Context, n Node, state string) (*Script
 	if err != nil {
 		return nil, what(err)
 	}
-	w := &work{Config: a.cfg, tree: t, node: n, state: state, env: environment(a.cfg.Rules, n, state, t.path, a.cfg.Transfer)}
+	w := &work{Config: a.cfg, tree: t, node: n, state: state, env: a.cfg.environment(n, state, t.path)}
 	s, err := w.assemble(ctx, candidates)
 	if err != nil {
 		return nil, what(err)
@@ -157,6 +164,9 @@ type work struct {
 
 func (w *work) assemble(ctx context.Context, candidates []Candidate) (*Script, error) {
 	s := &Script{Text: []byte{}}
+	if w.node.Missing != "" {
+		return w.report(s, Ran{Path: "vnfs/" + w.node.VNFS, Problem: w.node.Missing}), nil
+	}
 	if w.OnFailure == Stop { // before anything runs
 		for _, c := range candidates {
 			if c.Does == Fails {

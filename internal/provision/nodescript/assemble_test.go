@@ -287,7 +287,7 @@ var suite = []struct {
 	{
 		name:       "the environment",
 		files:      []file{x("ready/all/10-a", "#!/usr/bin/cat /proc/self/environ\n"), sh("ready/all/20-b", "A=1; export A"), sh("ready/all/30-c", `echo "$A"`)},
-		documented: "PATH=/bin:/usr/bin:/sbin:/usr/sbin\x00STATE=ready\x00NODENAME=n1\x00VNFS=v\x00ENABLED=1\x00DEBUG=\x00GROUPNAME=g\x00NODEID=AA:BB:CC:DD:EE:FF\x00IPADDR=192.0.2.7\x00STATEDIR=@DIR@/\x00VNFSMETHOD=http\x00VNFSMASTER=192.0.2.1\x00VNFSPREFIX=\x00#!/usr/bin/cat /proc/self/environ\n\n",
+		documented: "PATH=/bin:/usr/bin:/sbin:/usr/sbin\x00STATE=ready\x00NODENAME=n1\x00VNFS=v\x00ENABLED=1\x00DEBUG=\x00GROUPNAME=g\x00NODEID=AA:BB:CC:DD:EE:FF\x00IPADDR=192.0.2.7\x00STATEDIR=@DIR@/\x00VNFSMETHOD=http\x00VNFSMASTER=192.0.2.1\x00VNFSPREFIX=\x00NODEIP=\x00#!/usr/bin/cat /proc/self/environ\n\n",
 		perceus:    "PATH=/bin:/usr/bin:/sbin:/usr/sbin\x00STATE=ready\x00NODENAME=n1\x00VNFS=v\x00ENABLED=1\x00DEBUG=\x00GROUPNAME=g\x00NODEID=AA:BB:CC:DD:EE:FF\x00IPADDR=\x00STATEDIR=@DIR@/\x00VNFSMETHOD=http\x00VNFSMASTER=192.0.2.1\x00VNFSPREFIX=\x00#!/usr/bin/cat /proc/self/environ\n\n",
 	},
 }

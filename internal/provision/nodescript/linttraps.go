@@ -10,6 +10,7 @@ import (
 // given lists the variables in every script's environment, and those that a shell sets itself.
 var given = []string{
 	"PATH", "STATE", "NODENAME", "VNFS", "ENABLED", "DEBUG", "GROUPNAME", "NODEID", "IPADDR", "STATEDIR", "VNFSMETHOD", "VNFSMASTER", "VNFSPREFIX",
+	"NODEIP", "DOMINION_STATE",
 	"IFS", "OPTIND", "OPTARG", "PPID", "PWD", "PS1", "PS2", "PS4", "LINENO", "RANDOM", "BASH_VERSION",
 }
 
@@ -151,7 +152,7 @@ func (s *shellLint) use(c command, e expansion) {
 		if c.prints() && !c.inFunc {
 			s.add(e.line, TrapUnset, "$"+e.name+" is expanded on the overlord; write \\$"+e.name+" to have it expanded on the node")
 		}
-	case s.set[e.name] || slices.Contains(given, e.name):
+	case s.set[e.name] || slices.Contains(given, e.name) || strings.HasPrefix(e.name, labelPrefix):
 	case s.printed[e.name]:
 		s.add(e.line, TrapUnset, "$"+e.name+" is set only in the printed text, which runs on the node; "+
 			"here, on the overlord, it is empty")

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -110,6 +112,10 @@ type Node struct {
 	Addr    string // its address; under Perceus193 the scripts never see it
 	// Master is the overlord's address as the node reached it. It is the default for VNFSMASTER.
 	Master string
+	IP     string            // IP is its configured address, or empty.
+	Labels map[string]string // Labels has only those that its scripts may see.
+	// Missing, if set, says why the scripts of its capsule cannot run. The node then gets only this failure.
+	Missing string
 }
 
 // check refuses values that could name another folder, or that an environment cannot hold.
@@ -194,12 +200,15 @@ type Transfer struct {
 	Prefix string // VNFSPREFIX
 }
 
-// scriptPath is the PATH of every node script.
+// labelPrefix begins the variable of a label.
+const labelPrefix = "LABEL_"
+
+// scriptPath begins the PATH of every node script.
 const scriptPath = "/bin:/usr/bin:/sbin:/usr/sbin"
 
 // environment returns a script's whole environment.
-func environment(r Rules, n Node, state, statedir string, t Transfer) []string {
-	n = n.as(r)
+func (c Config) environment(n Node, state, statedir string) []string {
+	n, t := n.as(c.Rules), c.Transfer
 	enabled, debug, master := "", "", t.Master
 	if n.Enabled {
 		enabled = "1"
@@ -208,10 +217,22 @@ func environment(r Rules, n Node, state, statedir string, t Transfer) []string {
 		debug = fmt.Sprint(n.Debug)
 	}
 	master = cmp.Or(master, n.Master)
-	return []string{
+	env := []string{
 		"PATH=" + scriptPath,
 		"STATE=" + state, "NODENAME=" + n.Name, "VNFS=" + n.VNFS, "ENABLED=" + enabled, "DEBUG=" + debug,
 		"GROUPNAME=" + n.Group, "NODEID=" + strings.ToUpper(n.ID), "IPADDR=" + n.Addr, "STATEDIR=" + statedir,
 		"VNFSMETHOD=" + t.Method, "VNFSMASTER=" + master, "VNFSPREFIX=" + t.Prefix,
 	}
+	for key, value := range n.Labels {
+		env = append(env, labelPrefix+key+"="+value)
+	}
+	if c.Rules == Perceus193 {
+		return env
+	}
+
+	if self, err := os.Executable(); err == nil && c.OverlordState != "" {
+		env[0] += ":" + filepath.Dir(self)
+		env = append(env, "DOMINION_STATE="+c.OverlordState)
+	}
+	return append(env, "NODEIP="+n.IP)
 }

@@ -103,7 +103,7 @@ func (s *Store) createFile(at string, mode fs.FileMode, modified time.Time, fill
 	if err == nil {
 		err = f.Chmod(mode)
 	}
-	if err == nil {
+	if err == nil && !s.isScratch {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {

@@ -26,6 +26,11 @@ type Import struct {
 	Image string
 	// Kernel and Initramfs, if set, name files that replace the source's own for the provisioning boot.
 	Kernel, Initramfs string
+	// KernelArgs, if set, replace the source's own.
+	KernelArgs string
+	// BuildPair, if not nil, is called for a root file system that has kernel modules. The directory root has its
+	// kernels, modules and firmware. BuildPair may write a kernel and an initramfs into the directory capsule.
+	BuildPair func(root, capsule string) error
 	// Progress, if not nil, is called often with the bytes processed so far.
 	Progress func(bytes int64)
 	// Note, if not nil, is told what the user should know about the result.
@@ -81,7 +86,10 @@ func (s *Store) build(ctx context.Context, at string, in Import) (err error) {
 			return err
 		}
 	}
-	return nil
+	if in.KernelArgs == "" {
+		return nil
+	}
+	return s.replaceFile(path.Join(at, ArgsName), strings.NewReader(in.KernelArgs+"\n"))
 }
 
 // takeFile copies an outside file into STATEDIR, replacing any of that name.
@@ -91,10 +99,14 @@ func (s *Store) takeFile(from, to string) error {
 		return err
 	}
 	defer f.Close()
+	return s.replaceFile(to, f)
+}
+
+func (s *Store) replaceFile(to string, content io.Reader) error {
 	if err := s.root.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return s.writeFile(to, f, 0o644, time.Time{})
+	return s.writeFile(to, content, 0o644, time.Time{})
 }
 
 func (im *importer) importSource(ctx context.Context) error {
@@ -148,6 +160,9 @@ func (im *importer) importTree(ctx context.Context, t *tree) (err error) {
 	}
 	switch {
 	case isRoot(top):
+		if err := im.buildPair(ctx, top); err != nil {
+			return err
+		}
 		return im.packImage(ctx, top)
 	case !isCapsule(top):
 		return fmt.Errorf("%w: at its top are %s; a root file system has etc, and usr or bin", ErrSource, shown(top.names()))

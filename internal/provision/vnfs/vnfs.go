@@ -7,6 +7,7 @@
 //	rootfs.manifest  what a node must find after it has unpacked rootfs.tar.gz
 //	kernel           what its nodes boot to be provisioned
 //	initramfs        likewise: it holds provisiond and the modules of that kernel
+//	kernel_args      further arguments for that kernel
 //	nodescripts/     STATE/FILE: node scripts that apply to nodes with this capsule
 //
 // Import first reads a directory, a tar or the layers of a container image into a tree in memory. It packs a root
@@ -76,8 +77,9 @@ type Capsule struct {
 // Store holds the capsules of one STATEDIR. Several may be changed concurrently. A capsule appears and
 // disappears atomically.
 type Store struct {
-	root *os.Root
-	dir  string
+	root      *os.Root
+	dir       string
+	isScratch bool // isScratch reports whether its files need not survive a crash.
 }
 
 // Open opens the capsules below an existing directory.
@@ -185,6 +187,14 @@ const (
 )
 
 var imageNames = []string{rootfs.ImageName, "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", "rootfs.squashfs", perceusImage}
+
+// IsHere reports whether a folder of STATEDIR has a capsule's image or node scripts.
+func IsHere(statedir *os.Root, dir string) bool {
+	return slices.ContainsFunc(append([]string{scripts}, imageNames...), func(name string) bool {
+		_, err := statedir.Stat(path.Join(dir, name))
+		return err == nil
+	})
+}
 
 // take records a file of the capsule.
 func (c *Capsule) take(file string) {

@@ -122,6 +122,10 @@ func (b *busyTree) serveMachine() {
 	top.module(top.dir+"/modules", "hello", shellModule("hello", "", `echo '{"text": "hi"}'`))
 	top.calls("hello.do")
 
+	// The agent asks whether it is diskless. The result of this dry run depends on the host's logind.
+	list := top.write("reboot.yaml", "[{call: reboot.now, with: {wait: true}}, {call: test.ping}]")
+	top.root.run("steps", list, "m01", "--dry-run").prints("step 2 of 2")
+
 	top.root.do("cluster set-master m01")
 	cluster := quorum{site: top}
 	cluster.serving("m01")

@@ -594,6 +594,8 @@ func declareFields() map[string]fields {
 			"hwaddr":        address,
 			"group":         group,
 			"vnfs":          word,
+			"running_vnfs":  word,
+			"labels":        mapOf(labelKey, text),
 			"boot":          keyword,
 			"description":   text,
 			"source":        address,

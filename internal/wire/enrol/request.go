@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -72,6 +73,8 @@ type asking struct {
 	twin        *pki.Identity // This other identity has the key, and is the reason in taken.
 	banned      *Cert         // The key was revoked with this certificate of another identity.
 	replaces    bool          // It takes the name from a key that outlasts a boot.
+	isBoot      bool          // isBoot reports whether its token is that of a network boot.
+	unlisted    []Cert        // unlisted has the certificates that it has replaced without the parent.
 	over        *overlordAsk
 	hooks       hookAnswers
 	by          string // the authority for the grant; empty: not granted, or granted earlier
@@ -129,6 +132,9 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 	}
 	if d.State == StateGranted && (a.over == nil || len(a.over.via) == 0) {
 		r.notifyGranted(a.Identity)
+	}
+	if o.revoked != nil && a.unlisted != nil {
+		r.listNow(ctx, a.by, &Revocation{Certs: a.unlisted}, pki.Replaced)
 	}
 	r.follow(ctx, a, d)
 	return d, nil
@@ -406,6 +412,7 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 		return r.holdWithToken(tx, a, t, p, known, conflict)
 	}
 	return r.admit(tx, a, p, known, "token/"+t.ID, func() (revoked *revoking, err error) {
+		a.isBoot = strings.HasPrefix(t.CreatedBy, "node/")
 		if t.Replace || a.takesName {
 			if revoked, err = r.replace(tx, a, "token/"+t.ID); err != nil {
 				return nil, err

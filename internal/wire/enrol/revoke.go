@@ -173,6 +173,12 @@ func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
 	if len(chosen) == 0 {
 		return nil, nil
 	}
+	// A node's key changes in one transaction, before the parent is asked. So a site boots alone, and the name never
+	// leaves the fleet, which would stop the call that waits for this boot.
+	if a.isBoot && r.cfg.RelayRevoke != nil {
+		a.unlisted = chosen
+		return r.revokeNames(tx, actor, []revokedName{{a.Identity, chosen}}, pki.Replaced)
+	}
 	return r.revoke(tx, actor, a.Identity, chosen, pki.Replaced)
 }
 

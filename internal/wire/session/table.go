@@ -74,6 +74,7 @@ var methods = []Method{
 	{Name: MethodRevoke, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodRecover, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodLists, Direction: Up, Allowance: Urgent, Busy: promptly},
+	{Name: MethodRestart, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodOrders, Direction: Up, Allowance: Urgent, Busy: promptly},
 
 	// Overlords deliver state.

@@ -428,7 +428,7 @@ func (d *driver) giveUp(detail string) {
 		if l := d.retries[i]; l != nil && l.away {
 			res.Code, res.Detail = call.SessionLost, detailLost
 		}
-		if d.r.finish(i, res) {
+		if d.r.finish(i, d.r.findOverdue(res)) {
 			d.w.Cancel(name)
 		}
 	}

@@ -48,6 +48,17 @@ func (r *Run) End(machine string, res call.Result) {
 	}
 }
 
+// SetOverdue sets the result that a machine gets when the wait for it is over.
+func (r *Run) SetOverdue(res call.Result) { r.overdue.Store(res.Machine, res) }
+
+// findOverdue returns that result in place of silent, if one is set, and no cancellation has cut the wait short.
+func (r *Run) findOverdue(silent call.Result) call.Result {
+	if res, ok := r.overdue.Load(silent.Machine); ok && !r.Cancelled() {
+		return res.(call.Result)
+	}
+	return silent
+}
+
 // Pending reports whether a machine of the job has no result yet.
 func (r *Run) Pending(machine string) bool {
 	i, ok := r.Plan.index(machine)

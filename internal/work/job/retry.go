@@ -243,7 +243,7 @@ func (d *driver) end(i int, l *retryState) {
 	if !l.away {
 		res.Code, res.Detail = call.NoAnswer, "cancelled, and it did not confirm within "+confirmTime.String()
 	}
-	if d.r.finish(i, res) && !l.away {
+	if d.r.finish(i, d.r.findOverdue(res)) && !l.away {
 		d.w.Cancel(res.Machine)
 	}
 }

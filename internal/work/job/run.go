@@ -100,6 +100,7 @@ type Run struct {
 	state   []atomic.Uint32
 	inbox   inbox
 	endings endings
+	overdue sync.Map // overdue has the results of SetOverdue, by machine.
 
 	unstored  chan struct{} // It holds a token while results wait to be stored.
 	complete  chan struct{} // It is closed when every result is known.

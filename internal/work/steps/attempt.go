@@ -122,7 +122,12 @@ func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error
 		phrase.Duration(c.timeout))
 	ctx, stop := context.WithTimeoutCause(whole, c.timeout, late)
 	defer stop()
-	keep := func(note []byte) error { return r.save(Mark{Running: true, Note: note}) }
+	keep := func(note []byte) error {
+		if err := r.announceReboot(ctx, i, note); err != nil {
+			return err
+		}
+		return r.save(Mark{Running: true, Note: note})
+	}
 	output, err := r.host.Call(ctx, r.Steps[i].Call, args, keep)
 	if errors.Is(err, module.ErrLater) || err == nil && c.until == nil {
 		return output, err

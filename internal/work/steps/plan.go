@@ -14,8 +14,10 @@ import (
 	"dominion/module"
 )
 
+// MethodReboot is the only method that a list can outlive.
+const MethodReboot = "reboot.now"
+
 const (
-	methodReboot  = "reboot.now"
 	unlimitedTime = time.Hour   // A step gets it if its method has no timeout.
 	margin        = time.Minute // It lets a step's own timeout come first, and covers the wait after a restart.
 )
@@ -72,7 +74,7 @@ func NewPlan(l *List, find Catalogue) *Plan {
 		if maintenance.Stops(s.Call, c.effect == module.Read) {
 			p.Yielding = s.Call
 		}
-		p.Restarts = p.Restarts || s.Call == methodReboot && !l.DryRun
+		p.Restarts = p.Restarts || s.Call == MethodReboot && !l.DryRun
 	}
 	return p
 }
@@ -105,9 +107,9 @@ func (p *Plan) checkStep(i int) (key string, err error) {
 			"write {run: 'until COMMAND; do sleep 1; done', timeout: 10m}")
 	case s.RetryMs > 0 && c.effect != module.Read:
 		return "retry", fmt.Errorf("only a method that reads can be repeated, and %s may change something", s.Call)
-	case s.Call == methodReboot && string(membersOf(s.With)["wait"]) != "true":
+	case s.Call == MethodReboot && string(membersOf(s.With)["wait"]) != "true":
 		return "with", errors.New("a reboot among steps needs the argument wait: true")
-	case s.Call == methodReboot && s.Until != "":
+	case s.Call == MethodReboot && s.Until != "":
 		return "until", errors.New("check the machine in a step of its own, after the reboot")
 	}
 	if err := module.ValidateAny(c.versions, s.With); err != nil {

@@ -34,7 +34,8 @@ func TestReplacedRebootCleansUpOnlyWhenNoRestartIsDue(t *testing.T) {
 			var marks []steps.Mark
 			leaving := make(chan struct{})
 			host := steps.Host{
-				Room: room, Progress: io.Discard, Record: func(string, steps.Outcome) {}, Leaving: leaving,
+				AnnounceRestart: func(context.Context, steps.Restart) (bool, error) { return false, nil },
+				Room:            room, Progress: io.Discard, Record: func(string, steps.Outcome) {}, Leaving: leaving,
 				Allow: func() error { return nil },
 				Save: func(m steps.Mark) error {
 					marks = append(marks, m)

@@ -33,6 +33,8 @@ type Host struct {
 	Call func(ctx context.Context, method string, args []byte, keep func([]byte) error) ([]byte, error)
 	// Resume is module.Method.Resume.
 	Resume func(ctx context.Context, method string, note []byte) ([]byte, error)
+	// AnnounceRestart calls session.MethodRestart, and adds the job to arguments that have steps.
+	AnnounceRestart func(ctx context.Context, args Restart) (isDiskless bool, err error)
 	// Allow returns why no further step may run, or nil.
 	Allow func() error
 	// AllowFirst is asked after Allow, before the first step that runs. It may be nil.
@@ -167,6 +169,9 @@ func (r *Run) stopped() *Stop {
 // Do runs the remaining steps, and returns a Result as JSON, also with an error. If the agent stops first, the error is
 // module.ErrLater, and the next process goes on. The end of ctx interrupts any step.
 func (r *Run) Do(ctx context.Context) ([]byte, error) {
+	if err := r.refuseIfDiskless(ctx); err != nil {
+		return nil, err
+	}
 	for i := len(r.outcomes); i < len(r.Steps); i++ {
 		o, err := r.doStep(ctx, i)
 		if err != nil {

@@ -1,0 +1,64 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/netip"
+	"path"
+
+	"dominion/internal/provision/boot"
+	"dominion/internal/provision/vnfs"
+	"dominion/internal/provision/wire"
+)
+
+// maxArgsFile bounds the read of a capsule's kernel arguments, in bytes. boot.CheckArgs has a far lower limit.
+const maxArgsFile = 64 << 10
+
+// addKernel adds the kernel and its arguments to the script of a boot. A node never boots without its arguments: it
+// asks again if they cannot be read, and its boot fails if they are invalid.
+func (s *Service) addKernel(ctx context.Context, b *BootScript, from netip.Addr) {
+	own, err := s.readKernelArgs(ctx, b.VNFS)
+	b.Args = s.cfg.KernelArgs + " " + string(own)
+	if err == nil {
+		err = boot.CheckArgs(b.Args)
+	}
+	if err == nil {
+		b.KernelSum, b.InitramfsSum = s.pairSums(ctx, b.VNFS)
+		return
+	}
+
+	b.Boot, b.Why = BootHold, "capsule "+b.VNFS+": "+err.Error()
+	if errors.Is(err, boot.ErrText) {
+		err = s.updateBoot(ctx, func(tx Tx) (Node, Nonce, error) {
+			n, nonce, err := s.reporting(tx, proof{hwaddrs: []string{b.HWAddr}, nonce: b.Nonce, source: from})
+			if err == nil {
+				err = s.settle(tx, &n, &nonce, wire.Failed, b.Why)
+			}
+			return n, nonce, err
+		})
+	}
+	if err != nil {
+		s.cfg.Log.Warn("a node waits for the files of its capsule", "node", b.Node, "error", err)
+	}
+}
+
+func (s *Service) readKernelArgs(ctx context.Context, capsule string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, pairTime)
+	defer cancel()
+	if capsule == "" {
+		return nil, nil
+	}
+
+	body, err := s.openBoot(ctx, path.Join("vnfs", capsule, vnfs.ArgsName), "")
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	defer context.AfterFunc(ctx, func() { body.Close() })()
+	return io.ReadAll(io.LimitReader(body, maxArgsFile))
+}

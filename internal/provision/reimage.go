@@ -1,0 +1,84 @@
+package provision
+
+import (
+	"cmp"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/provision/wire"
+)
+
+// Booted records the capsule of a node's boots. A boot reads the setting twice, and it may change in between.
+type Booted struct {
+	Kernel string    `json:"kernel"` // Kernel is the capsule that was set when the newest boot began.
+	Image  string    `json:"image"`  // Image is the capsule of the newest script in the state init.
+	At     time.Time `json:"at"`     // At is when the node got that script.
+}
+
+// Status has all that the overlord knows about the system on a node.
+type Status struct {
+	Node   Node
+	Nonce  Nonce // Nonce is that of the newest boot, or zero.
+	Booted Booted
+	// AgentBirth is when the journal of the connected agent began. It is zero if none is connected.
+	AgentBirth time.Time
+}
+
+// FindRunning returns the capsule of the system whose agent is connected, or "".
+func (s Status) FindRunning() string {
+	if s.AgentBirth.After(s.Booted.At) {
+		return s.Booted.Image
+	}
+	return ""
+}
+
+// IsDiskless reports whether the node was provisioned at its last boot, and will be at its next.
+func (s Status) IsDiskless() bool {
+	return s.Node.Boot == BootProvision && (!s.Nonce.Used.IsZero() || s.FindRunning() != "")
+}
+
+// Departure is the state of a node just before it restarts.
+type Departure struct {
+	At       time.Time `json:"at"`
+	LastBoot time.Time `json:"last_boot"` // LastBoot is Nonce.Created, and only identifies that boot.
+	Failures int       `json:"failures"`
+}
+
+// HasBootedSince reports whether a network boot has begun after a departure.
+func (s Status) HasBootedSince(d Departure) bool {
+	return !s.Nonce.Created.IsZero() && !s.Nonce.Created.Equal(d.LastBoot)
+}
+
+// JudgeRestart reports whether a node has been re-imaged since a departure. An error says that this has failed.
+func (s Status) JudgeRestart(d Departure) (isBack bool, err error) {
+	hasBooted, set := s.HasBootedSince(d), s.Node.VNFS
+	// The token has revoked all other keys of the name, so an agent that is younger than its boot enrolled by it.
+	hasEnrolled := hasBooted && !s.Nonce.Used.IsZero()
+	isBack = hasEnrolled && s.AgentBirth.After(s.Nonce.Created)
+	hasFailed := s.Nonce.Outcome == wire.Failed || s.Node.Failures > d.Failures && !isBack
+
+	switch {
+	case hasBooted && hasFailed:
+		return false, call.Errorf(call.Failed, "its boot has failed: %s",
+			cmp.Or(s.Node.FailureReason, "it is not enabled"))
+	case isBack && (s.Booted.Kernel != set || s.Booted.Image != set):
+		return false, call.Errorf(call.Failed,
+			"it is back, but the capsule %q was set only after its boot had begun", set)
+	case !hasEnrolled && s.AgentBirth.After(d.At):
+		return false, call.Errorf(call.Unknown, "it is back without its journal, but not from a network boot")
+	}
+	return isBack, nil
+}
+
+// ExplainSilence says how far a node that is not back has come.
+func (s Status) ExplainSilence(d Departure) string {
+	switch {
+	case !s.HasBootedSince(d):
+		return "it has not begun a network boot"
+	case s.Nonce.Claimed.IsZero():
+		return "its boot has begun, but its kernel has not asked for the node script"
+	case s.Nonce.Outcome == "":
+		return "its node script has not finished"
+	}
+	return "its node script has finished, but no agent has connected"
+}
