@@ -155,7 +155,7 @@ screenshots: setup bin/dominion
 
 # internal/testing/repotest/runner/plan.go divides the tests among these parts.
 NIGHT_TESTS = libraries commands overlord modules fleets thief transfers time patching upgrades random waiting \
-  topologies contract ephemeral boot distributions packages manual
+  topologies contract ephemeral boot reimage distributions packages manual
 NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 
 ## night: all tests at full size, in parts of at most 25 minutes; make night-PART runs one, make night-parts lists them
@@ -168,7 +168,7 @@ night-parts:
 $(NIGHT_TESTS:%=night-%): export DOMINION_NIGHT = 1
 $(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS) $(RELEASED)
 	@$(RUN)
-night-boot night-patching night-distributions night-manual: setup-boot
+night-boot night-reimage night-patching night-distributions night-manual: setup-boot
 night-distributions night-packages night-manual: test-packages
 
 night-checks: vulncheck

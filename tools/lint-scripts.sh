@@ -15,7 +15,8 @@ check() {
 check shellcheck packaging/*.sh internal/deploy/install/install.sh tools/progress.sh tools/fresh-root.sh \
 	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/testrun.sh \
 	tools/setup-web.sh tools/small-host.sh contrib/container/stage.sh contrib/uninstall/uninstall.sh \
-	contrib/checks/check_certificate "$0"
+	examples/nodescripts/init/all/* examples/nodescripts/install/* examples/nodescripts/optional/* \
+	internal/provision/boot/testdata/*.sh contrib/checks/check_certificate "$0"
 web=$(tools/setup-web.sh)
 [ -z "$web" ] || PATH=$web/.bin:$PATH
 check tsc --allowJs --checkJs --noEmit --strict --target es2023 --types '' internal/front/console/static/*.js

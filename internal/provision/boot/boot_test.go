@@ -36,6 +36,11 @@ func (l *lab) provisioning(root string, flags ...string) {
 	l.t.Helper()
 	l.write(filepath.Join(l.files, "greeting"), "hello\n", 0o644)
 	l.t.Log(l.run(l.binary, append([]string{"boot", "build-initramfs", "--statedir", l.files, "--root", root}, flags...)...))
+	l.installScripts()
+}
+
+func (l *lab) installScripts() {
+	l.t.Helper()
 	l.run(l.binary, "nodescript", "install", "--statedir", l.files)
 	if err := os.CopyFS(filepath.Join(l.files, "nodescripts/init"), os.DirFS("../../../examples/nodescripts/init")); err != nil {
 		l.t.Fatal(err)
@@ -144,6 +149,7 @@ type node struct {
 	Name     string     `json:"name"`
 	HWAddr   string     `json:"hwaddr"`
 	Approved *time.Time `json:"approved"`
+	Running  string     `json:"running_vnfs"`
 }
 
 func (l *lab) nodes() []node {

@@ -102,12 +102,16 @@ type lab struct {
 	binary string // dominion
 	state  string // of the overlord
 	files  string // provision.statedir
+
+	name   string // of the overlord
+	port   int    // of its sessions; that of /boot is higher by two
+	daemon *exec.Cmd
 }
 
 // newHost returns a lab without a network.
 func newHost(t *testing.T) *lab {
 	t.Helper()
-	l := &lab{t: t, dir: t.TempDir(), binary: program.Today(t)}
+	l := &lab{t: t, dir: t.TempDir(), binary: program.Today(t), name: "master", port: 51235}
 	l.state, l.files = filepath.Join(l.dir, "state"), filepath.Join(l.dir, "files")
 	return l
 }
@@ -116,7 +120,8 @@ func newLab(t *testing.T) *lab {
 	t.Helper()
 	l := newHost(t)
 	for _, args := range []string{
-		"link set lo up", "link add " + bridge + " type bridge", "addr add " + master + "/24 dev " + bridge, "addr add fd77::1/64 dev " + bridge + " nodad", "link set " + bridge + " up",
+		"link set lo up", "link add " + bridge + " address 52:54:00:ff:00:01 type bridge",
+		"addr add " + master + "/24 dev " + bridge, "addr add fd77::1/64 dev " + bridge + " nodad", "link set " + bridge + " up",
 	} {
 		l.run("ip", strings.Fields(args)...)
 	}
@@ -162,7 +167,7 @@ func (l *lab) write(name, content string, mode os.FileMode) string {
 func (l *lab) start(name string, cmd *exec.Cmd) {
 	l.t.Helper()
 	log := filepath.Join(l.dir, name+".log")
-	f, err := os.Create(log)
+	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -190,20 +195,23 @@ func (l *lab) show(log string) {
 }
 
 // overlord starts the overlord's process and waits until it answers.
-func (l *lab) overlord() {
+func (l *lab) overlord(flags ...string) {
 	l.t.Helper()
 	config := l.write(filepath.Join(l.dir, "overlord.yaml"), fmt.Sprintf(`state: %s
-name: master
-listen: %s:51235
+name: %[4]s
+listen: %[2]s:%[5]d
 provision:
   enabled: true
-  statedir: %s
-  listen: %[2]s:51237
+  statedir: %[3]s
+  listen: %[2]s:%[6]d
+  labels: [ib, disk]
   kernel_args: |
     console=ttyS0 panic=5
     memmap=4K$0x100000000
-`, l.state, master, l.files), 0o600)
-	l.start("overlord", exec.CommandContext(l.t.Context(), l.binary, "overlord", "--config", config))
+`, l.state, master, l.files, l.name, l.port, l.port+2), 0o600)
+	l.daemon = exec.CommandContext(l.t.Context(), l.binary,
+		append([]string{"overlord", "--config", config}, flags...)...)
+	l.start("overlord", l.daemon)
 	wait.Within(l.t, bootTime, "the overlord answers", func() bool { _, err := l.try(l.binary, "--state", l.state, "status"); return err == nil })
 }
 

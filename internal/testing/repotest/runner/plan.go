@@ -49,6 +49,7 @@ var nightParts = []struct {
 	{"manual", matchAny(`^packaging/manual_`)},
 	{"distributions", matchAny(`^packaging/(selinux|neighbours)_`, `/systemtest/(emulated|image)_`)},
 	{"packages", matchAny(`^packaging/`)},
+	{"reimage", matchAny(`^internal/provision/boot/reimage`)},
 	{"boot", matchAny(`^internal/provision/boot/`)},
 	{"ephemeral", matchAny(`/systemtest/ephemeral`)},
 	{"waiting", matchAny(`/systemtest/waiting`, `/simtest/`)},
