@@ -100,12 +100,19 @@ func guides() []page {
 		on:    "spare",
 		night: true,
 		notes: map[string]note{
-			"--variant":   {by: "copyDebian, outside the test's network", first: copyDebian},
-			"[Match]":     {after: `sudo cp "$WORK"/block /srv/chroots/debian13/etc/systemd/network/dhcp.network`},
-			"provision:":  {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
-			"vnfs import": {varies: `[\d.]+ .iB processed`},
-			"initramfs":   {varies: `firmware-[^/]*|\d+ modules`}, // The drivers change with Debian's kernel.
+			"--variant":  {by: "copyDebian, outside the test's network", first: copyDebian},
+			"[Match]":    {after: `sudo cp "$WORK"/block /srv/chroots/debian13/etc/systemd/network/dhcp.network`},
+			"provision:": {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
+			// The drivers change with Debian's kernel.
+			"vnfs import": {varies: `firmware-[^/]*processed`},
 			"node status": {first: bootNode},
+		},
+	}, {
+		path:  "docs/provision/reimage.md",
+		on:    "spare",
+		night: true,
+		notes: map[string]note{
+			"reboot.now": {dialogue: []string{"to continue", "1\n"}, says: "vnfs: v2", first: allowBoot},
 		},
 	}}
 }
@@ -131,21 +138,26 @@ func copyDebian(t *testing.T, r *reader) {
 	here(t, "root=$(../tools/fresh-root.sh "+suite+" "+packages+"); mkdir -p "+to+`; cp -a "${root:?}"/. `+to)
 }
 
+// allowBoot lets commands wait for the boot of an emulated machine.
+func allowBoot(_ *testing.T, r *reader) { r.shells["spare"].extraTime = 15 * time.Minute }
+
 // bootNode switches a virtual machine on, and waits until its agent answers.
 func bootNode(t *testing.T, r *reader) {
 	t.Helper()
-	serial := filepath.Join(t.TempDir(), "serial")
-	qemu := r.network.Plug(t.Context(), "tap0", "qemu-system-x86_64", "-accel", "tcg", "-m", "2048", "-display", "none",
+	whole := r.shells["spare"].t // The next page needs the node too.
+	serial := filepath.Join(whole.TempDir(), "serial")
+	qemu := r.network.Plug(whole.Context(), "tap0", "qemu-system-x86_64", "-accel", "tcg", "-m", "2048",
+		"-display", "none",
 		"-serial", "file:"+serial, "-netdev", "tap,id=n,ifname=tap0,script=no,downscript=no",
 		"-device", "virtio-net-pci,netdev=n,bootindex=1,mac=52:54:00:12:34:56")
-	qemu.SysProcAttr, qemu.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, t.Output()
+	qemu.SysProcAttr, qemu.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, whole.Output()
 	if err := qemu.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	whole.Cleanup(func() {
 		_ = qemu.Wait() // The end of the test's context kills it.
-		if console, err := os.ReadFile(serial); t.Failed() {
-			t.Logf("the node's console (%v):\n%s", err, console)
+		if console, err := os.ReadFile(serial); whole.Failed() {
+			whole.Logf("the node's console (%v):\n%s", err, console)
 		}
 	})
 	wait.Within(t, 15*time.Minute, "the node answers", func() bool {

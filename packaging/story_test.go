@@ -383,7 +383,6 @@ func networkBoot() []page {
 		notes: map[string]note{
 			"node status": {says: "n0000"},
 			"node watch":  {dialogue: []string{"Ctrl-C", ctrlC}, status: 130},
-			"disk.img":    {after: "install -D block /srv/trial/nodescripts/init/all/50-disk; dominion nodescript lint --statedir /srv/trial"},
 		},
 	}, {
 		path: "docs/provision/power.md",

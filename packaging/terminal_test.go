@@ -19,6 +19,8 @@ type terminal struct {
 	user   string // Root begins in the shared folder, and others at home.
 	env    []string
 	screen *pty.Terminal // nil: the next command starts a shell
+
+	extraTime time.Duration // A command may take so much longer than usual.
 }
 
 // shellPrompt shows the exit status of the last command.
@@ -65,7 +67,7 @@ func (s *terminal) enter(t *testing.T, command string, status int, dialogue []st
 			}
 			return strings.Replace(out, m[0], "", 1)
 		}
-		if time.Since(began) > 3*wait.Patience {
+		if time.Since(began) > 3*wait.Patience+s.extraTime {
 			s.screen.Type(ctrlC)
 			s.screen = nil
 			t.Errorf("%s\nhangs at the dialogue %q:\n%s", command, dialogue, out)
