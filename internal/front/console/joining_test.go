@@ -65,7 +65,7 @@ func TestNodesAreGroupedByTheirCapsules(t *testing.T) {
 		{Name: "c3", Vnfs: "v2", RunningVnfs: "v1"},
 		{Name: "web1"},
 	})
-	if want := []capsuleRow{{"v2", "v2", "c1"}, {"v2", "v1", "c[2-3]"}}; !slices.Equal(got, want) {
+	if want := []capsuleRow{{"v2", "v2", "c1"}, {"v2", "v1", "c[2,3] (2)"}}; !slices.Equal(got, want) {
 		t.Errorf("groupByCapsule = %v; want %v", got, want)
 	}
 }
