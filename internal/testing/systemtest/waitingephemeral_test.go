@@ -128,8 +128,8 @@ func (f *waitingFleet) checkRetired(w *work, hasSuccessor bool) {
 	for _, m := range w.on {
 		switch {
 		case m.bystander:
-		case w.kind == judge.Schedule && !hasSuccessor: // It was signed for this very machine.
-			f.until(m.name+" has the schedule again", func() bool { return w.goesOn(m) })
+		case (w.kind == judge.Schedule || w.kind == judge.Rule) && !hasSuccessor: // It returns with its groups.
+			f.until(m.name+" has the "+string(w.kind)+" again", func() bool { return w.goesOn(m) })
 		case w.goesOn != nil:
 			f.until("the "+string(w.kind)+" has stopped on "+m.name, func() bool { return !w.goesOn(m) })
 		default:
