@@ -141,7 +141,8 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 	}
 	order.TellFiltered(t.tell, &o, found)
 	if below.Len() > 0 && o.Sample == (client.Sample{}) {
-		t.tell("left out, because they are below sub-overlords: %s; remove them there", phrase.ReadableNames(below.List()))
+		t.tell("left out, because they are below sub-overlords: %s; remove them there",
+			phrase.ReadableNames(below.List()))
 	}
 
 	names := found.Names

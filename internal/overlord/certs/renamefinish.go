@@ -80,7 +80,8 @@ func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 		err = cm.Parent.Agent.Ask(asking, session.MethodRename, session.RenameArgs{Job: r.Job, Done: true}, new(struct{}))
 	}
 	if err == nil && !hasSuccessor {
-		err = cm.Directory.Announce(ctx, directory.Change{Kind: directory.Renamed, Names: nameset.Of(r.Old), NewName: r.New})
+		change := directory.Change{Kind: directory.Renamed, Names: nameset.Of(r.Old), NewName: r.New}
+		err = cm.Directory.Announce(ctx, change)
 	}
 	if err == nil && !hasSuccessor {
 		err = cm.removeName(ctx, r, r.Old, describeRenamed(r))

@@ -22,8 +22,8 @@ func (d *Directory) LeadsTo(sub, name string) bool {
 	switch {
 	case len(places) == 0: // The news of it may be on its way.
 		return len(d.refused.find(name)) == 0 && d.mayClaim(claim)
-	case len(places) > 1 && (d.Conflicts.Has(name) || slices.ContainsFunc(places, d.IsMapped)):
-		return d.IsMapped(claim)
+	case len(places) > 1 && (d.Conflicts.Has(name) || slices.ContainsFunc(places, d.isMapped)):
+		return d.isMapped(claim)
 	}
 	return slices.ContainsFunc(places, func(m Machine) bool { return m.Branch() == sub })
 }
@@ -50,7 +50,7 @@ func (s *sources) judgeClaim(m Machine, rivals, holders machines) bool {
 	case holders.has(m):
 		return true
 	case m.Via != "" && isOurs:
-		return s.IsMapped(m) // Only the map gives an own machine a second route.
+		return s.isMapped(m) // Only the map gives an own machine a second route.
 	case m.IsEphemeral && (slices.ContainsFunc(rivals, isPermanentElsewhere) || s.isMappedElsewhere(m)):
 		return false
 	case len(holders) == 0 || !s.isPinned(m.Name):
@@ -58,10 +58,10 @@ func (s *sources) judgeClaim(m Machine, rivals, holders machines) bool {
 	case m.IsEphemeral || holders[0].IsEphemeral:
 		return false // A successor gets the name once the keeper has stripped it.
 	case !slices.ContainsFunc(holders, rivals.has):
-		return !s.isLive || s.IsMapped(m) // Without live_map, orders follow the file anyway.
+		return !s.isLive || s.isMapped(m) // Without live_map, orders follow the file anyway.
 	}
 	// The holder is still there, although its site may be silent. So this is a conflict, or a second route.
-	return m.Via != "" && (!s.isLive || s.IsMapped(m) && slices.ContainsFunc(holders, s.IsMapped))
+	return m.Via != "" && (!s.isLive || s.isMapped(m) && slices.ContainsFunc(holders, s.isMapped))
 }
 
 // isMappedElsewhere reports whether orders by the map's file would take a machine for one of another branch.
@@ -172,7 +172,9 @@ func (d *Directory) listSucceeded(before time.Time) (names []string) {
 		if !h.IsEphemeral || h.Left.IsZero() || d.Names.Has(name) {
 			continue
 		}
-		isSuccessor := func(m Machine) bool { return !m.isSameAs(h.Machine) && (m.Branch() == h.Branch() || d.IsMapped(m)) }
+		isSuccessor := func(m Machine) bool {
+			return !m.isSameAs(h.Machine) && (m.Branch() == h.Branch() || d.isMapped(m))
+		}
 		if h.Left.Before(before) || slices.ContainsFunc(d.refused.find(name), isSuccessor) {
 			names = append(names, name)
 		}

@@ -94,7 +94,9 @@ func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
 	src.isPinned, src.isRetiredHere = k.storage.IsPinned, k.storage.Ephemeral.IsRetired
 
 	src.reports = maps.Clone(src.reports)
-	maps.DeleteFunc(src.reports, func(at string, _ session.EphemeralMachine) bool { return !src.subs.Has(findBranch(at)) })
+	maps.DeleteFunc(src.reports, func(at string, _ session.EphemeralMachine) bool {
+		return !src.subs.Has(findBranch(at))
+	})
 	src.pools = make(map[string][]Machine)
 	for _, m := range src.reports {
 		src.pools[m.Via] = append(src.pools[m.Via], Machine{

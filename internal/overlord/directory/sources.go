@@ -114,7 +114,7 @@ func (s *sources) listMappedBranches(name string) (branches []string) {
 	return branches
 }
 
-// IsMapped reports whether the map's file has the name of a permanent machine in its branch.
-func (s *sources) IsMapped(m Machine) bool {
+// isMapped reports whether the map's file has the name of a permanent machine in its branch.
+func (s *sources) isMapped(m Machine) bool {
 	return !m.IsEphemeral && slices.Contains(s.listMappedBranches(m.Name), m.Branch())
 }

@@ -101,7 +101,8 @@ func (k *Keeper) Settle(ctx context.Context, now time.Time) error {
 
 	k.settled = d
 	var failed error
-	for _, c := range []Change{{Kind: Retired, Names: retired}, {Kind: Left, Names: left}, {Kind: Arrived, Names: arrived}} {
+	changes := []Change{{Kind: Retired, Names: retired}, {Kind: Left, Names: left}, {Kind: Arrived, Names: arrived}}
+	for _, c := range changes {
 		failed = errors.Join(failed, k.Announce(ctx, c))
 	}
 	k.Now() // A successor has its name now.

@@ -52,7 +52,8 @@ func (g *groupsFinder) nameLeftOut(
 	}
 
 	refused, _ := e.Resolve(target.Env{Known: view.Select(policy.Names, d.ListRefused().List()), Group: g.group})
-	return addLeftOut(hints, "they claim the name of another machine", nameset.Of(refused.Names...), "see: dominion status")
+	return addLeftOut(hints, "they claim the name of another machine", nameset.Of(refused.Names...),
+		"see: dominion status")
 }
 
 // unfoldAll returns the names of some lists that this overlord has folded.

@@ -176,8 +176,10 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 		return nil, err
 	}
 	d := b.rt.Directory.SetSites(b.rt.listSites(m, m.Index(), nil), began)
-	conflicts := delegation.Conflicts(m)                                      // before OnlyAlive: silent machines count too
-	for _, name := range d.ListRefused().With(d.Conflicts.List()...).List() { // So do those of a silent site.
+
+	// Silent machines and those of a silent site count too, so this precedes OnlyAlive.
+	conflicts := delegation.Conflicts(m)
+	for _, name := range d.ListRefused().With(d.Conflicts.List()...).List() {
 		isFound := slices.ContainsFunc(conflicts, func(c delegation.Conflict) bool { return c.Name == name })
 		if places := d.FindClash(name); places != nil && !isFound {
 			conflicts = append(conflicts, delegation.Conflict{Name: name, Places: places})

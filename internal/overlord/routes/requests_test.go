@@ -164,7 +164,8 @@ func TestHintsExplainUnknownNames(t *testing.T) {
 	coretest.WriteFile(t, s.Core, fileMap, "{own, mid: {web1}}")
 	wantLines(t, "names", listHints("own,web,web1", []string{"own", "web", "web1"}),
 		"web: it is a group; did you mean @web?", "web1: it is below mid: add --delegate")
-	wantLines(t, "a pattern", listHints("w*", nil), "left out, because they are below sub-overlords: web1; add --delegate")
+	wantLines(t, "a pattern", listHints("w*", nil),
+		"left out, because they are below sub-overlords: web1; add --delegate")
 	wantLines(t, "all", listHints("*", nil),
 		"'*' leaves out the machines below mid; for the whole fleet add --delegate")
 }

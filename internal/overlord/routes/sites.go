@@ -82,7 +82,9 @@ func (rt *Router) listSites(
 				keys[n.Name] = n.Fingerprint
 			}
 		}
-		sites = append(sites, directory.Site{Via: via, Machines: nameset.Of(names...), Subs: nameset.Of(subs...), Keys: keys})
+		sites = append(sites, directory.Site{
+			Via: via, Machines: nameset.Of(names...), Subs: nameset.Of(subs...), Keys: keys,
+		})
 	}
 
 	add("", tree.Self.Below)

@@ -104,6 +104,7 @@ func (l *life) rename() {
 // means that the status names it as departed.
 func TestLifeCycle(t *testing.T) {
 	const kept = "labels groups rights maintenance"
+	const working = "listed " + kept + " schedules events"
 	for _, tt := range []struct {
 		way, name   string
 		isEphemeral bool
@@ -125,19 +126,19 @@ func TestLifeCycle(t *testing.T) {
 			l.remove()
 			time.Sleep(10 * time.Second)
 			l.enrolAnother()
-		}, "listed schedules", "listed " + kept + " schedules events named"},
+		}, "listed schedules", working + " named"},
 		{"replaced", "x1", false, func(l *life) {
 			l.agent.stop()
 			l.enrolAnother()
-		}, "listed " + kept + " schedules events", "listed " + kept + " schedules events"},
+		}, working, working},
 		{"renamed from", "x1", false, (*life).rename, "", ""},
-		{"renamed to", "x2", false, (*life).rename, "listed " + kept + " schedules events", "listed " + kept + " schedules events"},
+		{"renamed to", "x2", false, (*life).rename, working, working},
 		{"retired", "x1", true, (*life).retire, "labels rights maintenance", "labels rights maintenance"},
 		{"returned", "x1", true, func(l *life) {
 			l.retire()
 			l.top.restart()
 			l.pool.start("x1")
-		}, "listed " + kept + " schedules events", "listed " + kept + " schedules events"},
+		}, working, working},
 		{"succeeded", "x1", true, func(l *life) {
 			l.retire()
 			l.pool.startAs("x1", "successor")
