@@ -77,7 +77,7 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	if err != nil {
 		return nil, nil, err
 	}
-	names, err := c.conn.Unanswered(ctx, info.ID.String())
+	names, err := order.ListRerunMachines(ctx, c.conn, &info)
 	if err != nil {
 		return nil, nil, err
 	}

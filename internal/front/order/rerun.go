@@ -7,6 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
 	"dominion/rollout"
@@ -46,7 +47,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	if err := opt.Check(&info); err != nil {
 		return Outcome{}, err
 	}
-	names, err := s.Conn.Unanswered(ctx, info.ID.String())
+	names, err := ListRerunMachines(ctx, s.Conn, &info)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -88,6 +89,18 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, err
 	}
 	return s.Send(ctx, r)
+}
+
+var excludesGroup = lazyregexp.New(`(!|\^| -x ).*@`)
+
+// ListRerunMachines returns the machines that have not answered a job. It fails if the job's target may exclude some of
+// them, because their sub-overlord did not report its groups.
+func ListRerunMachines(ctx context.Context, conn *client.Conn, job *client.JobInfo) ([]string, error) {
+	if job.Delegate && job.Unknown != "" && excludesGroup().MatchString(job.Target) {
+		return nil, call.Errorf(call.Invalid, "%s may be in a group that the job excludes; repeat your command with "+
+			"--rerun %s", job.Unknown, job.ID)
+	}
+	return conn.Unanswered(ctx, job.ID.String())
 }
 
 // repetition is a closed job on its way to a rerun.

@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"regexp"
 	"testing"
 	"time"
 )
@@ -208,6 +209,8 @@ func TestSilentSiteDefeatsNoExclusion(t *testing.T) {
 		top.root.try("schedule set often web*!@db --every 10s --shell --", ran.Line).tells("east", "web1")
 		east.Up()
 		time.Sleep(time.Minute)
+		job := regexp.MustCompile(`[0-9a-f-]{36}`).FindString(top.root.do("job list -o json").word())
+		top.root.try("job rerun "+job+" --", ran.Line).exits(2).tells("web1 may be in a group that the job excludes")
 		ran.once(1)
 	})
 }
