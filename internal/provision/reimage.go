@@ -42,6 +42,7 @@ type Departure struct {
 	At       time.Time `json:"at"`
 	LastBoot time.Time `json:"last_boot"` // LastBoot is Nonce.Created, and only identifies that boot.
 	Failures int       `json:"failures"`
+	VNFS     string    `json:"vnfs"` // VNFS is the capsule that was set.
 }
 
 // HasBootedSince reports whether a network boot has begun after a departure.
@@ -61,6 +62,8 @@ func (s Status) JudgeRestart(d Departure) (isBack bool, err error) {
 	case hasBooted && hasFailed:
 		return false, call.Errorf(call.Failed, "its boot has failed: %s",
 			cmp.Or(s.Node.FailureReason, "it is not enabled"))
+	case hasBooted && set != d.VNFS: // A canary that was rescued proves nothing.
+		return false, call.Errorf(call.Failed, "its capsule was changed from %q to %q during the restart", d.VNFS, set)
 	case isBack && (s.Booted.Kernel != set || s.Booted.Image != set):
 		return false, call.Errorf(call.Failed,
 			"it is back, but the capsule %q was set only after its boot had begun", set)

@@ -11,7 +11,7 @@ import (
 
 func TestOnlyANewBootWithItsOwnAgentIsAReimage(t *testing.T) {
 	at := func(minute int64) time.Time { return time.Unix(60*minute, 0) }
-	left := Departure{At: at(10), LastBoot: at(1)}
+	left := Departure{At: at(10), LastBoot: at(1), VNFS: "v2"}
 	oldBoot := Nonce{Created: at(1), Used: at(2), Outcome: wire.Finished}
 	const back, waits = "true <nil>", "false <nil>"
 	for name, c := range map[string]struct {
@@ -27,6 +27,9 @@ func TestOnlyANewBootWithItsOwnAgentIsAReimage(t *testing.T) {
 		"no boot":               {func(s *Status) { s.Nonce = oldBoot }, "not from a network boot"},
 		"another kernel":        {func(s *Status) { s.Booted.Kernel = "v1" }, "after its boot had begun"},
 		"another image":         {func(s *Status) { s.Booted.Image = "v1" }, "after its boot had begun"},
+		"rescued with the old image": {func(s *Status) {
+			s.Node.VNFS, s.Booted = "v1", Booted{Kernel: "v1", Image: "v1"}
+		}, "was changed"},
 		"failed with an agent": {func(s *Status) {
 			s.Nonce.Outcome, s.Node.FailureReason = wire.Failed, "full"
 		}, "full"},

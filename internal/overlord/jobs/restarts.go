@@ -93,7 +93,9 @@ func (jm *Manager) takeRestart(
 		return out, nil
 	}
 
-	re.Departure = provision.Departure{At: time.Now(), LastBoot: status.Nonce.Created, Failures: status.Node.Failures}
+	re.Departure = provision.Departure{
+		At: time.Now(), LastBoot: status.Nonce.Created, Failures: status.Node.Failures, VNFS: status.Node.VNFS,
+	}
 	err = jm.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		return metaRestarts.At(nameRestart(re.Job, re.Machine)).Set(ctx, tx, re)
 	})
