@@ -12,6 +12,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/sys/turn"
 	"dominion/internal/work/journal"
 	"dominion/internal/work/steps"
 	"dominion/module"
@@ -166,6 +167,24 @@ func (a *Agent) failReboot(w *Work, why error) {
 	}
 	a.finish(w, r)
 	a.dropNote(w.verdict.order.Job)
+}
+
+// cancelRestartOf takes back the restart for which only a cancelled order waits, as a list of steps does by itself.
+// That fails the order.
+func (a *Agent) cancelRestartOf(job call.JobID) {
+	c := &turn.Call{Job: a.workers.turns.FindSoleWaiter()}
+	method, ok := a.verifier.methods.Lookup("reboot.cancel")
+	if !ok || c.Job.ID != job {
+		return
+	}
+
+	ctx, stop := context.WithTimeout(context.Background(), resumeTime)
+	defer stop()
+	ctx = a.workers.turns.Enter(ctx, c)
+	defer c.Leave()
+	if _, err := method.Run(ctx, &module.Env{Machine: a.name, Job: job}, []byte("{}")); err != nil {
+		a.log.Error("the restart of a cancelled job stays planned", "job", job, "error", err)
+	}
 }
 
 // dropNote frees the note of a call that ended without a restart.

@@ -119,6 +119,8 @@ func (l *Link) withdraw(args []byte) {
 	}
 	w := cmp.Or(l.agent.schedule.find(id), l.agent.workers.find(id))
 	switch {
+	case in.Cancel && w == nil:
+		l.wg.Go(func() { l.agent.cancelRestartOf(id) })
 	case in.Cancel && in.Refuse == nil && in.Cleanup:
 		l.agent.StopWithCleanup(w, errWithdrawnCall)
 	case in.Cancel:

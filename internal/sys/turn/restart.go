@@ -184,3 +184,13 @@ func (c *Call) RestoreRestart(at time.Time) {
 	defer t.mu.Unlock()
 	t.restart = restart{at: at, waiters: append(t.restart.waiters, c)}
 }
+
+// FindSoleWaiter returns the job that alone waits for the planned restart, or the zero value.
+func (t *Table) FindSoleWaiter() Job {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.restart.waiters) != 1 {
+		return Job{}
+	}
+	return t.restart.waiters[0].Job
+}

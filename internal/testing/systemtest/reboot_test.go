@@ -190,6 +190,12 @@ func TestFleetReplacedRebootFailsItsJob(t *testing.T) {
 	first.exits(3).prints(other, "has replaced the restart")
 	s.root.do("call m01 reboot.cancel")
 
+	cancelled := s.startJob("call m01 reboot.now delay=20m wait=true --yes-count=1")
+	s.awaitPlan()
+	s.root.do("job cancel " + cancelled)
+	s.root.run("job", "watch", cancelled, "-o", "json").prints("has cancelled the restart")
+	s.root.do("call m01 reboot.status").lacks("planned")
+
 	second := s.root.start(waiting...)
 	s.awaitPlan()
 	s.box.Do("systemctl", "restart", "boot-minion.service")
