@@ -140,7 +140,7 @@ func (p *part) replaceWith(unnamed *os.File) bool {
 		return false
 	}
 	link := p.file.Name() + ".new"
-	defer os.Remove(link)
+	defer func() { _ = os.Remove(link) }() // After the rename there is none.
 	return p.stage.link(unnamed, unix.AT_FDCWD, link) == nil && os.Rename(link, p.file.Name()) == nil
 }
 
