@@ -263,7 +263,7 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 		case why == isBelow:
 			return nil, call.Errorf(call.NoMatch, "%s is %s", id.Name, why)
 		default:
-			known = why == ""
+			known = why == "" || cm.isStrayName(ctx, id.Name)
 		}
 	}
 	if !known {
@@ -276,4 +276,14 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 		out.Unreached, out.SchedulesMayRun = cm.Jobs.UnreachedOf(ctx, id), cm.Schedules.Revoke(ctx, out.Schedules)
 	}
 	return connect.NewResponse(out), err
+}
+
+// isStrayName reports whether a name has labels, groups or facts, although certainly no machine has it. Only a name
+// that is given alone loses them, since a range may have machines that are about to enrol.
+func (cm *Manager) isStrayName(ctx context.Context, name string) bool {
+	if _, err := cm.Storage.DB.Minion(ctx, name); err != nil && !cm.Storage.IsPinned(name) {
+		return false
+	}
+	isTaken, err := cm.Routes.IsInTree(ctx, name)
+	return err == nil && !isTaken && cm.Directory.Last().Unheard.Len() == 0
 }

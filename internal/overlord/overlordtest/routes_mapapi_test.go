@@ -319,11 +319,14 @@ func machines(names ...string) session.MapResult {
 func TestHostileMap(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 1)
+	var mu sync.Mutex // mu guards says, since the overlord also asks by itself.
 	var says any
 	lies(t, f, "mid", func(in session.MapArgs) any {
 		if len(in.Path) > 0 {
 			return machines("mid!", "overlord!", "x")
 		}
+		mu.Lock()
+		defer mu.Unlock()
 		return says
 	})
 	f.Await(2)
@@ -336,6 +339,8 @@ func TestHostileMap(t *testing.T) {
 		{"the truth", machines("a", "b"), "m01 mid mid/a mid/b", ""},
 		{"circles", machines("low!", "m01", "mid!", "overlord!"), "m01 mid mid/low mid/low/x mid/m01 cut: 4", ""},
 		{"a foreign name", machines("m01=other"), "m01 mid mid/m01 conflict: m01", ""},
+		{"silence keeps the conflict", "[", "m01 mid conflict: m01", "malformed"},
+		{"the name is given up", machines(), "m01 mid", ""},
 		{"no names", machines("a", "b/c"), "m01 mid", `its answer is malformed: not a machine name: "b/c" holds "/"`},
 		{"no JSON", "[", "m01 mid", "the answer of mid is malformed: "},
 		{"an endless page", session.MapResult{More: true}, "m01 mid", "the answer of mid is malformed: a page of 0 machines"},
@@ -344,7 +349,9 @@ func TestHostileMap(t *testing.T) {
 		{"no wish", call.Errorf(call.Denied, "\x1b[2Jnot yours"), "m01 mid", "?[2Jnot yours"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			mu.Lock()
 			says = tt.says
+			mu.Unlock()
 			m, _ := build(t, f, client.MapOptions{})
 			var got []string
 			for p, n := range m.All() {

@@ -265,8 +265,8 @@ func TestFleetFailedTransferSaysHowToRepeatIt(t *testing.T) {
 	var again []string
 	for _, line := range [][]string{{"copy", s.write("f", "text"), remote}, {"fetch", remote, s.dir + "/got"}} {
 		job := s.root.run(append(line, "-o", "json")...).exits(3).readKey("job")
-		s.root.run("job", "show", job).prints("dominion "+line[0], "--rerun "+job)
-		s.root.run("job", "rerun", job).exits(2).tells("dominion "+line[0], "--rerun "+job)
+		s.root.run("job", "show", job).prints("your "+line[0]+" command", "--rerun "+job)
+		s.root.run("job", "rerun", job).exits(2).tells("your "+line[0]+" command", "--rerun "+job)
 		again = append(again, strings.Join(line, " ")+" --rerun "+job)
 	}
 	s.shell("mkdir later")
