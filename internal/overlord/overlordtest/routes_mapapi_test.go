@@ -278,9 +278,11 @@ func (m *liar) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	var in session.MapArgs
 	_ = json.Unmarshal(c.Args, &in)
-	select {
-	case m.asked <- in:
-	default:
+	if !in.Census { // Only a build counts, not the overlord's own surveys.
+		select {
+		case m.asked <- in:
+		default:
+		}
 	}
 	r := &fleetpb.Result{}
 	switch out := m.answer(in).(type) {
