@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -177,14 +178,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	}
 	d := b.rt.Directory.SetSites(b.rt.listSites(m, m.Index(), nil), began)
 
-	// Silent machines and those of a silent site count too, so this precedes OnlyAlive.
-	conflicts := delegation.Conflicts(m)
-	for _, name := range d.ListRefused().With(d.Conflicts.List()...).List() {
-		isFound := slices.ContainsFunc(conflicts, func(c delegation.Conflict) bool { return c.Name == name })
-		if places := d.FindClash(name); places != nil && !isFound {
-			conflicts = append(conflicts, delegation.Conflict{Name: name, Places: places})
-		}
-	}
+	conflicts := listConflicts(m, d) // This precedes OnlyAlive, because silent machines count too.
 	if b.req.OnlyAlive {
 		for path, n := range m.All() {
 			switch {
@@ -213,6 +207,23 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	}
 	routes, err := b.rt.Directory.Now().Complete(directory.NewRoutes(m, nameset.Of(apimap.Conflicts(pb)...)))
 	return encodeRoutes(routes, pb), err
+}
+
+// listConflicts returns the conflicts of a build, and the names that it would take from a machine of a silent site.
+func listConflicts(built delegation.Map, d *directory.Directory) []delegation.Conflict {
+	isMissing := func(m directory.Machine) bool {
+		_, isThere := built.Find(strings.Split(m.Path(), "/")...)
+		return !isThere
+	}
+
+	conflicts := delegation.Conflicts(built)
+	for _, name := range d.ListRefused().With(d.Conflicts.List()...).List() {
+		isFound := slices.ContainsFunc(conflicts, func(c delegation.Conflict) bool { return c.Name == name })
+		if places := d.FindClash(name); places != nil && !isFound && slices.ContainsFunc(d.Find(name), isMissing) {
+			conflicts = append(conflicts, delegation.Conflict{Name: name, Places: places})
+		}
+	}
+	return conflicts
 }
 
 // merge merges the existing map with a fresh one. An unreadable map is replaced instead.
