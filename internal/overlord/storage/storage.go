@@ -86,6 +86,7 @@ type Storage struct {
 	log      *slog.Logger
 	mark     mark
 	restores restores
+	stops    stopQueue
 
 	mu   sync.Mutex
 	seen witnesses // They remember a checkpoint of this epoch or a later one that the log lacks.
@@ -153,6 +154,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 // Close closes the store.
 func (k *Storage) Close() error {
 	defer k.mark.freeze()
+	k.stops.isClosed.Store(true)
 	return k.DB.Close()
 }
 
