@@ -142,6 +142,7 @@ func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
 		connect.WithInterceptors(reading.Guard{Access: o.access}, connect.UnaryInterceptorFunc(o.recovery.WitnessRequests)),
+		connect.WithInterceptors(connect.UnaryInterceptorFunc(o.jobs.ReviewRequests)),
 		serving.CompressAnswers(),
 	}
 	mux := http.NewServeMux()

@@ -39,6 +39,7 @@ type Control struct {
 	uid         uint32
 	policy      atomic.Pointer[policy.Policy] // nil: there is no file
 	policyState policyState
+	view        atomic.Pointer[View]
 	limits      limits
 	revlist     atomic.Pointer[revocations]
 	unsigned    atomic.Pointer[pki.RevocationList] // see IsRevoked
@@ -58,6 +59,7 @@ func New(co *core.Core, m *methods.Catalogue) *Control {
 	}
 	ac.limits.sender = ac.newLimitSender()
 	ac.revlist.Store(&revocations{list: pki.NewRevocations()})
+	ac.view.Store(new(View))
 	return ac
 }
 

@@ -68,7 +68,6 @@ func (s *Service) SetLabels(
 	if err != nil {
 		return nil, err
 	}
-	s.jobs.Review()
 	return connect.NewResponse(&apipb.SetLabelsResponse{
 		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
 	}), nil
@@ -98,12 +97,5 @@ func readChanges(in []*apipb.LabelChange) (changes []storage.LabelChange, all []
 	return changes, slices.Compact(all), nil
 }
 
-// ReloadLabels reads the labels if that has failed after a change, and stops the work that they forbid.
-func (s *Service) ReloadLabels(ctx context.Context) error {
-	before := s.Storage.Groups.Version()
-	err := s.Storage.LoadLabels(ctx)
-	if s.Storage.Groups.Version() != before {
-		s.jobs.Review()
-	}
-	return err
-}
+// ReloadLabels reads the labels if that has failed after a change.
+func (s *Service) ReloadLabels(ctx context.Context) error { return s.Storage.LoadLabels(ctx) }

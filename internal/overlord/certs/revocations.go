@@ -27,7 +27,6 @@ func (cm *Manager) OnRevoked(signed []byte, list *pki.RevocationList, ids []pki.
 	newest := cm.Access.SetRevocations(signed, list)
 	cm.Log.Info("revocation list changed", "number", list.Number(), "revoked", fmt.Sprint(ids))
 	cm.Background.Go(cm.cutOperators)
-	cm.Rules.Resend()
 	cm.Background.Go(func() {
 		cm.Hosts.SaveRevocations()
 		if newest { // otherwise a later list with these entries was sent

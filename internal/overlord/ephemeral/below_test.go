@@ -132,7 +132,7 @@ func TestSuccessorGetsNoOrderThatIsOlder(t *testing.T) {
 	inScene(t, func(s *scene) {
 		enrolled := time.Now()
 		s.addSub("low").tell(enrolled, "e1")
-		j := judge.New(s.Core, s.access)
+		j := judge.New(s.access)
 		for signed, want := range map[time.Duration]*call.Error{-time.Second: judge.ErrSuccessor, time.Second: nil} {
 			w := &judge.Work{Kind: judge.WaitingCall, Machines: []string{"e1"}, Signed: enrolled.Add(signed)}
 			if got := j.Why(w, "e1"); got != want {

@@ -45,6 +45,7 @@ type Manager struct {
 	routes  *routes.Router
 	files   *files.Service
 
+	reviewed   atomic.Pointer[access.View] // reviewed was in force when the last Review began.
 	stops      stopTable
 	dismissing atomic.Int32 // calls of Dismiss that are under way
 	outputs    outputs
@@ -73,7 +74,7 @@ func New(co *core.Core, ac *access.Control, m *methods.Catalogue, tr *targets.Re
 		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, finishing: semaphore.NewWeighted(maxFinishing),
 		strays:       semaphore.NewWeighted(maxStrays),
 		fetching:     semaphore.NewWeighted(maxFetching),
-		judge:        judge.New(co, ac),
+		judge:        judge.New(ac),
 		ordersTotal:  co.Counter("dominion_orders_total", "Orders accepted."),
 		resultsTotal: co.Counter("dominion_results_total", "Answers of minions received."),
 	}

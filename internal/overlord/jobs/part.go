@@ -25,7 +25,7 @@ func (jm *Manager) Part() core.Part {
 		},
 		Notices: jm.Notices,
 		Tasks: []core.Task{
-			core.Every(time.Second, "apply conditions on the time", jm.ReviewTime),
+			core.Every(time.Second, "review the open jobs", jm.ReviewChanges),
 			core.Every(RetellEvery, "tell machines to stop", jm.Retell),
 			core.Every(time.Second, "follow the restarts of nodes", jm.followRestarts),
 		},

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
@@ -107,25 +109,36 @@ func (jm *Manager) findMembers(ctx context.Context, p *job.Plan) []string {
 // Review asks the judge about every open job, and begins to stop what it refuses. It stores the refusals before it
 // returns, because their ground may be gone by the next start.
 func (jm *Manager) Review() {
+	jm.reviewed.Store(jm.access.InForce())
 	for _, r := range jm.listReviewed() {
 		r.review()
 	}
 	jm.keepStops()
 }
 
-// ReviewTime is Review for the jobs that a condition on the time has come to forbid.
-func (jm *Manager) ReviewTime(context.Context) error {
-	hasChanged := false
+// ReviewChanges is Review if the view has changed, or a condition on the time has another outcome for a job.
+func (jm *Manager) ReviewChanges(context.Context) error {
+	now := jm.judge.Now()
+	hasChanged := now.View != jm.reviewed.Load()
 	for _, r := range jm.listReviewed() {
-		if jm.judge.HasTimeChanged(r.work) {
-			r.review()
-			hasChanged = true
-		}
+		hasChanged = now.HasTimeChanged(r.work) || hasChanged
 	}
 	if hasChanged {
-		jm.keepStops()
+		jm.Review()
 	}
 	return nil
+}
+
+// ReviewRequests lets an operator's request that changes rights return only when the open jobs have lost them.
+func (jm *Manager) ReviewRequests(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		before := jm.access.InForce().Rights
+		resp, err := next(ctx, req)
+		if caller.From(ctx).Name != "" && jm.access.InForce().Rights != before {
+			jm.Review()
+		}
+		return resp, err
+	}
 }
 
 // refuseAgain applies the stored refusals to a resumed job, since a crash may have lost their results.
@@ -146,7 +159,7 @@ func (r *Running) refuseAgain() {
 
 // review asks the judge about all machines of the job.
 func (r *Running) review() {
-	for _, refusal := range r.jm.judge.Refusals(r.work, r.work.Machines) {
+	for _, refusal := range r.jm.judge.Now().Refusals(r.work, r.work.Machines) {
 		r.refuse(refusal)
 	}
 }
@@ -231,7 +244,7 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() }, Starts: startOf(o),
 		Yields: !spec.DuringMaintenance && maintenance.Stops(o.Method, known && m.Effect() == module.Read),
 	}
-	for _, refusal := range jm.judge.Refusals(w, w.Machines) {
+	for _, refusal := range jm.judge.Now().Refusals(w, w.Machines) {
 		jm.stops.add(newStopHead(j.ID, o, w, fromParent), refusal, map[string]string{machine: machine})
 		if jm.Table.job(j.ID) == nil {
 			jm.stops.markClosed(j.ID)

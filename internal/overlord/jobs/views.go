@@ -6,6 +6,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/auditindex"
@@ -218,15 +219,15 @@ func (s *viewSender) narrowEvent(ev *apipb.CallEvent) (isLeft bool) {
 // guardWatch returns the sender for a watcher, and adjusts the number of groups that Stream leaves out.
 func (jm *Manager) guardWatch(ctx context.Context, id string, w *StreamOptions, out eventSender) (eventSender, error) {
 	s := &viewSender{out: out}
-	var judged *policy.Policy
-	var groups uint64
+	var judged access.Rights
 	isFirst := true
 	s.check = func() error {
-		now, version := jm.access.Policy(), jm.Storage.Groups.Version()
-		if !isFirst && now == judged && version == groups {
+		now := jm.access.InForce().Rights
+		if !isFirst && now == judged {
 			return nil
 		}
-		if judged, groups = now, version; caller.ViewOf(ctx) == nil && !caller.From(ctx).Limited() {
+		judged = now
+		if caller.ViewOf(ctx) == nil && !caller.From(ctx).Limited() {
 			return nil
 		}
 		j, err := jm.oneJob(ctx, id)

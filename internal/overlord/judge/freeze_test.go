@@ -20,7 +20,7 @@ func TestOnlyAFreezeAloneAllowsCleanup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	j := New(co, access.New(co, catalogue))
+	j := New(access.New(co, catalogue))
 	w := &Work{
 		Operator: "alice", Signer: co.Keys.Operator.Load(), Rights: policy.CallsOf("test.ping"), Count: 2,
 		Machines: []string{"far1", "web1"},
@@ -39,19 +39,19 @@ func TestOnlyAFreezeAloneAllowsCleanup(t *testing.T) {
 		{frozen, true},
 	} {
 		line := fmt.Sprintf("- {operators: alice, methods: test.ping, targets: 'web*', when: %q}\n", tt.when)
-		coretest.WriteFile(t, j.Core, statedir.Policy, line)
+		coretest.WriteFile(t, j.access.Core, statedir.Policy, line)
 		if err := j.access.LoadPolicy(); err != nil {
 			t.Fatal(err)
 		}
 		for machine, want := range map[string]bool{"web1": tt.want, "far1": false} {
-			if got := j.Refusals(w, []string{machine}); len(got) != 1 || got[0].AllowsCleanup != want {
+			if got := j.Now().Refusals(w, []string{machine}); len(got) != 1 || got[0].AllowsCleanup != want {
 				t.Errorf("%s on %s: %+v; want cleanup %t", tt.when, machine, got, want)
 			}
 		}
 	}
 
 	j.access.AddUnlisted([]pki.Revoked{pki.Revoke(w.Signer, "lost")})
-	if got := j.Refusals(w, w.Machines); len(got) != 1 || got[0].AllowsCleanup {
+	if got := j.Now().Refusals(w, w.Machines); len(got) != 1 || got[0].AllowsCleanup {
 		t.Errorf("a revocation during a freeze: %+v; want no cleanup", got)
 	}
 }

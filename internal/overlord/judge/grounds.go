@@ -32,21 +32,21 @@ const (
 
 // grounds is in the order of precedence. A cancellation also ends running commands, so only the grounds that leave
 // no way to the machine come before it. Those that allow cleanup come last, so that any other overrules them.
-// The part that changes a ground calls jobs.Manager.Review.
+// Whatever a ground reads must lead to a new access.View when it changes.
 var grounds = []struct {
 	name   Ground
-	refuse func(j *Judge, w *Work, machines []string) Refusal
+	refuse func(j Moment, w *Work, machines []string) Refusal
 }{
-	{MachineRetired, (*Judge).refuseRetired},
-	{NameReused, (*Judge).refuseSuccessors},
-	{MachineRevoked, (*Judge).refuseRevokedMachines},
-	{OverlordRevoked, (*Judge).refuseBehindRevoked},
-	{Cancellation, (*Judge).refuseCancelled},
-	{OperatorRevoked, (*Judge).refuseRevokedOperator},
-	{RightWithdrawn, (*Judge).refuseWithdrawn},
-	{RosterChanged, (*Judge).refuseByRoster},
-	{Freeze, (*Judge).refuseFrozen},
-	{Maintenance, (*Judge).refuseMaintained},
+	{MachineRetired, Moment.refuseRetired},
+	{NameReused, Moment.refuseSuccessors},
+	{MachineRevoked, Moment.refuseRevokedMachines},
+	{OverlordRevoked, Moment.refuseBehindRevoked},
+	{Cancellation, Moment.refuseCancelled},
+	{OperatorRevoked, Moment.refuseRevokedOperator},
+	{RightWithdrawn, Moment.refuseWithdrawn},
+	{RosterChanged, Moment.refuseByRoster},
+	{Freeze, Moment.refuseFrozen},
+	{Maintenance, Moment.refuseMaintained},
 }
 
 // Grounds lists all grounds. TestFleetWaitingWork needs a column for each.
@@ -66,20 +66,20 @@ var (
 	ErrMaintenance     = call.Errorf(call.Denied, errtext.InMaintenance)
 )
 
-func (j *Judge) refuseRevokedMachines(w *Work, machines []string) Refusal {
+func (j Moment) refuseRevokedMachines(w *Work, machines []string) Refusal {
 	return Refusal{Machines: j.findCutOff(w, machines, true), Why: ErrMachineRevoked, Unreachable: true}
 }
 
-func (j *Judge) refuseBehindRevoked(w *Work, machines []string) Refusal {
+func (j Moment) refuseBehindRevoked(w *Work, machines []string) Refusal {
 	return Refusal{Machines: j.findCutOff(w, machines, false), Why: ErrOverlordRevoked, Unreachable: true}
 }
 
 // findCutOff returns the machines whose peer has left the fleet: those that are their own peer, or the others.
-func (j *Judge) findCutOff(w *Work, machines []string, direct bool) []string {
-	members, d := j.Fleet.Names(), w.departed.Load()
-	// The fleet replaces its list at each change, so the same array has the same names.
-	if d == nil || len(d.members) != len(members) || len(members) > 0 && &d.members[0] != &members[0] {
-		d = &departure{members, filter(w.Peers, func(peer string) bool { return !nameset.Contains(members, peer) })}
+func (j Moment) findCutOff(w *Work, machines []string, direct bool) []string {
+	d := w.departed.Load()
+	if d == nil || d.members != j.MemberVersion {
+		hasLeft := func(peer string) bool { return !nameset.Contains(j.Members, peer) }
+		d = &departure{j.MemberVersion, filter(w.Peers, hasLeft)}
 		slices.Sort(d.peers)
 		w.departed.Store(d)
 	}
@@ -92,14 +92,14 @@ func (j *Judge) findCutOff(w *Work, machines []string, direct bool) []string {
 	})
 }
 
-func (j *Judge) refuseCancelled(w *Work, machines []string) Refusal {
+func (j Moment) refuseCancelled(w *Work, machines []string) Refusal {
 	if w.Cancelled == nil || !w.Cancelled() {
 		return Refusal{}
 	}
 	return Refusal{Machines: machines, Why: ErrCancelled}
 }
 
-func (j *Judge) refuseRevokedOperator(w *Work, machines []string) Refusal {
+func (j Moment) refuseRevokedOperator(w *Work, machines []string) Refusal {
 	if w.Signer != nil {
 		if reason, revoked := j.access.IsRevoked(w.Signer); revoked {
 			return Refusal{Machines: machines, Why: access.ErrRevoked(w.Operator, reason)}
@@ -111,16 +111,16 @@ func (j *Judge) refuseRevokedOperator(w *Work, machines []string) Refusal {
 // lookAhead ends work so long before a condition on the time does, so that the machines hear of it in time.
 const lookAhead = 5 * time.Second
 
-func (j *Judge) refuseWithdrawn(w *Work, machines []string) Refusal {
+func (j Moment) refuseWithdrawn(w *Work, machines []string) Refusal {
 	return j.refuseDenied(w, machines, false)
 }
 
-func (j *Judge) refuseFrozen(w *Work, machines []string) Refusal {
+func (j Moment) refuseFrozen(w *Work, machines []string) Refusal {
 	return j.refuseDenied(w, machines, true)
 }
 
 // refuseDenied refuses either the machines that only a freeze denies, or the other denied ones.
-func (j *Judge) refuseDenied(w *Work, machines []string, isFreeze bool) Refusal {
+func (j Moment) refuseDenied(w *Work, machines []string, isFreeze bool) Refusal {
 	d := j.findDenial(w)
 	if d == nil || len(d.machines) == 0 {
 		return Refusal{}
@@ -137,17 +137,16 @@ func (j *Judge) refuseDenied(w *Work, machines []string, isFreeze bool) Refusal 
 }
 
 // findDenial returns nil if no policy holds for the work.
-func (j *Judge) findDenial(w *Work) *denial {
-	p, groups, version := j.access.Policy(), j.Storage.Groups.Version(), j.access.Roster.Load()
+func (j Moment) findDenial(w *Work) *denial {
+	p, now := j.Policy, j.Time
 	if p == nil || len(w.Rights) == 0 {
 		return nil
 	}
 	d := w.denied.Load()
-	isCurrent := d != nil && d.policy == p && d.groups == groups && d.roster == version
-	if isCurrent && (d.timing == nil || d.second.Load() == time.Now().Unix()) {
+	isCurrent := d != nil && d.basis == j.Rights
+	if isCurrent && (d.timing == nil || d.second.Load() == now.Unix()) {
 		return d
 	}
-	now := time.Now()
 	r := policy.Request{Who: policy.SubjectOf(w.Operator, w.Signer), Count: w.Count, At: now, Timeless: w.Kind == Rule}
 	if w.Starts.After(now) {
 		r.At = w.Starts
@@ -156,7 +155,7 @@ func (j *Judge) findDenial(w *Work) *denial {
 		d.second.Store(now.Unix())
 		return d
 	}
-	d = &denial{policy: p, groups: groups, roster: version}
+	d = &denial{basis: j.Rights}
 	d.second.Store(now.Unix())
 	machines := w.Machines
 	if machines == nil {
@@ -190,13 +189,13 @@ func listWithdrawn(p *policy.Policy, r policy.Request, right policy.Call, d poli
 }
 
 // HasTimeChanged reports whether a condition on the time gives work another answer than at the last call.
-func (j *Judge) HasTimeChanged(w *Work) bool {
+func (j Moment) HasTimeChanged(w *Work) bool {
 	inPolicy, inRoster := j.hasDenialChanged(w), j.hasRosterVerdictChanged(w) // Each must note its answer.
 	return inPolicy || inRoster
 }
 
-func (j *Judge) hasDenialChanged(w *Work) bool {
-	if !j.access.Policy().ReadsTime() {
+func (j Moment) hasDenialChanged(w *Work) bool {
+	if !j.Policy.ReadsTime() {
 		return false
 	}
 	d := j.findDenial(w)
@@ -208,12 +207,12 @@ func (j *Judge) hasDenialChanged(w *Work) bool {
 }
 
 // refuseMaintained spares an order that starts only after the maintenance, or before a planned one.
-func (j *Judge) refuseMaintained(w *Work, machines []string) Refusal {
-	periods := j.Storage.Maintenance()
+func (j Moment) refuseMaintained(w *Work, machines []string) Refusal {
+	periods := j.Maintenance
 	if !w.Yields || periods.IsEmpty() {
 		return Refusal{}
 	}
-	at := time.Now()
+	at := j.Time
 	if w.Starts.After(at) {
 		at = w.Starts
 	}

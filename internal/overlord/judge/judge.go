@@ -9,7 +9,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
@@ -84,17 +83,24 @@ type Refusal struct {
 	AllowsCleanup bool
 }
 
-// Judge answers from the revocations, the members, the policy, the groups and the maintenance that are in force.
-type Judge struct {
-	*core.Core
+// Judge answers from what is in force.
+type Judge struct{ access *access.Control }
+
+// New returns a Judge.
+func New(ac *access.Control) *Judge { return &Judge{ac} }
+
+// Moment judges by one view and at one time.
+type Moment struct {
+	*access.View
+	Time   time.Time
 	access *access.Control
 }
 
-// New returns a Judge.
-func New(co *core.Core, ac *access.Control) *Judge { return &Judge{Core: co, access: ac} }
+// Now returns the present Moment.
+func (j *Judge) Now() Moment { return Moment{j.access.InForce(), time.Now(), j.access} }
 
-// Refusals returns those of the sorted machines on which w may not run now, each under its first ground.
-func (j *Judge) Refusals(w *Work, machines []string) (out []Refusal) {
+// Refusals returns those of the sorted machines on which w may not run, each under its first ground.
+func (j Moment) Refusals(w *Work, machines []string) (out []Refusal) {
 	for _, g := range grounds {
 		r := g.refuse(j, w, machines)
 		if len(r.Machines) == 0 {
@@ -113,18 +119,15 @@ const Anywhere = policy.Anywhere
 
 // Why returns why w may not run on one machine now, or nil if it may.
 func (j *Judge) Why(w *Work, machine string) *call.Error {
-	if r := j.Refusals(w, []string{machine}); len(r) > 0 {
+	if r := j.Now().Refusals(w, []string{machine}); len(r) > 0 {
 		return r[0].Why
 	}
 	return nil
 }
 
-// denial caches the machines that one policy denies with one version of the groups and of the roster, because a job
-// asks for each of its machines in turn.
+// denial caches the machines that the policy denies, because a job asks for each of its machines in turn.
 type denial struct {
-	policy    *policy.Policy
-	groups    uint64
-	roster    *roster.Version
+	basis     access.Rights
 	machines  []string // machines is sorted.
 	withdrawn []string // withdrawn is sorted, and has the machines that are not only denied by a freeze.
 	rights    []string // Each of these is denied somewhere.
@@ -133,9 +136,9 @@ type denial struct {
 	second    atomic.Int64 // The timing was last checked in this second.
 }
 
-// departure caches the peers that are missing from one list of the fleet's members.
+// departure caches the peers that are missing from one version of the fleet's members.
 type departure struct {
-	members []string
+	members uint64
 	peers   []string // peers is sorted.
 }
 

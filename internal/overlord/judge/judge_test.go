@@ -19,7 +19,7 @@ func scene(t *testing.T) (*Judge, *Work) {
 	t.Helper()
 	co := coretest.Open(t)
 	co.Fleet.Load([]string{"low", "web1", "web2"}, nil)
-	return New(co, access.New(co, nil)), &Work{
+	return New(access.New(co, nil)), &Work{
 		Operator: "alice", Signer: co.Keys.Operator.Load(), Rights: policy.CallsOf("test.ping"),
 		Machines: []string{"far1", "web1", "web2"}, Peers: []string{"web2", "web1", "low"},
 		PeerOf: func(m string) string { return cmp.Or(map[string]string{"far1": "low"}[m], m) },
@@ -29,7 +29,7 @@ func scene(t *testing.T) (*Judge, *Work) {
 func allow(t *testing.T, j *Judge, methods, targets string) {
 	t.Helper()
 	line := fmt.Sprintf("- {operators: alice, methods: %q, targets: %q}\n", methods, targets)
-	coretest.WriteFile(t, j.Core, statedir.Policy, line)
+	coretest.WriteFile(t, j.access.Core, statedir.Policy, line)
 	if err := j.access.LoadPolicy(); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func allow(t *testing.T, j *Judge, methods, targets string) {
 func wantRefusals(t *testing.T, when string, j *Judge, w *Work, want ...string) {
 	t.Helper()
 	var got []string
-	for _, r := range j.Refusals(w, w.Machines) {
+	for _, r := range j.Now().Refusals(w, w.Machines) {
 		got = append(got, fmt.Sprint(r.Machines, r.Why.Code, r.Unreachable))
 	}
 	if !slices.Equal(got, want) {
@@ -59,8 +59,8 @@ func TestEachMachineIsRefusedOnItsFirstGround(t *testing.T) {
 	wantRefusals(t, "a revoked operator", j, w, "[far1 web1 web2] revoked false")
 	cancelled = true
 	wantRefusals(t, "a cancellation", j, w, "[far1 web1 web2] cancelled false")
-	j.Fleet.Forget("low")
-	j.Fleet.Forget("web2")
+	j.access.Fleet.Forget("low")
+	j.access.Fleet.Forget("web2")
 	wantRefusals(t, "revoked peers", j, w, "[web2] revoked true", "[far1] revoked true", "[web1] cancelled false")
 	for machine, want := range map[string]*call.Error{
 		"web2": ErrMachineRevoked, "far1": ErrOverlordRevoked, "web1": ErrCancelled,
@@ -75,18 +75,18 @@ func TestRevokedMachineIsNoticedWhenAnotherEnrols(t *testing.T) {
 	t.Parallel()
 	j, w := scene(t)
 	wantRefusals(t, "at first", j, w)
-	j.Fleet.Forget("web1")
-	j.Fleet.Enrolled("web3")
+	j.access.Fleet.Forget("web1")
+	j.access.Fleet.Enrolled("web3")
 	wantRefusals(t, "as many members as before", j, w, "[web1] revoked true")
 }
 
 func TestVerdictFollowsThePolicyAndItsGroups(t *testing.T) {
 	t.Parallel()
 	j, w := scene(t)
-	coretest.SetGroup(t, j.Core, "mine", w.Machines...)
+	coretest.SetGroup(t, j.access.Core, "mine", w.Machines...)
 	allow(t, j, "test.*", "@mine")
 	wantRefusals(t, "all are in the group", j, w)
-	coretest.SetGroup(t, j.Core, "mine", "web1")
+	coretest.SetGroup(t, j.access.Core, "mine", "web1")
 	wantRefusals(t, "a smaller group", j, w, "[far1 web2] denied false")
 	allow(t, j, "service.*", "*")
 	wantRefusals(t, "other methods", j, w, "[far1 web1 web2] denied false")

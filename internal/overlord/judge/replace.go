@@ -33,7 +33,7 @@ func (j *Judge) CheckReplacement(ctx context.Context, x Replacement, what, fix s
 	}
 	lostWith, why := findLoss(x, func(w *Work) *roster.Verdict { return j.AskAsMachine(v.Roster, w, x.Machines) })
 	lostWithout, _ := findLoss(x, func(w *Work) *roster.Verdict {
-		return j.AskRoster(&Work{
+		return j.Now().AskRoster(&Work{
 			Kind: w.Kind, Operator: w.Operator, Claim: w.Claim, Rights: w.Rights, Count: w.Count, Machines: x.Machines,
 		})
 	})

@@ -18,24 +18,24 @@ var (
 )
 
 // refuseRetired gives up on an own machine. A sub-overlord knows better what has become of the calls of its machines.
-func (j *Judge) refuseRetired(w *Work, machines []string) Refusal {
+func (j Moment) refuseRetired(w *Work, machines []string) Refusal {
 	if w.PeerOf == nil { // Schedules and rules follow the fleet's members by themselves.
 		return Refusal{}
 	}
-	leaving := j.Storage.Ephemeral.SelectLeaving(machines)
+	leaving := j.access.Storage.Ephemeral.SelectLeaving(machines)
 	isBelow := slices.ContainsFunc(leaving, func(m string) bool { return w.PeerOf(m) != m })
 	return Refusal{Machines: leaving, Why: ErrRetired, Unreachable: !isBelow}
 }
 
 // refuseSuccessors keeps work that was signed for a name from an ephemeral machine that came later.
-func (j *Judge) refuseSuccessors(w *Work, machines []string) Refusal {
-	if w.Signed.IsZero() || !j.Directory.HasEphemeral() {
+func (j Moment) refuseSuccessors(w *Work, machines []string) Refusal {
+	if w.Signed.IsZero() || !j.access.Directory.HasEphemeral() {
 		return Refusal{}
 	}
 
-	latest := time.Now().Add(call.Tolerance) // A later enrolment is from a wrong clock.
+	latest := j.Time.Add(call.Tolerance) // A later enrolment is from a wrong clock.
 	isYounger := func(name string) bool {
-		m := j.Directory.FindEphemeral(name)
+		m := j.access.Directory.FindEphemeral(name)
 		since := time.UnixMilli(m.SinceMs)
 		return since.After(w.Signed) && since.Before(latest) && (m.IsSuccessor || w.Kind == Schedule)
 	}
@@ -49,6 +49,6 @@ func (j *Judge) refuseSuccessors(w *Work, machines []string) Refusal {
 // RefuseStopped returns those of some machines that are ephemeral, and have said goodbye. That is no Ground, because
 // it holds only for calls that have not been sent: a reboot says goodbye too.
 func (j *Judge) RefuseStopped(machines []string) Refusal {
-	hasStopped := func(name string) bool { return j.Directory.FindEphemeral(name).HasStopped }
+	hasStopped := func(name string) bool { return j.access.Directory.FindEphemeral(name).HasStopped }
 	return Refusal{Machines: nameset.Sort(filter(machines, hasStopped)), Why: ErrStopped}
 }

@@ -2,7 +2,6 @@ package judge
 
 import (
 	"slices"
-	"time"
 
 	"dominion/call"
 	"dominion/internal/text/nameset"
@@ -22,21 +21,21 @@ type rosterVerdict struct {
 	guarded []string // The work needs an approval on these sorted machines.
 }
 
-// AskRoster returns what the roster says of some work now. Machines with a roster decide for themselves. So work
+// AskRoster returns what the roster says of some work. Machines with a roster decide for themselves. So work
 // without a personal signature may go to the others, unless its operator would need an approval there.
-func (j *Judge) AskRoster(w *Work) *roster.Verdict {
+func (j Moment) AskRoster(w *Work) *roster.Verdict {
 	if found := j.findRosterVerdict(w); found != nil {
 		return found.Verdict
 	}
 	return new(roster.Verdict)
 }
 
-func (j *Judge) findRosterVerdict(w *Work) *rosterVerdict {
-	v := j.access.Roster.Load()
+func (j Moment) findRosterVerdict(w *Work) *rosterVerdict {
+	v := j.Roster
 	if v == nil || w.Kind == Rule {
 		return nil
 	}
-	kind, req := roster.Order, policy.Request{Calls: w.Rights, Count: w.countOnMachine(), At: time.Now()}
+	kind, req := roster.Order, policy.Request{Calls: w.Rights, Count: w.countOnMachine(), At: j.Time}
 	if w.Starts.After(req.At) {
 		req.At = w.Starts
 	}
@@ -71,8 +70,8 @@ func dependsOnTime(v *roster.Version, w *Work) bool {
 }
 
 // hasRosterVerdictChanged reports whether the roster denies or guards other machines than at the last call.
-func (j *Judge) hasRosterVerdictChanged(w *Work) bool {
-	if !dependsOnTime(j.access.Roster.Load(), w) {
+func (j Moment) hasRosterVerdictChanged(w *Work) bool {
+	if !dependsOnTime(j.Roster, w) {
 		return false
 	}
 	found := j.findRosterVerdict(w)
@@ -86,7 +85,7 @@ func (j *Judge) hasRosterVerdictChanged(w *Work) bool {
 	return !slices.Equal(old.Denied, found.Denied) || !slices.Equal(old.guarded, found.guarded)
 }
 
-func (j *Judge) refuseByRoster(w *Work, machines []string) Refusal {
+func (j Moment) refuseByRoster(w *Work, machines []string) Refusal {
 	found := j.findRosterVerdict(w)
 	if found == nil {
 		return Refusal{}
@@ -104,7 +103,7 @@ func (j *Judge) refuseByRoster(w *Work, machines []string) Refusal {
 		if w.PeerOf == nil || !nameset.Contains(found.guarded, m) || found.version.IsExempt(m) {
 			return false
 		}
-		s := j.Fleet.Session(w.PeerOf(m))
+		s := j.access.Fleet.Session(w.PeerOf(m))
 		return s != nil && !s.PeerHas(session.FeatureRoster)
 	})}
 }

@@ -49,7 +49,7 @@ func TestRosterVerdictFollowsTheTime(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				co := coretest.Open(t)
-				j, v := New(co, access.New(co, rt.Must(methods.New(co)))), rt.First(co.Keys.Pin(), tt.lines)
+				j, v := New(access.New(co, rt.Must(methods.New(co)))), rt.First(co.Keys.Pin(), tt.lines)
 				j.access.Roster.Store(v)
 				statement := roster.Statement{Kind: roster.Order, Fleet: v.Fleet, Serial: v.Serial, Author: "alice"}
 				w := &Work{
@@ -57,23 +57,23 @@ func TestRosterVerdictFollowsTheTime(t *testing.T) {
 					Rights: policy.CallsOf("test.ping"), Machines: []string{"db1", "web1"}, Starts: time.Now().Add(tt.startsIn),
 				}
 				wantRefusals(t, "at first", j, w)
-				j.HasTimeChanged(w)
+				j.Now().HasTimeChanged(w)
 
 				time.Sleep(time.Hour - time.Second)
 				wantRefusals(t, "in the last second", j, w)
-				if j.HasTimeChanged(w) {
+				if j.Now().HasTimeChanged(w) {
 					t.Error("a change is reported within the window")
 				}
 
 				time.Sleep(time.Second)
 				wantRefusals(t, "after an hour", j, w, tt.want...)
 				// Work that has come to need its approval is reviewed too, since some agents cannot check one.
-				if got, want := j.HasTimeChanged(w), tt.want != nil || tt.approvers != nil; got != want {
+				if got, want := j.Now().HasTimeChanged(w), tt.want != nil || tt.approvers != nil; got != want {
 					t.Errorf("HasTimeChanged() = %t; want %t", got, want)
 				}
 
 				time.Sleep(time.Second)
-				if j.HasTimeChanged(w) {
+				if j.Now().HasTimeChanged(w) {
 					t.Error("a change is reported twice")
 				}
 			})

@@ -49,7 +49,6 @@ func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) erro
 	}
 	if err == nil && regrouped {
 		err = s.ns.Storage.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
-		s.ns.jobs.Review()
 	}
 	return err
 }

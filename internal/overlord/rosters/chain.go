@@ -80,7 +80,7 @@ type link struct {
 // New returns a Keeper. Load reads its state.
 func New(co *core.Core, p Parts) *Keeper {
 	return &Keeper{
-		Core: co, Parts: p, judge: judge.New(co, p.Access),
+		Core: co, Parts: p, judge: judge.New(p.Access),
 		peers: make(map[string]*peer), twins: make(map[*session.Session]*peer),
 	}
 }
@@ -163,7 +163,6 @@ func (k *Keeper) Inherit(encoded []byte) uint64 {
 			k.Log.Error("roster not stored; the parent sends it again after a restart", "error", err)
 		}
 		k.extend(v)
-		k.Background.Go(k.Jobs.Review)
 	}
 	return k.newest().Number()
 }
@@ -199,7 +198,6 @@ func (k *Keeper) ProposeRoster(
 	if k.draft = v; !isDraft {
 		k.draft = nil
 		k.extend(v)
-		k.Jobs.Review()
 	}
 	return connect.NewResponse(&apipb.SignedRoster{Version: v.Encode()}), nil
 }
@@ -270,7 +268,6 @@ func (k *Keeper) ForgetRoster(
 	defer k.mu.Unlock()
 	k.chain, k.draft = nil, nil
 	k.Access.Roster.Store(nil)
-	k.Background.Go(k.Jobs.Review) // Lines of the policy may require a roster.
 	return connect.NewResponse(new(apipb.RosterEmpty)), nil
 }
 

@@ -31,7 +31,7 @@ func (k *Keeper) reportLateEmergencies(ctx context.Context) (err error) {
 		return nil
 	}
 	for _, r := range k.Jobs.Table.All() {
-		if w := r.Work(); !r.Run.Plan.Part && k.judge.AskRoster(w).IsEmergency {
+		if w := r.Work(); !r.Run.Plan.Part && k.judge.Now().AskRoster(w).IsEmergency {
 			err = errors.Join(err, k.raiseEmergency(ctx, r.Run.Plan, w.Claim))
 		}
 	}

@@ -266,7 +266,7 @@ func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
 	}
 	signer, _ := k.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Time{}) // The order was just verified.
 	req, claim := p.PolicyRequest(), roster.Bind(p.Evidence, roster.Order, p.Signed.Order, signer.Leaf)
-	verdict := k.judge.AskRoster(&judge.Work{
+	verdict := k.judge.Now().AskRoster(&judge.Work{
 		Operator: p.Operator, Claim: claim, Rights: req.Calls, Count: req.Count, Starts: req.At, Machines: p.Machines(),
 	})
 	err, stages := verdict.Err(), ""

@@ -70,7 +70,7 @@ type Keeper struct {
 
 // New returns a Keeper. Load reads its rules.
 func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Keeper {
-	k := &Keeper{Core: co, access: ac, judge: judge.New(co, ac), targets: tr, own: make(map[string]groupRules)}
+	k := &Keeper{Core: co, access: ac, judge: judge.New(ac), targets: tr, own: make(map[string]groupRules)}
 	k.sender = delivery.New(co, delivery.Kind{
 		Method: session.MethodRules, Subject: "rules", Version: k.readVersion, Prepare: k.prepareMessages,
 		DuringHold: true,

@@ -10,9 +10,7 @@ import (
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/delivery"
 	"dominion/internal/overlord/groupsource"
-	"dominion/internal/store"
 	"dominion/internal/trust/pki"
-	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -52,23 +50,16 @@ func (k *Keeper) inForce() (docs []rules.Opened) {
 	return docs
 }
 
-// version identifies all that decides which machine has which rules.
-type version struct {
-	changes, groups, fleet uint64
-	policy                 *policy.Policy
-	restore                *store.Restore
-}
-
-// readVersion returns nil if no machine can have any rules.
+// readVersion identifies all that decides which machine has which rules. It is nil if no machine can have any.
 func (k *Keeper) readVersion() any {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	// After a restore, machines may have rules that were lost with the store.
-	restore := k.Storage.Restore()
-	if len(k.own) == 0 && k.inherited == nil && !restore.Held() && restore.Ended.IsZero() {
+	view := k.access.InForce()
+	if len(k.own) == 0 && k.inherited == nil && !view.Restore.Held() && view.Restore.Ended.IsZero() {
 		return nil
 	}
-	return version{k.changes.Load(), k.Storage.Groups.Version(), k.Fleet.Version(), k.access.Policy(), restore}
+	return [2]uint64{k.changes.Load(), view.Version}
 }
 
 // prepareMessages finds the members of the groups. Machines with the same documents share a message.

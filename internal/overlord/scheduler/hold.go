@@ -68,7 +68,7 @@ func (k *Keeper) reviewHeldLocked(ctx context.Context) (err error) {
 		}
 		if _, isRevoked := k.Access.IsRevoked(e.Signer.Leaf); isRevoked {
 			err = errors.Join(err, k.endLocked(ctx, e, revoked, k.Actor()))
-		} else if e.work != nil && k.judge.HasTimeChanged(e.work) {
+		} else if e.work != nil && k.judge.Now().HasTimeChanged(e.work) {
 			k.replanLocked()
 		}
 	}

@@ -182,7 +182,7 @@ type state struct {
 // New returns a Keeper. Load reads its state.
 func New(co *core.Core, parts Parts) *Keeper {
 	k := &Keeper{
-		Core: co, Parts: parts, judge: judge.New(co, parts.Access), accepted: make(map[string]int),
+		Core: co, Parts: parts, judge: judge.New(parts.Access), accepted: make(map[string]int),
 		tree:    tree{Receipts: make(map[string]schedules.Receipt), Deferred: make(map[string]failure)},
 		holders: holders{asked: make(map[string]bool), strays: make(map[string]map[string]string)},
 		greeted: make(map[*session.Session]greeting), outdated: make(map[string]bool),

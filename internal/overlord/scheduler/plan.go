@@ -154,7 +154,7 @@ func (k *Keeper) judgeLocked(e *entry, machines []string) {
 		w.Rights, w.Count = k.listCalls(e), len(seen)
 	}
 	e.work = w
-	e.refusals = k.judge.Refusals(w, machines)
+	e.refusals = k.judge.Now().Refusals(w, machines)
 	k.dropRefusalsOfBackupLocked(e, machines)
 	for _, r := range e.refusals {
 		e.unable[r.Why.Detail] = append(e.unable[r.Why.Detail], r.Machines...)

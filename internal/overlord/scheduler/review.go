@@ -33,7 +33,7 @@ func (k *Keeper) reviewLocked(ctx context.Context) (err error) {
 	now, sure := k.TrustedTime()
 	for _, e := range slices.Clone(k.entries) {
 		k.dropKeptStepsLocked(e)
-		if e.needsJudging() && e.work != nil && k.judge.HasTimeChanged(e.work) {
+		if e.needsJudging() && e.work != nil && k.judge.Now().HasTimeChanged(e.work) {
 			k.replanLocked()
 		}
 		_, isRevoked := k.Access.IsRevoked(e.Signer.Leaf)

@@ -48,7 +48,7 @@ func (k *Keeper) markStoppedLocked(e *entry, machines []string) {
 	if v == nil {
 		return
 	}
-	verdict, unsigned := k.judge.AskRoster(e.work), v.CheckAuthor(e.Claim) != nil
+	verdict, unsigned := k.judge.Now().AskRoster(e.work), v.CheckAuthor(e.Claim) != nil
 	stopped, unable := slices.Clone(verdict.Denied), make(map[string][]string)
 	for why, names := range e.unable {
 		// A schedule without a personal signature is offered to all machines, and those with the roster refuse it.

@@ -1,0 +1,65 @@
+package access
+
+import (
+	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/store"
+	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
+	"dominion/internal/trust/roster"
+)
+
+// Rights identifies all that decides what an operator may do. Equal values give equal decisions.
+type Rights struct {
+	Policy *policy.Policy  // Policy is nil if there is no file.
+	Roster *roster.Version // Roster is nil if there is none.
+
+	groups, labels uint64
+}
+
+// sources has each thing that is in force, or its version. Its owner replaces it with each change.
+type sources struct {
+	Rights
+	Maintenance *storage.Maintenance
+	Restore     *store.Restore
+	Directory   *directory.Directory
+
+	MemberVersion, clones, ephemeral uint64
+	listed, unlisted, returned       *pki.RevocationList
+}
+
+// View is what is in force at one moment. It never changes, so whoever derives something from it compares only
+// pointers or versions, and nobody has to announce a change.
+type View struct {
+	sources
+	Version uint64   // Version grows with each view.
+	Members []string // Members has the sorted names of the own machines and sub-overlords.
+	Subs    []string // Subs has those of them that are sub-overlords.
+	Cloned  []string // Cloned has those whose certificate two machines use.
+}
+
+// InForce returns the present view, from memory. It is the same pointer until something changes.
+func (ac *Control) InForce() *View {
+	for {
+		last, now := ac.view.Load(), ac.readSources()
+		if last.sources == now {
+			return last
+		}
+
+		// The lists are read after their versions, so a change in between leads to another view.
+		next := &View{now, last.Version + 1, ac.Fleet.Names(), ac.Fleet.Subs(), ac.Fleet.ClonedNames()}
+		if ac.view.CompareAndSwap(last, next) {
+			return next
+		}
+	}
+}
+
+func (ac *Control) readSources() sources {
+	s := ac.Storage
+	return sources{
+		Rights:      Rights{ac.Policy(), ac.Roster.Load(), s.Groups.Version(), s.Labels.Version()},
+		Maintenance: s.Maintenance(), Restore: s.Restore(), Directory: ac.Directory.Last(),
+		MemberVersion: ac.Fleet.MemberVersion(), clones: ac.Fleet.CloneVersion(), ephemeral: s.Ephemeral.Version(),
+		listed: ac.Revocations(), unlisted: ac.unsigned.Load(), returned: ac.returned.Load(),
+	}
+}
