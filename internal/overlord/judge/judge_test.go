@@ -9,7 +9,9 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 )
@@ -19,7 +21,11 @@ func scene(t *testing.T) (*Judge, *Work) {
 	t.Helper()
 	co := coretest.Open(t)
 	co.Fleet.Load([]string{"low", "web1", "web2"}, nil)
-	return New(access.New(co, nil)), &Work{
+	m, err := methods.New(co)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(access.New(co, m)), &Work{
 		Operator: "alice", Signer: co.Keys.Operator.Load(), Rights: policy.CallsOf("test.ping"),
 		Machines: []string{"far1", "web1", "web2"}, Peers: []string{"web2", "web1", "low"},
 		PeerOf: func(m string) string { return cmp.Or(map[string]string{"far1": "low"}[m], m) },
@@ -105,4 +111,21 @@ func TestRuleNeedsItsRightOnTheWholeFleet(t *testing.T) {
 	if why := j.Why(w, Anywhere); why == nil || why.Code != call.Denied {
 		t.Errorf("with the right on some machines: %v", why)
 	}
+}
+
+func TestLabelThatOnlyAConditionReadsTakesARightAway(t *testing.T) {
+	t.Parallel()
+	j, w := scene(t)
+	coretest.WriteFile(t, j.access.Core, statedir.Policy,
+		`- {operators: alice, methods: "*", targets: "*", when: '!("frozen" in labels)'}`)
+	if err := j.access.LoadPolicy(); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusals(t, "at first", j, w)
+
+	freeze := storage.LabelChange{Machines: []string{"web1"}, Set: map[string]string{"frozen": "yes"}}
+	if _, err := j.access.Storage.ChangeLabels(t.Context(), "test", []storage.LabelChange{freeze}, false); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusals(t, "with the label", j, w, "[web1] denied false")
 }
