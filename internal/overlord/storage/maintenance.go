@@ -56,6 +56,11 @@ func (m *Maintenance) Covers(machine string, at time.Time) bool {
 	return found
 }
 
+// FindLongest returns the period that covers a machine at a time, and lasts longest.
+func (m *Maintenance) FindLongest(machine string, at time.Time) (maintenance.Period, bool) {
+	return m.periods.FindLongest(machine, at)
+}
+
 // Machines returns the sorted names that have a begun period, which may just have ended. The caller must not change
 // them.
 func (m *Maintenance) Machines() []string { return m.names }

@@ -34,9 +34,16 @@ type queuedStop struct {
 //
 // await waits a few seconds. It returns nil once the write is stored, and otherwise an error for the user. Calling it
 // is optional.
+func (k *Storage) StoreStop(write func(context.Context, *store.Tx) error) (await func(context.Context) error) {
+	return k.RetryStop(func(ctx context.Context) error {
+		return k.DB.Update(ctx, func(tx *store.Tx) error { return write(ctx, tx) })
+	})
+}
+
+// RetryStop is StoreStop for a part that opens the transaction itself.
 //
 //nolint:contextcheck,nolintlint // A stop must be stored even if the request that caused it ends.
-func (k *Storage) StoreStop(write func(context.Context, *store.Tx) error) (await func(context.Context) error) {
+func (k *Storage) RetryStop(save func(context.Context) error) (await func(context.Context) error) {
 	q, stop := &k.stops, &queuedStop{done: make(chan struct{})}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -51,7 +58,7 @@ func (k *Storage) StoreStop(write func(context.Context, *store.Tx) error) (await
 
 		ctx := store.Urgent(context.Background())
 		stop.err = retry.Policy{First: 100 * time.Millisecond, Most: time.Second}.Do(ctx, q.mayRetry, func() error {
-			err := k.DB.Update(ctx, func(tx *store.Tx) error { return write(ctx, tx) })
+			err := save(ctx)
 			q.problem.Store(&err)
 			return err
 		})
