@@ -28,7 +28,7 @@ type comparison struct {
 	undecided    []string // undecided lack facts, or are below a sub-overlord that does not answer.
 	problem      string   // problem says why the target cannot be resolved.
 
-	version   int       // version is that of the plan when the comparison began.
+	number    int       // number is that of the plan when the comparison began.
 	at        time.Time // at is when it began.
 	notBefore time.Time // notBefore is the earliest time for the next one in the background.
 }
@@ -36,15 +36,14 @@ type comparison struct {
 // compareDueTargets repeats the comparisons that may be out of date.
 func (k *Keeper) compareDueTargets(ctx context.Context) error {
 	k.compareTargets(ctx, func(e *entry) bool {
-		last := e.comparison
-		isStale := last.version != k.version || time.Since(last.at) > compareEvery
+		last := e.comparison.Load()
+		isStale := last.number != k.plan.Load().number || time.Since(last.at) > compareEvery
 		return (e.isLive() || e.awaitsSigner()) && isStale && !time.Now().Before(last.notBefore)
 	})
 	return nil
 }
 
-// compareTargets resolves the typed targets of some schedules. It calls isWanted with the mutex held, and asks the
-// sub-overlords without it.
+// compareTargets resolves the typed targets of some schedules.
 func (k *Keeper) compareTargets(ctx context.Context, isWanted func(*entry) bool) {
 	type question struct {
 		schedules.Typed
@@ -52,21 +51,19 @@ func (k *Keeper) compareTargets(ctx context.Context, isWanted func(*entry) bool)
 	}
 	alike, began := make(map[question][]*entry), time.Now()
 
-	k.mu.Lock()
-	version := k.version
-	for _, e := range k.entries {
+	p := k.readPlan()
+	for _, e := range p.entries {
 		if k.Parent == nil && e.Typed.Target != "" && e.signed.Args != nil && isWanted(e) {
 			q := question{e.Typed, string(e.signed.Cert)}
 			alike[q] = append(alike[q], e)
 		}
 	}
-	k.mu.Unlock()
 
 	var group errgroup.Group
 	group.SetLimit(compareWidth)
 	for _, entries := range alike {
 		group.Go(func() error {
-			k.compareAlike(ctx, entries, comparison{version: version, at: began})
+			k.compareAlike(ctx, entries, comparison{number: p.number, at: began})
 			return nil
 		})
 	}
@@ -93,10 +90,9 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 	}
 	next.notBefore = next.at.Add(compareShare * min(time.Since(next.at), compareEvery))
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	p := k.readPlan()
 	for _, sub := range incomplete {
-		undecided = slices.Concat(undecided, k.below[sub], k.Directory.Last().ListBelow(sub).List())
+		undecided = slices.Concat(undecided, p.below[sub], p.Directory.ListBelow(sub).List())
 	}
 	next.undecided = nameset.Sort(undecided)
 	if err != nil {
@@ -105,23 +101,26 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 		next.problem = "it matches no machine"
 	}
 
+	k.mu.Lock()
 	for _, e := range entries {
-		if e.comparison.at.After(next.at) { // A later round has overtaken this one.
+		last, own := e.comparison.Load(), next
+		if last.at.After(next.at) { // A later round has overtaken this one.
 			continue
 		}
 		if err == nil {
 			signed := unfold(e.Target)
-			next.gains = k.updateDifferenceLocked(e.comparison.gains, nameset.Subtract(today, signed), next.undecided)
-			next.loses = k.updateDifferenceLocked(e.comparison.loses, nameset.Subtract(signed, today), next.undecided)
+			own.gains = p.updateDifference(last.gains, nameset.Subtract(today, signed), next.undecided)
+			own.loses = p.updateDifference(last.loses, nameset.Subtract(signed, today), next.undecided)
 		}
-		e.comparison = next
+		e.comparison.Store(&own)
 	}
-	k.publishNoticesLocked()
+	k.mu.Unlock()
+	k.publishNotices()
 }
 
-// updateDifferenceLocked keeps the last answer for undecided machines, and leaves out the names that no machine has.
-func (k *Keeper) updateDifferenceLocked(last, found, undecided []string) []string {
+// updateDifference keeps the last answer for undecided machines, and leaves out the names that no machine has.
+func (p *plan) updateDifference(last, found, undecided []string) []string {
 	kept := filter(last, func(name string) bool { return nameset.Contains(undecided, name) })
 	all := nameset.Sort(append(kept, nameset.Subtract(found, undecided)...))
-	return filter(all, func(name string) bool { return k.via[name] != "" })
+	return filter(all, func(name string) bool { return p.via[name] != "" })
 }

@@ -39,7 +39,7 @@ func (c *controls) redactRun(r *schedules.Run) {
 func (e *entry) inheritControls(old *entry) {
 	e.Pause = old.Pause
 	if e.Pause != nil {
-		e.State = paused
+		e.moveTo(paused)
 	}
 	if old.Redacted && bytes.Equal(old.signed.Args, e.signed.Args) {
 		e.redactLines()

@@ -50,7 +50,7 @@ func TestPauseMissesNoRunAndOutlastsARestart(t *testing.T) {
 
 		s.must(s.resumePing())
 		s.pass(time.Hour)
-		if d := s.describeLocked(s.findLocked("ping")); d.State != active || len(d.Runs)+len(s.Notices()) > 0 {
+		if d := s.describePing(); d.State != active || len(d.Runs)+len(s.Notices()) > 0 {
 			t.Errorf("after the pause: %s, runs %v, notices %v", d.State, d.Runs, s.Notices())
 		}
 	})
@@ -87,7 +87,7 @@ func TestNeitherResumeNorSignatureUndoesTheOtherStop(t *testing.T) {
 
 				s.pass(time.Second)
 				s.must(s.set("ping", day))
-				if e := s.findLocked("ping"); e.State != paused || len(e.allowed) > 0 {
+				if e := s.find("ping"); e.State != paused || len(e.allowed) > 0 {
 					t.Errorf("the new version is %s on %v; want it paused", e.State, e.allowed)
 				}
 				s.must(s.resumePing())
@@ -127,7 +127,7 @@ func TestRedactionCoversPastOpenAndComingRuns(t *testing.T) {
 		leak := func(machines ...string) {
 			for _, name := range machines {
 				report := schedules.Report{Runs: []schedules.Run{{
-					Schedule: s.findLocked("ping").ID, Slot: time.Now().Truncate(day), Machine: name, Code: call.Failed,
+					Schedule: s.find("ping").ID, Slot: time.Now().Truncate(day), Machine: name, Code: call.Failed,
 					Detail: "hunter2", Output: []byte(`"hunter2"`),
 				}}}
 				s.must(s.receiveReport(t.Context(), pki.Identity{Role: pki.Minion, Name: name}, report))
@@ -155,7 +155,7 @@ func TestRedactionCoversPastOpenAndComingRuns(t *testing.T) {
 				t.Errorf("record %d is %q with the note %q, %v", row.Index, row.Leaf, row.Note, err)
 			}
 		}
-		for _, run := range s.describeLocked(s.findLocked("ping")).Runs {
+		for _, run := range s.describePing().Runs {
 			id, err := call.ParseJobID(run.Job)
 			s.must(err)
 			for g, err := range s.Storage.DB.Results(t.Context(), id, 0) {

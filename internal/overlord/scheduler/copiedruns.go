@@ -11,11 +11,12 @@ import (
 // This file is about a machine that was cloned in the middle of a run. The original goes on with it. The clone finds it
 // interrupted, and must neither clean up nor give the result.
 
-// makeSessionOfferLocked is makeOfferLocked with a final stop for each copied run.
-func (k *Keeper) makeSessionOfferLocked(s *session.Session) schedules.Offer {
-	offer, name := k.makeOfferLocked(s.Peer()), s.Peer().Name
-	for _, e := range k.entries {
-		begun := k.begun[problemKey{e.Name, name}]
+// makeSessionOffer is makeOffer with the strays to cancel, and a final stop for each copied run.
+func (k *Keeper) makeSessionOffer(p *plan, s *session.Session) schedules.Offer {
+	offer, name := p.makeOffer(s.Peer()), s.Peer().Name
+	offer.Cancel = append(offer.Cancel, k.peers.listStoppedStrays(p, name)...)
+	for _, e := range p.entries {
+		begun := k.ledger.findBegun(e, name)
 		if begun.schedule == e.ID && k.Fleet.IsCopyOfWork(s, begun.slot.Add(e.DelayOf(name))) {
 			offer.Stops = append(offer.Stops, schedules.Stop{ID: e.ID, IsFinal: true})
 		}
@@ -34,10 +35,8 @@ func (k *Keeper) dropCopiedRuns(
 	}
 	known, _, err := metaHistory.At(name).Get(ctx, k.Storage.DB)
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
 	return slices.DeleteFunc(runs, func(r schedules.Run) bool {
-		e := k.findLocked(r.Schedule)
+		e := k.plan.Load().findEntry(r.Schedule)
 		isSameStart := func(a attempt) bool { return a.Slot == r.Slot.UnixMilli() && a.Began == r.Began }
 		return e != nil && r.Machine == name && r.Began != 0 && slices.ContainsFunc(known.Attempts[e.Name], isSameStart) &&
 			k.Fleet.IsCopyOfWork(s, r.Slot.Add(e.DelayOf(name)))

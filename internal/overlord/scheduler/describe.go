@@ -1,10 +1,117 @@
 package scheduler
 
 import (
+	"cmp"
+	"context"
+	"slices"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"dominion/api/apipb"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/text/nameset"
+	"dominion/internal/trust/policy"
+	"dominion/internal/work/schedules"
 )
+
+// ListSchedules implements ScheduleServiceHandler.
+func (k *Keeper) ListSchedules(
+	ctx context.Context, r *connect.Request[apipb.ListSchedulesRequest],
+) (*connect.Response[apipb.ListSchedulesResponse], error) {
+	if r.Msg.Compare {
+		k.compareTargets(ctx, func(e *entry) bool {
+			return (r.Msg.Name == "" && e.isLive() || e.Name == r.Msg.Name) && k.isVisible(ctx, e)
+		})
+	}
+
+	p := k.readPlan()
+	out := new(apipb.ListSchedulesResponse)
+	if r.Msg.Name == "" {
+		for _, e := range p.entries {
+			if p.findEntry(e.Name) == e && k.isVisible(ctx, e) &&
+				(e.signed.Args != nil || p.listMayRun(e.Name) != "") {
+				out.Schedules = append(out.Schedules, k.describeForCaller(ctx, p, e))
+			}
+		}
+		return connect.NewResponse(out), nil
+	}
+	e := p.findEntry(r.Msg.Name)
+	if e == nil || !k.isVisible(ctx, e) {
+		return nil, errNoSchedule(r.Msg.Name)
+	}
+	if out.Schedules = append(out.Schedules, k.describeForCaller(ctx, p, e)); r.Msg.Steps {
+		if err := cmp.Or(k.checkIsTop(), k.admitOwner(ctx, e)); err != nil {
+			return nil, err
+		}
+		out.Schedules[0].Document = []byte(encode(e.signed))
+		out.Schedules[0].Running, _ = caller.ViewOf(ctx).SelectFolded(policy.Names, fold(k.listRunning(p, e)))
+	}
+	return connect.NewResponse(out), nil
+}
+
+// awaitSchedule answers a command once the connected peers have its change.
+func (k *Keeper) awaitSchedule(ctx context.Context, word string) (*connect.Response[apipb.Schedule], error) {
+	p := k.awaitPeers(ctx, confirmTime)
+	e := p.findEntry(word)
+	if e == nil {
+		return nil, errNoSchedule(word)
+	}
+	return connect.NewResponse(k.describeForCaller(ctx, p, e)), nil
+}
+
+// describeEntry includes the runs of earlier versions.
+func (k *Keeper) describeEntry(p *plan, e *entry) *apipb.Schedule {
+	out := &apipb.Schedule{
+		Document: []byte(encode(e.signed.WithoutSteps())), State: e.State, Comment: e.Comment, Lines: e.Lines,
+		DryRun: e.DryRun, Machines: e.Machines, Unable: make(map[string]string), MayRun: p.listMayRun(e.Name),
+		LeaseMs: apipb.Millis(e.lease.End()), Missed: uint64(max(e.book.Load().Missed, 0)),
+	}
+	window := k.findClosedWindow(e)
+	if len(window.machines) > 0 {
+		out.Unable[window.why] = fold(window.machines)
+		out.Machines = fold(nameset.Subtract(unfold(e.Machines), window.machines))
+	}
+	switch {
+	case e.State == active && e.isBlocked, len(window.machines) > 0 && out.Machines == "":
+		out.State = schedules.Blocked
+	case e.State == active:
+		out.NextMs = apipb.Millis(e.Next(time.Now()))
+	}
+	for why, machines := range e.unable {
+		out.Unable[why] = fold(machines)
+	}
+	e.describeControls(out)
+	e.describeAlways(out)
+	p.describeTarget(e, out)
+
+	out.Unprotected = p.findUnprotected(e)
+	if unasked := fold(e.Among(k.peers.findUnasked(p))); unasked != "" && e.State == restored {
+		out.Unprotected["offline or too old to tell whether it had a newer version, from after the backup"] = unasked
+	}
+
+	add := func(s summary, job string) {
+		out.Runs = append(out.Runs, &apipb.ScheduleRun{
+			SlotMs: apipb.Millis(s.Slot), Job: job, Counts: jobs.CountsPB(s.Counts), Changed: uint64(s.Changed),
+		})
+	}
+	for _, version := range p.entries {
+		if version.Name != e.Name {
+			continue
+		}
+		b := version.book.Load()
+		for _, s := range b.Closed {
+			add(s, version.JobOf(s.Slot).String())
+		}
+		for _, r := range b.Open {
+			add(r.summary, "")
+		}
+	}
+	slices.SortFunc(out.Runs, func(a, b *apipb.ScheduleRun) int { return cmp.Compare(b.SlotMs, a.SlotMs) })
+	out.Runs = out.Runs[:min(len(out.Runs), maxShown)]
+	return out
+}
 
 // describeControls adds the pause and the redaction.
 func (e *entry) describeControls(out *apipb.Schedule) {
@@ -23,9 +130,9 @@ func (e *entry) describeControls(out *apipb.Schedule) {
 	}
 }
 
-// describeAlwaysLocked adds the numbers of the steps with always.
-func (k *Keeper) describeAlwaysLocked(e *entry, out *apipb.Schedule) {
-	plan, _ := k.findPlan(e)
+// describeAlways adds the numbers of the steps with always.
+func (e *entry) describeAlways(out *apipb.Schedule) {
+	plan, _ := e.readSteps()
 	if plan == nil {
 		return
 	}
@@ -36,39 +143,31 @@ func (k *Keeper) describeAlwaysLocked(e *entry, out *apipb.Schedule) {
 	}
 }
 
-// describeGapsLocked adds the machines on which an operator cannot rely.
-func (k *Keeper) describeGapsLocked(e *entry, out *apipb.Schedule) {
-	out.Unprotected = k.findUnprotectedLocked(e)
-	if unasked := k.listUnaskedLocked(e); unasked != "" {
-		out.Unprotected["offline or too old to tell whether it had a newer version, from after the backup"] = unasked
-	}
-}
-
-// describeTargetLocked adds how the signed machines differ from those that were meant.
-func (k *Keeper) describeTargetLocked(e *entry, out *apipb.Schedule) {
+// describeTarget adds how the signed machines differ from those that were meant.
+func (p *plan) describeTarget(e *entry, out *apipb.Schedule) {
 	if e.signed.Args == nil { // Nobody can sign it again.
 		return
 	}
 
-	c := e.comparison
+	c := e.comparison.Load()
 	out.Gains, out.Loses, out.Undecided, out.TargetProblem = fold(c.gains), fold(c.loses), fold(c.undecided), c.problem
-	out.RenamedOut = fold(k.listRenamedOutLocked(e, k.collectRenamesLocked()))
+	out.RenamedOut = fold(p.listRenamedOut(e))
 }
 
-// listRunningLocked returns the reachable machines that may be in a run of any version of a schedule.
-func (k *Keeper) listRunningLocked(newest *entry) (running []string) {
+// listRunning returns the reachable machines that may be in a run of any version of a schedule.
+func (k *Keeper) listRunning(p *plan, newest *entry) (running []string) {
 	until := time.Now()
 	if newest.Pause != nil {
 		until = newest.Pause.At
 	}
 
-	for _, e := range k.entries {
+	for _, e := range p.entries {
 		if e.Name != newest.Name {
 			continue
 		}
-		for _, r := range e.Open {
+		for _, r := range e.book.Load().Open {
 			running = append(running, filter(r.awaited, func(name string) bool {
-				return r.Slot.Add(e.DelayOf(name)).Before(until) && k.Fleet.Session(k.via[name]) != nil
+				return r.Slot.Add(e.DelayOf(name)).Before(until) && k.Fleet.Session(p.via[name]) != nil
 			})...)
 		}
 	}

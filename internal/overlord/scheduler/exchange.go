@@ -20,23 +20,20 @@ type exchange struct {
 	sent    map[string]bool // sent has the ids of the documents that the peer has got.
 
 	inquiry  *inquiry           // inquiry comes before the offer, and is nil when it is over.
-	opening  *schedules.Offer   // opening comes before the offer too: see makeOpeningLocked.
+	opening  *schedules.Offer   // opening comes before the offer too: see makeOpening.
 	withheld []schedules.Excuse // withheld names the documents that the peer does not get during a hold.
 }
 
 func (x *exchange) encodeOffer() []byte {
-	k := x.k
-	k.mu.Lock()
-	offer := x.offer
+	k, p, offer := x.k, x.k.plan.Load(), x.offer
 	switch {
 	case x.inquiry != nil:
 		offer = schedules.Offer{Inquiry: &schedules.Inquiry{ID: x.inquiry.id, Offset: len(x.inquiry.text)}}
 	case x.opening != nil:
 		offer = *x.opening
 	case !isOutdated(x.session): // The digest leaves this out, or each slot would cause an offer.
-		offer.Used = k.listUsedLocked(k.listMachinesLocked(x.peer))
+		offer.Used = k.ledger.listUsed(p, p.listMachines(x.peer))
 	}
-	k.mu.Unlock()
 
 	offer.Now, offer.Sure = k.TrustedTime()
 	return []byte(encode(offer))
@@ -48,11 +45,9 @@ func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 		return 0, call.Errorf(call.Invalid, "the answer to %s: %v", session.MethodSchedules, err)
 	}
 
-	k := x.k
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	k, p := x.k, x.k.readOfferedPlan()
 	if x.inquiry != nil {
-		x.takeHoldingsLocked(k.Life, receipt.Holdings)
+		x.takeHoldings(receipt.Holdings)
 		return delivery.Incomplete, nil
 	}
 	if _, isKnown := k.greeted[x.session]; !isKnown && isOutdated(x.session) {
@@ -65,14 +60,14 @@ func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 		x.opening = nil
 		return delivery.Incomplete, nil
 	case len(receipt.Lacks) == 0:
-	case k.isHeldLocked():
+	case p.isHeld:
 		if x.withholdGrants(receipt) {
 			return delivery.Incomplete, nil
 		}
-	case k.awaitsWitnessesLocked(receipt.Lacks) && !k.greeted[x.session].wasEmptied:
+	case k.awaitsWitnesses(p, receipt.Lacks) && !k.greeted[x.session].wasEmptied:
 		return 0, call.Errorf(call.Busy, "the overlord has just started")
 	default:
-		x.offer.Documents = x.takeDocumentsLocked(receipt.Lacks)
+		x.offer.Documents = x.takeDocuments(p, receipt.Lacks)
 		if x.offer.Documents != nil {
 			return delivery.Incomplete, nil
 		}
@@ -81,7 +76,7 @@ func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 	receipt.Unable = append(receipt.Unable, x.withheld...)
 	receipt = boundReceipt(receipt, x.peer.Name, x.peer.Role == pki.Overlord)
 	if k.Fleet.Session(x.peer.Name) == x.session { // The receipts of two clones would replace each other for ever.
-		k.keepReceiptLocked(x.peer.Name, receipt)
+		k.peers.keepReceipt(x.peer.Name, receipt)
 	}
 	if len(receipt.Unable) > 0 {
 		return delivery.Recheck, nil
@@ -105,11 +100,11 @@ func (x *exchange) withholdGrants(receipt schedules.Receipt) bool {
 	return len(x.offer.Grants) < len(all)
 }
 
-// takeDocumentsLocked returns the next page of the granted documents that the peer lacks. It gives each only once.
-func (x *exchange) takeDocumentsLocked(lacks []string) (page []schedules.Signed) {
+// takeDocuments returns the next page of the granted documents that the peer lacks. It gives each only once.
+func (x *exchange) takeDocuments(p *plan, lacks []string) (page []schedules.Signed) {
 	size := len(x.offer.Machines)
 	for _, g := range x.offer.Grants {
-		e := x.k.findLocked(g.ID)
+		e := p.findEntry(g.ID)
 		if e == nil || e.State != active || x.sent[g.ID] || !slices.Contains(lacks, g.ID) {
 			continue
 		}

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"context"
 	"crypto/sha256"
 	"maps"
 	"slices"
@@ -30,10 +29,8 @@ type holders struct {
 	fetchesSince time.Time
 }
 
-func (k *Keeper) isInquiring() bool { return k.Parent == nil && k.isRecentlyRestored() }
-
-// takeHoldingsLocked takes one answer, and prepares the next question or the offer.
-func (x *exchange) takeHoldingsLocked(ctx context.Context, answer schedules.Holdings) {
+// takeHoldings takes one answer, and prepares the next question or the offer.
+func (x *exchange) takeHoldings(answer schedules.Holdings) {
 	k, q := x.k, x.inquiry
 	if q.id == "" {
 		q.names, q.left = answer.Names, slices.Sorted(maps.Keys(answer.Names))
@@ -43,23 +40,24 @@ func (x *exchange) takeHoldingsLocked(ctx context.Context, answer schedules.Hold
 		if len(answer.Piece) == schedules.MaxPiece && len(q.text) <= schedules.MaxReturned {
 			return
 		}
-		if err := k.takeBackLocked(ctx, x.peer, q.text); err != nil {
+		if err := k.takeBack(x.peer, q.text); err != nil {
 			k.Log.Warn("schedule not taken back", "machine", x.peer.Name, "error", err)
 		}
 	}
 
 	for len(q.left) > 0 {
 		q.id, q.left, q.text = q.left[0], q.left[1:], nil
-		if k.noteStrayLocked(x.peer.Name, q.id, q.names[q.id]) && k.holders.allowFetch(q.id) {
+		if k.peers.noteStray(k.plan.Load(), x.peer.Name, q.id, q.names[q.id]) && k.peers.allowFetch(q.id) {
 			return
 		}
 	}
 
-	k.greeted[x.session], k.holders.asked[x.peer.Name] = greeting{}, true
-	k.planLocked()
-	x.inquiry, x.offer = nil, k.makeSessionOfferLocked(x.session)
+	k.greeted[x.session] = greeting{}
+	k.peers.noteAsked(x.peer.Name)
+	x.inquiry, x.offer = nil, k.makeSessionOffer(k.readPlan(), x.session)
 }
 
+// allowFetch is called only by the sender.
 func (h *holders) allowFetch(id string) bool {
 	if time.Since(h.fetchesSince) > time.Minute {
 		h.fetches, h.fetchesSince = make(map[string]int), time.Now()
@@ -68,10 +66,18 @@ func (h *holders) allowFetch(id string) bool {
 	return h.fetches[id] <= maxFetches
 }
 
-// noteStrayLocked reports whether a peer's schedule is unknown here, and then remembers it. name may be empty.
-func (k *Keeper) noteStrayLocked(peer, id, name string) bool {
-	strays := k.holders.strays
-	if len(id) != 2*sha256.Size || k.findLocked(id) != nil || len(strays[peer]) >= 2*schedules.Max {
+func (ps *peers) noteAsked(name string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.asked[name] = true
+}
+
+// noteStray reports whether a peer's schedule is unknown here, and then remembers it. name may be empty.
+func (ps *peers) noteStray(p *plan, peer, id, name string) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	strays := ps.strays
+	if len(id) != 2*sha256.Size || p.findEntry(id) != nil || len(strays[peer]) >= 2*schedules.Max {
 		return false
 	}
 
@@ -85,10 +91,12 @@ func (k *Keeper) noteStrayLocked(peer, id, name string) bool {
 	return true
 }
 
-// listStoppedStraysLocked returns the ids of a peer's unknown schedules whose runs are to be cancelled.
-func (k *Keeper) listStoppedStraysLocked(peer string) (ids []string) {
-	for id, name := range k.holders.strays[peer] {
-		if !k.grounds.isHeld || k.isWithdrawnInHoldLocked(name) {
+// listStoppedStrays returns the ids of a peer's unknown schedules whose runs are to be cancelled.
+func (ps *peers) listStoppedStrays(p *plan, peer string) (ids []string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for id, name := range ps.strays[peer] {
+		if !p.isHeld || p.isWithdrawnInHold(name) {
 			ids = append(ids, id)
 		}
 	}
@@ -96,34 +104,38 @@ func (k *Keeper) listStoppedStraysLocked(peer string) (ids []string) {
 	return ids
 }
 
-// awaitsHoldingsLocked reports whether a peer is about to return its schedules.
-func (k *Keeper) awaitsHoldingsLocked(peer string) bool {
-	s := k.Fleet.Session(peer)
-	return k.isInquiring() && !k.holders.asked[peer] && s != nil && !isOutdated(s)
+// awaitsHoldings reports whether a peer is about to return its schedules.
+func (ps *peers) awaitsHoldings(p *plan, peer string) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	s := ps.Fleet.Session(peer)
+	return p.isInquiring() && !ps.asked[peer] && s != nil && !isOutdated(s)
 }
 
-// findUnaskedLocked returns the machines that may have schedules, or versions, that a restore has lost.
-func (k *Keeper) findUnaskedLocked() []string {
-	if !k.isInquiring() {
+// findUnasked returns the machines that may have schedules, or versions, that a restore has lost.
+func (ps *peers) findUnasked(p *plan) []string {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if !p.isInquiring() {
 		return nil
 	}
-	return filter(k.judged, func(name string) bool {
-		return !k.holders.asked[k.via[name]] || len(k.holders.strays[k.via[name]]) > 0
+	return filter(p.judged, func(name string) bool {
+		return !ps.asked[p.via[name]] || len(ps.strays[p.via[name]]) > 0
 	})
 }
 
-// listUnaskedLocked folds the machines that may have had a newer version of a schedule that a restore has stopped.
-func (k *Keeper) listUnaskedLocked(e *entry) string {
-	if e.State != restored {
-		return ""
+func (ps *peers) forgetStray(id string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, strays := range ps.strays {
+		delete(strays, id)
 	}
-	return fold(e.Among(k.findUnaskedLocked()))
 }
 
-// listHoldingsLocked answers the parent's inquiry.
-func (k *Keeper) listHoldingsLocked(q schedules.Inquiry) schedules.Holdings {
+// listHoldings answers the parent's inquiry.
+func (v *versions) listHoldings(q schedules.Inquiry) schedules.Holdings {
 	out := schedules.Holdings{Names: make(map[string]string)}
-	for _, e := range k.entries {
+	for _, e := range v.entries {
 		if e.State != active {
 			continue
 		}

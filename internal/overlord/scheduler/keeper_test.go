@@ -56,6 +56,15 @@ func (s *site) restart() {
 	s.must(s.Load(s.t.Context()))
 }
 
+func (s *site) find(word string) *entry { return s.readPlan().findEntry(word) }
+
+func (s *site) describePing() *apipb.Schedule { return s.describeEntry(s.readPlan(), s.find("ping")) }
+
+func (s *site) endPing(state string) {
+	s.change(func(d *draft) { d.endEntry(d.findEntry("ping"), state, "operator/ann") })
+	s.must(s.lockAndSave(s.t.Context()))
+}
+
 func (s *site) set(name string, life time.Duration) error {
 	return s.setSteps(name, life, `{"steps":[{"call":"test.ping"}]}`)
 }
@@ -83,7 +92,7 @@ func (s *site) pass(d time.Duration) {
 }
 
 func (s *site) report(from, machine string, code call.Code) {
-	run := schedules.Run{Schedule: s.findLocked("ping").ID, Slot: time.Now().Truncate(day), Machine: machine, Code: code}
+	run := schedules.Run{Schedule: s.find("ping").ID, Slot: time.Now().Truncate(day), Machine: machine, Code: code}
 	report := schedules.Report{Runs: []schedules.Run{run}}
 	s.must(s.receiveReport(s.t.Context(), pki.Identity{Role: pki.Minion, Name: from}, report))
 	s.pass(time.Second)
@@ -91,9 +100,9 @@ func (s *site) report(from, machine string, code call.Code) {
 
 func (s *site) want(text string) {
 	s.t.Helper()
-	d := s.describeLocked(s.findLocked("ping"))
+	d := s.describePing()
 	c := d.Runs[0].Counts
-	if got := fmt.Sprintf("%d ok, %d failed, %d missed, %v", c.Answered, c.Failed, d.Missed, s.problems); got != text {
+	if got := fmt.Sprintf("%d ok, %d failed, %d missed, %v", c.Answered, c.Failed, d.Missed, s.ledger.problems); got != text {
 		s.t.Errorf("%s; want %s", got, text)
 	}
 }
@@ -126,7 +135,7 @@ func TestScheduleLapsesWithoutItsSignerAfterAWarning(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		for _, want := range []string{"active false", "active true", "lapsed true"} {
 			s.pass(11 * day)
-			if got := fmt.Sprint(s.findLocked("ping").State, " ", len(s.Notices()) > 0); got != want {
+			if got := fmt.Sprint(s.find("ping").State, " ", len(s.Notices()) > 0); got != want {
 				t.Errorf("state and warning are %s; want %s: %v", got, want, s.Notices())
 			}
 		}
@@ -153,8 +162,8 @@ func TestScheduleWarnsBeforeItsEnd(t *testing.T) {
 		if s.pass(9*day + time.Hour); !strings.Contains(fmt.Sprint(s.Notices()), "short ends at") {
 			t.Error(s.Notices())
 		}
-		if s.pass(day); s.findLocked("short").State != ended || len(s.Notices()) > 0 {
-			t.Error(s.findLocked("short").State, s.Notices())
+		if s.pass(day); s.find("short").State != ended || len(s.Notices()) > 0 {
+			t.Error(s.find("short").State, s.Notices())
 		}
 	})
 }

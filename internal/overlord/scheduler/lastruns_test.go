@@ -21,7 +21,7 @@ var m1 = pki.Identity{Role: pki.Minion, Name: "m1"}
 // beginRun lets m1 report the start of the next slot of ping.
 func (s *site) beginRun() schedules.Run {
 	s.pass(day)
-	run := schedules.Run{Schedule: s.findLocked("ping").ID, Slot: time.Now().Truncate(day), Machine: "m1", Began: 1}
+	run := schedules.Run{Schedule: s.find("ping").ID, Slot: time.Now().Truncate(day), Machine: "m1", Began: 1}
 	s.must(s.receiveReport(s.t.Context(), m1, schedules.Report{Begun: []schedules.Run{run}}))
 	return run
 }
@@ -43,7 +43,7 @@ func TestFreezeStopsTheRunOfAnEarlierVersion(t *testing.T) {
 
 				for _, want := range []bool{false, true} {
 					s.pass(40 * time.Second)
-					offer := s.makeOfferLocked(m1)
+					offer := s.readPlan().makeOffer(m1)
 					if stop, hasStop := offer.FindStop(run.Schedule); hasStop != want || stop.IsFinal {
 						t.Errorf("offer = %+v; want a stop with cleanup: %t", offer, want)
 					}
@@ -58,20 +58,20 @@ func TestStepsOfAnEndedVersionStayOnlyDuringItsRun(t *testing.T) {
 		wantKept := func(id string, want bool) {
 			t.Helper()
 			s.restart()
-			if plan, _ := s.findPlan(s.findLocked(id)); (plan != nil) != want {
+			if plan, _ := s.find(id).readSteps(); (plan != nil) != want {
 				t.Errorf("the steps are kept: %t; want %t", plan != nil, want)
 			}
 		}
 
-		idle := s.findLocked("ping").ID
+		idle := s.find("ping").ID
 		s.pass(time.Minute)
 		s.must(s.set("ping", 9*day))
 		wantKept(idle, false)
 
 		run := s.beginRun()
-		s.must(s.endLocked(t.Context(), s.findLocked("ping"), stopped, "operator/ann"))
+		s.endPing(stopped)
 		wantKept(run.Schedule, true)
-		s.pass(s.findLocked("ping").Timeout + reportTime + time.Second)
+		s.pass(s.find("ping").Timeout + reportTime + time.Second)
 		wantKept(run.Schedule, false)
 	})
 }
@@ -85,14 +85,14 @@ func TestNewVersionLiftsNoStopOfARun(t *testing.T) {
 					if end == restored {
 						s.Storage.ChangeRestore(func(r *store.Restore) { r.Ended = time.Now() })
 					} else if end != replaced {
-						s.must(s.endLocked(t.Context(), s.findLocked("ping"), end, "operator/ann"))
+						s.endPing(end)
 					}
 					s.pass(time.Second)
 					s.must(s.set("ping", 9*day))
 				}
 
 				s.restart()
-				offer := s.makeOfferLocked(m1)
+				offer := s.readPlan().makeOffer(m1)
 				if slices.Contains(offer.Finish, run.Schedule) || !offer.Withdraws(run.Schedule) {
 					t.Errorf("offer = %+v; want the run of %s stopped", offer, run.Schedule)
 				}
@@ -130,8 +130,8 @@ func TestHoldStopsTheScheduleOfASignerWhomTheBackupLacks(t *testing.T) {
 		s.must(s.Access.Ban(t.Context(), pki.Identity{Role: pki.Operator, Name: "ann"}, "she has left"))
 		s.pass(time.Second)
 
-		offer := s.makeOfferLocked(m1)
-		if stop, _ := offer.FindStop(s.findLocked("ping").ID); !stop.IsFinal {
+		offer := s.readPlan().makeOffer(m1)
+		if stop, _ := offer.FindStop(s.find("ping").ID); !stop.IsFinal {
 			t.Errorf("offer = %+v; want a final stop", offer)
 		}
 	})

@@ -12,7 +12,14 @@ import (
 // TellOfMaintenance waits until some sorted machines have heard of their maintenance, so that not even a short one
 // passes a run by. It returns what may run nevertheless.
 func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayRun []*apipb.Unreached) {
-	if outdated := k.deliverMaintenance(ctx, machines); outdated != nil {
+	p := k.readPlan()
+	isConcerned := func(e *entry) bool {
+		return e.Kept != nil || intersect(machines, e.allowed) != nil || intersect(machines, e.pausedOn) != nil
+	}
+	if k.mayOffer.Load() && slices.ContainsFunc(p.entries, isConcerned) {
+		p = k.awaitPeers(ctx, confirmTime)
+	}
+	if outdated := intersect(machines, p.findOutdated()); outdated != nil && k.Storage.Held() { // They get no offer.
 		mayRun = append(mayRun, &apipb.Unreached{Kind: "schedule", Machines: fold(outdated)})
 	}
 
@@ -30,22 +37,4 @@ func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayR
 		}
 	}
 	return mayRun
-}
-
-// deliverMaintenance returns the machines that get no offer, because they are too old for that of a hold.
-func (k *Keeper) deliverMaintenance(ctx context.Context, machines []string) (outdated []string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.planLocked()
-	isConcerned := func(e *entry) bool {
-		return e.Kept != nil || intersect(machines, e.allowed) != nil || intersect(machines, e.pausedOn) != nil
-	}
-	if k.mayOffer && slices.ContainsFunc(k.entries, isConcerned) {
-		k.awaitPeersLocked(ctx, confirmTime)
-	}
-
-	if !k.Storage.Held() {
-		return nil
-	}
-	return intersect(machines, k.findOutdatedLocked())
 }

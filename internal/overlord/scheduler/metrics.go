@@ -17,37 +17,45 @@ type measured struct {
 // newProblemCounts has each first word of describeProblem's values.
 func newProblemCounts() map[string]int { return map[string]int{"failed": 0, "missed": 0, "drift": 0} }
 
-// publishMetricsLocked copies the state for scrapes. They cannot take the mutex, which is held while the store hangs.
-func (k *Keeper) publishMetricsLocked() {
-	if k.Parent != nil { // The top overlord reports for the whole tree.
+// publishMetrics copies the state for scrapes and notices, which must not wait for the store.
+func (l *ledger) publishMetrics() {
+	if l.Parent != nil { // The top overlord reports for the whole tree.
 		return
 	}
 
-	all := make(map[string]*measured)
-	for _, e := range k.entries { // The newest version of a name comes last.
+	p, all := l.plan.Load(), make(map[string]*measured)
+	for _, e := range p.entries { // The newest version of a name comes last.
 		m := all[e.Name]
 		if m == nil {
 			m = &measured{problems: newProblemCounts()}
 			all[e.Name] = m
 		}
 		m.state = e.State
-		if n := len(e.Closed); n > 0 && e.Closed[n-1].Slot.After(m.lastRun.Slot) {
-			m.lastRun = e.Closed[n-1]
+		if closed := e.book.Load().Closed; len(closed) > 0 && closed[len(closed)-1].Slot.After(m.lastRun.Slot) {
+			m.lastRun = closed[len(closed)-1]
 		}
 	}
 
-	for key, value := range k.problems {
-		if m := all[key.schedule]; m != nil && m.state == active && !k.isRestingLocked(key.machine) {
+	for key, value := range l.problems {
+		if m := all[key.schedule]; m != nil && m.state == active && !p.isResting(key.machine) {
 			kind, _, _ := strings.Cut(value, " ")
 			m.problems[kind]++
 		}
 	}
-	k.metrics.Store(&all)
+	l.metrics.Store(&all)
+}
+
+// countFailures counts the machines whose last run of a schedule has failed, except those in maintenance.
+func (l *ledger) countFailures(name string) int {
+	if all := l.metrics.Load(); all != nil && (*all)[name] != nil {
+		return (*all)[name].problems["failed"]
+	}
+	return 0
 }
 
 // collectMetrics gives the totals to everybody, since they only count events.
-func (k *Keeper) collectMetrics(_ context.Context, s *core.Scrape) {
-	all := k.metrics.Load()
+func (l *ledger) collectMetrics(_ context.Context, s *core.Scrape) {
+	all := l.metrics.Load()
 	if all == nil {
 		return
 	}

@@ -48,8 +48,8 @@ func TestMetricsFollowTheRunsOfASchedule(t *testing.T) {
 		s.must(s.set("ping", 100*day)) // The new version has no run of its own yet.
 		s.pass(time.Second)
 
-		s.mu.Lock() // Tend holds it while the store hangs.
-		defer s.mu.Unlock()
+		s.must(s.writing.Acquire(t.Context(), 1)) // Tend holds it while the store hangs.
+		defer s.writing.Release(1)
 		want(0, 1, lastRun...)
 	})
 }

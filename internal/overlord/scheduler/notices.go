@@ -3,7 +3,6 @@ package scheduler
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/api/apipb"
@@ -21,7 +20,7 @@ func (k *Keeper) Notices() []*apipb.Notice {
 	return nil
 }
 
-func (k *Keeper) publishNoticesLocked() {
+func (k *Keeper) publishNotices() {
 	var list []*apipb.Notice
 	warn := func(format string, args ...any) {
 		list = append(list, &apipb.Notice{
@@ -31,36 +30,39 @@ func (k *Keeper) publishNoticesLocked() {
 	if k.Parent != nil { // The top overlord reports for the whole tree.
 		return
 	}
-	if k.unreadable > 0 {
-		warn("%s of the store cannot be read; see the overlord's log", phrase.Plural(k.unreadable, "schedule"))
+
+	k.mu.Lock() // The notices of an older plan must not replace those of a newer one.
+	defer k.mu.Unlock()
+	p := k.plan.Load()
+	if p.unreadable > 0 {
+		warn("%s of the store cannot be read; see the overlord's log", phrase.Plural(p.unreadable, "schedule"))
 	}
-	failures, renames := k.countFailuresLocked(), k.collectRenamesLocked()
-	for _, e := range k.entries {
+	for _, e := range p.entries {
 		if e.State == paused {
 			list = append(list, e.describePause())
 		}
-		if n := failures[e.Name]; n > 0 && e.State == active {
+		if n := k.ledger.countFailures(e.Name); n > 0 && e.State == active {
 			warn("%s fails on %s; see: dominion schedule show %[1]s", e.Name, phrase.Plural(n, "machine"))
 		}
-		for _, text := range k.describeDifferencesLocked(e, renames) {
+		for _, text := range p.describeDifferences(e) {
 			warn("%s %s", e.Name, text)
 		}
-		if text := k.describeEnd(e, time.Now()); text != "" {
+		if text := k.describeEnd(p, e, time.Now()); text != "" {
 			warn("%s %s", e.Name, text)
 		}
-		if text := k.describeOverlookedLocked(e); text != "" {
+		if text := p.describeOverlooked(e); text != "" {
 			warn("%s %s", e.Name, text)
 		}
-		if k.isUnreachedLocked(e) {
+		if k.isUnreached(p, e) {
 			warn("%s may still run on %s, which the overlord has not reached, until %s",
 				e.Name, truncate.Marked(e.MayRun, 200),
 				e.MayRunUntil.Format(time.DateOnly))
 		}
-		if r := k.Access.Roster.Load(); r != nil && e.State == active && r.CheckAuthor(e.Claim) != nil {
+		if r := p.Roster; r != nil && e.State == active && r.CheckAuthor(e.Claim) != nil {
 			list = append(list, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
 				"machines with the roster refuse the schedule %s; set it again with dominion schedule set", e.Name)})
 		}
-		unable := len(k.findClosedWindowLocked(e).machines)
+		unable := len(k.findClosedWindow(e).machines)
 		for _, machines := range e.unable {
 			unable += len(machines)
 		}
@@ -72,28 +74,28 @@ func (k *Keeper) publishNoticesLocked() {
 }
 
 // describeEnd completes a sentence about a schedule that has ended unasked, or is about to.
-func (k *Keeper) describeEnd(e *entry, now time.Time) string {
+func (k *Keeper) describeEnd(p *plan, e *entry, now time.Time) string {
 	switch {
 	case e.State == revoked:
-		return "has ended, since " + e.Signer.Identity.String() + " was revoked" + k.describeRenewal(e, "")
+		return "has ended, since " + e.Signer.Identity.String() + " was revoked" + p.describeRenewal(e, "")
 	case e.State == restored:
-		return "has ended with a restore" + k.describeRenewal(e, "")
+		return "has ended with a restore" + p.describeRenewal(e, "")
 	case !e.isLive():
 	case e.lease.End().Sub(now) < warnTime && k.Keys.Root == nil:
 		return "runs only until " + e.lease.End().Format(time.DateOnly) +
 			", unless the host with the root key is active again"
 	case e.lease.End().Sub(now) < warnTime:
 		return "runs only until " + e.lease.End().Format(time.DateOnly) + ", since the login of " + e.Operator() +
-			" has ended" + k.describeRenewal(e, "")
+			" has ended" + p.describeRenewal(e, "")
 	case e.Until.Sub(now) < min(warnTime, e.Until.Sub(e.From)/10):
-		return "ends at " + phrase.Stamp(e.Until.UnixMilli()) + k.describeRenewal(e, " --until 1y")
+		return "ends at " + phrase.Stamp(e.Until.UnixMilli()) + p.describeRenewal(e, " --until 1y")
 	}
 	return ""
 }
 
 // describeRenewal says how to keep a schedule. flags are those for schedule sign.
-func (k *Keeper) describeRenewal(e *entry, flags string) string {
-	switch v := k.Access.Roster.Load(); {
+func (p *plan) describeRenewal(e *entry, flags string) string {
+	switch v := p.Roster; {
 	case v == nil:
 		return "; " + schedules.DescribeTakeover(e.Name, false) + flags
 	case e.State == revoked, v.CheckAuthor(e.Claim) != nil:
@@ -102,8 +104,8 @@ func (k *Keeper) describeRenewal(e *entry, flags string) string {
 	return fmt.Sprintf("; to keep it, %s runs: dominion schedule sign %s%s", e.Operator(), e.Name, flags)
 }
 
-// isUnreachedLocked reports whether machines may still run a schedule, and are not just about to confirm its end.
-func (k *Keeper) isUnreachedLocked(e *entry) bool {
+// isUnreached reports whether machines may still run a schedule, and are not just about to confirm its end.
+func (k *Keeper) isUnreached(p *plan, e *entry) bool {
 	if e.MayRun == "" {
 		return false
 	}
@@ -111,20 +113,9 @@ func (k *Keeper) isUnreachedLocked(e *entry) bool {
 		return true
 	}
 	return slices.ContainsFunc(unfold(e.MayRun), func(name string) bool {
-		peer := k.via[name]
-		return k.Fleet.Session(peer) == nil || k.tree.Receipts[peer].MayRun[e.ID] != ""
+		peer := p.via[name]
+		return k.Fleet.Session(peer) == nil || p.receipts[peer].MayRun[e.ID] != ""
 	})
-}
-
-// countFailuresLocked counts by schedule the machines whose last run has failed, except those in maintenance.
-func (k *Keeper) countFailuresLocked() map[string]int {
-	counts := make(map[string]int)
-	for key, value := range k.problems {
-		if strings.HasPrefix(value, "failed") && !k.isRestingLocked(key.machine) {
-			counts[key.schedule]++
-		}
-	}
-	return counts
 }
 
 // describePause returns a reminder. A pause is somebody's wish, so it is no problem.
@@ -138,25 +129,39 @@ func (e *entry) describePause() *apipb.Notice {
 		e.Name, phrase.StampOf(&e.Pause.At), who)}
 }
 
-// describeDifferencesLocked completes sentences about a schedule that is not signed for the machines that were meant.
-func (k *Keeper) describeDifferencesLocked(e *entry, renames []schedules.Rename) (texts []string) {
+// describeDifferences completes sentences about a schedule that is not signed for the machines that were meant.
+func (p *plan) describeDifferences(e *entry) (texts []string) {
 	if !e.isLive() {
 		return nil
 	}
 	sign := ": dominion schedule sign " + e.Name
-	if k.Access.Roster.Load() != nil {
+	if p.Roster != nil {
 		sign = ", " + e.Operator() + " runs" + sign
 	}
 
-	c := e.comparison
+	c := e.comparison.Load()
 	if c.problem != "" {
 		texts = append(texts, "keeps its machines, but its target is no longer valid; see: dominion schedule show "+e.Name)
 	} else if text := schedules.DescribeDifference(fold(c.gains), fold(c.loses)); text != "" {
 		texts = append(texts, text+"; to sign it for today's machines"+sign)
 	}
-	if lost := k.listRenamedOutLocked(e, renames); len(lost) > 0 {
+	if lost := p.listRenamedOut(e); len(lost) > 0 {
 		texts = append(texts, "has lost "+truncate.Marked(fold(lost), 200)+
 			" by a rename; set it again with a wider target, or to accept that"+sign)
 	}
 	return texts
+}
+
+// describeOverlooked completes a sentence about a version that came back only after its name was signed again.
+func (p *plan) describeOverlooked(e *entry) string {
+	if !e.IsOverlooked {
+		return ""
+	}
+
+	next := p.entries[min(slices.Index(p.entries, e)+1, len(p.entries)-1)]
+	if next.Name != e.Name || !next.isLive() || next.IsReturned || next.Since.Before(p.Restore.Ended) {
+		return ""
+	}
+	return fmt.Sprintf("was signed before a machine returned the version of %s, which a restore had lost; set or sign "+
+		"it again after you have read: dominion schedule show %s", phrase.StampOf(&e.From), e.ID)
 }

@@ -4,14 +4,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"reflect"
+	"maps"
+	"slices"
 	"time"
 
 	"dominion/internal/overlord/delivery"
-	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
+	"dominion/target"
 )
 
 const (
@@ -19,42 +20,73 @@ const (
 	maxWhy      = 300             // It counts the bytes of a peer's excuse.
 )
 
+// startTime is how long a new process waits for what may outdate its store: the parent's offer, or a machine that
+// proves a snapshot. It is shorter than the time for which a new agent waits for an offer.
+const startTime = 10 * time.Second
+
 func (k *Keeper) newSender() *delivery.Sender {
 	return delivery.New(k.Core, delivery.Kind{
-		Method: session.MethodSchedules, Subject: "schedules", Version: k.updatePlan, OnTooOld: k.excuseOldPeer,
+		Method: session.MethodSchedules, Subject: "schedules", Version: k.findPlanNumber, OnTooOld: k.excuseOldPeer,
 		DuringHold: true,
-		Prepare:    func(context.Context) (delivery.Compose, error) { return k.composeOffer, nil },
+		Prepare: func(context.Context) (delivery.Compose, error) {
+			maps.DeleteFunc(k.greeted, func(s *session.Session, _ greeting) bool { return s.Err() != nil })
+			return k.composeOffer, nil
+		},
 		LogFailure: func(machine string, err error) {
 			k.Log.Warn("schedules not delivered", "machine", machine, "error", err)
 		},
 	})
 }
 
-// updatePlan returns the version of the present plan, or nil if there is none to offer.
-func (k *Keeper) updatePlan() any {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if !k.mayOffer || !k.isInUseLocked() || k.awaitsParentLocked() {
+// findPlanNumber returns the number of the present plan, or nil if there is none to offer.
+func (k *Keeper) findPlanNumber() any {
+	p := k.readPlan()
+	awaitsParent := !p.hasHeardParent && !p.above.Now.IsZero() && time.Since(k.Started) < startTime
+	if !k.mayOffer.Load() || !p.isInUse() || awaitsParent {
 		return nil
 	}
-	k.planLocked()
-	return k.version
+	return p.number
 }
 
-// awaitPeersLocked returns when the connected peers have the plan, or the time is over. It unlocks meanwhile.
-func (k *Keeper) awaitPeersLocked(ctx context.Context, limit time.Duration) {
+// readOfferedPlan is readPlan for one session. A new plan for each receipt would cost the square of the fleet, so it
+// makes one only for a hold, which this session's HELLO may have begun.
+func (k *Keeper) readOfferedPlan() *plan {
+	if p := k.plan.Load(); p.Restore == k.Storage.Restore() {
+		return p
+	}
+	return k.readPlan()
+}
+
+// awaitPeers returns the plan when the connected peers have it, or the time is over.
+func (k *Keeper) awaitPeers(ctx context.Context, limit time.Duration) *plan {
 	ctx, stop := context.WithTimeout(ctx, limit)
 	defer stop()
-	k.mayOffer = true
-	k.planLocked()
-
-	k.mu.Unlock()
+	k.mayOffer.Store(true)
 	_ = k.sender.Await(ctx) // MayRun names the machines that were not reached.
-	k.mu.Lock()
 
-	k.planLocked()
-	k.confirmLocked()
-	k.publishNoticesLocked()
+	k.confirmStops()
+	k.publishNotices()
+	return k.plan.Load()
+}
+
+// confirmStops takes the machines out of MayRun whose peer has accepted the present plan, or that have left the fleet.
+// The plan keeps its number.
+func (k *Keeper) confirmStops() {
+	k.readPlan()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	p := new(*k.plan.Load())
+	p.versions = p.copyEntries()
+	now, sure := k.TrustedTime()
+	for _, e := range p.entries {
+		isLeftAlone := p.isLeftAlone(e)
+		e.MayRun = target.Fold(filter(unfold(e.MayRun), func(name string) bool {
+			return p.via[name] != "" && (!sure || now.Before(e.MayRunUntil)) &&
+				(isLeftAlone || !k.peers.hasConfirmed(p, e, name))
+		}))
+	}
+	k.plan.Store(p)
 }
 
 // greeting records that a session has had what comes only before its first offer: an inquiry or an opening.
@@ -64,36 +96,39 @@ type greeting struct {
 
 // composeOffer returns nil for a peer that would take a partial offer for a complete one, and drop all schedules.
 func (k *Keeper) composeOffer(s *session.Session) *delivery.Message {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.Storage.Held() && !k.grounds.isHeld { // This session's HELLO may have begun the hold.
-		k.planLocked()
-	}
-	k.noteVersionLocked(s)
+	p := k.readOfferedPlan()
+	k.peers.noteVersion(s)
 
-	x := &exchange{k: k, session: s, peer: s.Peer(), offer: k.makeSessionOfferLocked(s), sent: make(map[string]bool)}
+	x := &exchange{k: k, session: s, peer: s.Peer(), offer: k.makeSessionOffer(p, s), sent: make(map[string]bool)}
 	_, isGreeted := k.greeted[s]
 	switch {
 	case isOutdated(s) && x.offer.IsPartial:
 		return nil
 	case isOutdated(s):
 		adaptOffer(&x.offer)
-		if x.peer.Role != pki.Overlord && !isGreeted && !k.grounds.isHeld {
-			x.opening = k.makeOpeningLocked(x.offer, x.peer.Name)
+		if x.peer.Role != pki.Overlord && !isGreeted && !p.isHeld {
+			x.opening = k.makeOpening(p, x.offer, x.peer.Name)
 		}
-	case !isGreeted && k.isInquiring():
+	case !isGreeted && p.isInquiring():
 		x.inquiry = new(inquiry)
 	}
 
-	version, digest := k.version, sha256.Sum256(fmt.Append(nil, encode(x.offer), k.grounds.isHeld))
+	number, digest := p.number, sha256.Sum256(fmt.Append(nil, encode(x.offer), p.isHeld))
 	return &delivery.Message{
 		Digest: digest, Encode: x.encodeOffer, Receive: x.readReceipt,
-		OnConfirmed: func() {
-			k.mu.Lock()
-			defer k.mu.Unlock()
-			k.accepted[x.peer.Name] = version
-		},
+		OnConfirmed: func() { k.peers.noteAccepted(x.peer.Name, number) },
 	}
+}
+
+// awaitsWitnesses reports whether a machine that has yet to connect could prove that one of some schedules comes
+// from a snapshot.
+func (k *Keeper) awaitsWitnesses(p *plan, ids []string) bool {
+	if known, up := k.Fleet.Count(); k.Parent != nil || up >= known || time.Since(k.Started) >= startTime {
+		return false
+	}
+	return slices.ContainsFunc(p.entries, func(e *entry) bool {
+		return e.Since.Before(k.Started) && slices.Contains(ids, e.ID)
+	})
 }
 
 // excuseOldPeer writes the receipt of a peer that cannot have schedules.
@@ -105,43 +140,6 @@ func (k *Keeper) excuseOldPeer(s *session.Session) {
 		x = schedules.Excuse{Machines: below, Why: "overlord/" + name + " is too old for schedules; upgrade it"}
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.accepted[name] = k.version
-	k.keepReceiptLocked(name, schedules.Receipt{Machines: below, Unable: []schedules.Excuse{x}})
-}
-
-func (k *Keeper) keepReceiptLocked(name string, receipt schedules.Receipt) {
-	if reflect.DeepEqual(receipt, k.tree.Receipts[name]) {
-		return
-	}
-
-	if len(k.Directory.Last().SelectUnknown(unfold(receipt.Machines))) > 0 { // A released sub-overlord sends no news.
-		k.Directory.Refresh()
-	}
-	k.tree.Receipts[name] = receipt
-	if reflect.ValueOf(receipt).IsZero() {
-		delete(k.tree.Receipts, name)
-	}
-	k.treeDirty = true
-	k.replanLocked()
-}
-
-// boundReceipt keeps only what a peer of its role may say.
-func boundReceipt(r schedules.Receipt, name string, isSub bool) schedules.Receipt {
-	for _, id := range r.Lacks {
-		r.Unable = append(r.Unable, schedules.Excuse{ID: id, Machines: r.Machines, Why: "the document was not accepted"})
-	}
-	r.Lacks, r.Unable = nil, r.Unable[:min(len(r.Unable), 10*schedules.Max)]
-	r.Holdings, r.Renames = schedules.Holdings{}, r.Renames[:min(len(r.Renames), schedules.MaxRenames)]
-	if !isSub {
-		r = schedules.Receipt{Unable: r.Unable[:min(len(r.Unable), schedules.Max)]}
-	}
-	for i := range r.Unable {
-		x := &r.Unable[i]
-		if x.ID, x.Why = truncate.Line(x.ID, 2*sha256.Size), truncate.Line(x.Why, maxWhy); !isSub {
-			x.Machines = name
-		}
-	}
-	return r
+	k.peers.keepReceipt(name, schedules.Receipt{Machines: below, Unable: []schedules.Excuse{x}})
+	k.peers.noteAccepted(name, k.plan.Load().number)
 }

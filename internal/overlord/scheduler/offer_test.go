@@ -64,7 +64,7 @@ func (s *site) wantOffers(a *agent, want ...string) {
 
 func (s *site) wantUnable(want string) {
 	s.t.Helper()
-	if got := fmt.Sprint(s.findLocked("ping").unable); got != want {
+	if got := fmt.Sprint(s.find("ping").unable); got != want {
 		s.t.Errorf("unable: %s; want %s", got, want)
 	}
 }
@@ -122,7 +122,7 @@ func TestMachineMayRunUntilItConfirmsTheEnd(t *testing.T) {
 		s.pass(time.Second)
 		s.wantOffers(a, "0/0", "0/0")
 		s.pass(time.Second)
-		if got := s.listMayRunLocked("ping"); got != "" {
+		if got := s.readPlan().listMayRun("ping"); got != "" {
 			t.Errorf("%q may run; want nobody", got)
 		}
 	})

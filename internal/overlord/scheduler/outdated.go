@@ -14,35 +14,21 @@ import (
 
 func isOutdated(s *session.Session) bool { return !s.PeerHas(session.FeatureUsedSlots) }
 
-// noteVersionLocked remembers whether a peer is outdated, also for the time when it is offline.
-func (k *Keeper) noteVersionLocked(s *session.Session) {
-	name := s.Peer().Name
-	if k.outdated[name] == isOutdated(s) {
-		return
-	}
-
-	delete(k.outdated, name)
-	if isOutdated(s) {
-		k.outdated[name] = true
-	}
-	k.treeDirty, k.toldVersion = true, -1
-}
-
-// findOutdatedLocked returns the sorted machines whose agent, or a sub-overlord above which, is outdated.
-func (k *Keeper) findOutdatedLocked() []string {
-	names := filter(slices.Collect(maps.Keys(k.outdated)), func(name string) bool { return k.via[name] == name })
-	for sub, below := range k.below {
-		if !k.outdated[sub] {
-			below = intersect(unfold(k.tree.Receipts[sub].Outdated), below)
+// findOutdated returns the sorted machines whose agent, or a sub-overlord above which, is outdated.
+func (p *plan) findOutdated() []string {
+	names := filter(slices.Collect(maps.Keys(p.outdated)), func(name string) bool { return p.via[name] == name })
+	for sub, below := range p.below {
+		if !p.outdated[sub] {
+			below = intersect(unfold(p.receipts[sub].Outdated), below)
 		}
 		names = append(names, below...)
 	}
 	return nameset.Sort(names)
 }
 
-// findUnprotectedLocked returns a schedule's folded machines by the protection that they lack.
-func (k *Keeper) findUnprotectedLocked(e *entry) map[string]string {
-	outdated, found := intersect(k.findOutdatedLocked(), e.allowed), make(map[string]string)
+// findUnprotected returns a schedule's folded machines by the protection that they lack.
+func (p *plan) findUnprotected(e *entry) map[string]string {
+	outdated, found := intersect(p.findOutdated(), e.allowed), make(map[string]string)
 	if len(outdated) == 0 {
 		return found
 	}
@@ -55,11 +41,11 @@ func (k *Keeper) findUnprotectedLocked(e *entry) map[string]string {
 
 	add(outdated, "an agent or sub-overlord of version 0.3.0 may repeat a run after a snapshot, make up for a skipped "+
 		"one, overlap with schedule run, and miss a stop after a restore")
-	if plan, _ := k.findPlan(e); plan != nil && plan.HasCleanup() {
+	if plan, _ := e.readSteps(); plan != nil && plan.HasCleanup() {
 		add(outdated, "with version 0.3.0, a maintenance or a freeze during a run skips the always steps, "+
 			"and a run that never finishes opens no event for them")
 	}
-	add(filter(outdated, func(name string) bool { return k.via[name] != name && k.outdated[k.via[name]] }),
+	add(filter(outdated, func(name string) bool { return p.via[name] != name && p.outdated[p.via[name]] }),
 		"a sub-overlord of version 0.3.0 neither pauses nor stops a cloned machine")
 	return found
 }
@@ -77,13 +63,13 @@ func adaptOffer(offer *schedules.Offer) {
 	offer.Stops = nil
 }
 
-// makeOpeningLocked returns the first offer for a new session of an outdated agent, or nil if it needs none. It
+// makeOpening returns the first offer for a new session of an outdated agent, or nil if it needs none. It
 // withdraws the schedules whose last slot is used. The agent then gets them again, and their slots begin anew.
-func (k *Keeper) makeOpeningLocked(offer schedules.Offer, machine string) *schedules.Offer {
+func (k *Keeper) makeOpening(p *plan, offer schedules.Offer, machine string) *schedules.Offer {
 	opening := offer
 	opening.Grants, opening.Finish = nil, slices.Clone(offer.Finish)
 	for _, g := range offer.Grants {
-		if k.owesNoRunLocked(k.findLocked(g.ID), machine) {
+		if k.ledger.owesNoRun(p, p.findEntry(g.ID), machine) {
 			opening.Finish = append(opening.Finish, g.ID)
 		} else {
 			opening.Grants = append(opening.Grants, g)
@@ -96,10 +82,10 @@ func (k *Keeper) makeOpeningLocked(offer schedules.Offer, machine string) *sched
 	return &opening
 }
 
-// owesNoRunLocked reports whether a machine's last slot is used, and its next one leaves the time for an opening.
-func (k *Keeper) owesNoRunLocked(e *entry, machine string) bool {
-	u, delay := k.findUsedLocked(e.Name, machine), e.DelayOf(machine)
-	u.Skipped = max(u.Skipped, k.findUsedLocked(schedules.AnyName, machine).Skipped)
+// owesNoRun reports whether a machine's last slot is used, and its next one leaves the time for an opening.
+func (l *ledger) owesNoRun(p *plan, e *entry, machine string) bool {
+	u, delay := l.findUsed(p, e.Name, machine), e.DelayOf(machine)
+	u.Skipped = max(u.Skipped, l.findUsed(p, schedules.AnyName, machine).Skipped)
 	if u.Slot == 0 && u.Skipped == 0 {
 		return false
 	}

@@ -4,23 +4,20 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
-	"reflect"
 	"slices"
 	"time"
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
 )
 
 const (
-	belowTime   = time.Second               // A sub-overlord waits so long for its machines, and reports the others later.
-	reportEvery = 2 * sessiontable.AskEvery // The other half of its requests is for events and other reports.
+	belowTime = time.Second // A sub-overlord waits so long for its machines, and reports the others later.
+	// The parent sends no stop while it waits for an answer, so the answer waits for the store only so long.
+	saveTime, adoptTime = time.Second, 10 * time.Second
 )
 
 // Inherit answers session.schedules on a sub-overlord.
@@ -30,176 +27,148 @@ func (k *Keeper) Inherit(ctx context.Context, raw []byte) (schedules.Receipt, er
 		len(offer.Documents) > len(offer.Grants) {
 		return schedules.Receipt{}, call.Errorf(call.Invalid, "the parent's list of schedules is unreadable or too long")
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
 	if offer.Inquiry != nil {
-		return schedules.Receipt{Holdings: k.listHoldingsLocked(*offer.Inquiry)}, nil
+		return schedules.Receipt{Holdings: k.readPlan().listHoldings(*offer.Inquiry)}, nil
 	}
 
-	isPartial := offer.IsPartial
-	if isPartial && k.Storage.Held() && !k.hasHeardParent { // Of the backup's offer, nothing may take away.
-		k.tree.Offer = schedules.Offer{Grants: k.tree.Offer.Grants, Machines: k.tree.Offer.Machines}
-	}
-	if isPartial {
-		offer = applyPartial(k.tree.Offer, offer)
-	}
-
-	err := k.auditRestrictionLocked(ctx, offer)
-	isStuck := false // No successor may ever come, as on a full disk.
-	for _, signed := range offer.Documents {
-		notAdopted := k.adoptLocked(ctx, signed)
-		err, isStuck = errors.Join(err, notAdopted), isStuck || notAdopted != nil
-	}
+	documents := offer.Documents
 	offer.Documents = nil
-	lastGrants := k.tree.Offer.Grants
-	k.tree.Offer, k.treeDirty = offer, true
-	k.usedAbove, k.hasHeardParent = unfoldUsed(offer.Used), true
-	k.replanLocked()
-	var lacks []string
-	granted := make(map[string]bool)
-	for _, g := range offer.Grants {
-		e := k.findLocked(g.ID)
-		if granted[g.ID] = true; e == nil || e.State == withdrawn {
-			lacks = append(lacks, g.ID)
-		} else if !slices.Equal(e.Lease, g.Lease) {
-			k.setLeaseLocked(e, g.Lease)
-		}
+	k.change(func(d *draft) { d.takeOffer(offer, true) })
+	if len(documents) > 0 && !offer.IsPartial {
+		k.adoptDocuments(offer, documents)
 	}
-	if isPartial {
-		lacks = nil
-	} else {
-		k.isCurrent = len(lacks) == 0
-	}
-	for _, e := range k.entries {
-		last := slices.IndexFunc(lastGrants, func(g schedules.Grant) bool { return g.ID == e.ID })
-		switch {
-		case granted[e.ID], e.State == withdrawn:
-		case len(lacks) > 0 && !isStuck && last >= 0 && slices.Contains(offer.Finish, e.ID):
-			// It stays until its successor has come, and so do the denials of its grant.
-			k.tree.Offer.Grants = append(k.tree.Offer.Grants, lastGrants[last])
-		default:
-			err = errors.Join(err, k.endLocked(ctx, e, withdrawn, "overlord/"+k.Parent.Name))
-		}
-	}
-	if err = errors.Join(err, k.saveLocked(store.Urgent(ctx))); err != nil {
+
+	awaitStored := k.saveStops()
+	p := k.awaitPeers(ctx, belowTime)
+	ctx, stop := context.WithTimeout(ctx, saveTime)
+	defer stop()
+	if err := awaitStored(ctx); err != nil {
 		k.Log.Warn("schedules of the parent not all stored", "error", err)
 	}
-	k.awaitPeersLocked(ctx, belowTime)
-	receipt := k.makeReceiptLocked()
-	k.toldParent, receipt.Lacks = receipt, lacks
+
+	receipt := k.makeReceipt(p)
+	k.toldParent.Store(&toldReceipt{receipt, p.number})
+	receipt.Lacks = p.listLacking(offer)
 	return receipt, nil
 }
 
-// auditRestrictionLocked records a new maintenance or denial of the parent. Machines witness the record, so that no
-// snapshot of this sub-overlord undoes it.
-func (k *Keeper) auditRestrictionLocked(ctx context.Context, offer schedules.Offer) error {
-	last := k.tree.Offer
-	isNewRest := func(r schedules.Rest) bool { return !hasRest(last, r) }
-	deniesMore := func(g schedules.Grant) bool {
-		return slices.ContainsFunc(last.Grants, func(old schedules.Grant) bool {
-			return old.ID == g.ID && len(nameset.Subtract(unfold(g.Denied), unfold(old.Denied))) > 0
-		})
+// listLacking returns the ids of the documents that a complete offer has yet to bring.
+func (v *versions) listLacking(offer schedules.Offer) (ids []string) {
+	for _, g := range offer.Grants {
+		if e := v.findEntry(g.ID); !offer.IsPartial && (e == nil || e.State == withdrawn) {
+			ids = append(ids, g.ID)
+		}
 	}
-	if !slices.ContainsFunc(offer.Rests, isNewRest) && !slices.ContainsFunc(offer.Grants, deniesMore) {
-		return nil
+	return ids
+}
+
+// takeOffer withdraws the versions that the parent no longer grants. mayAdopt is false if the successor of a replaced
+// one may never come, as on a full disk.
+func (d *draft) takeOffer(offer schedules.Offer, mayAdopt bool) {
+	last, isLacking := d.above, d.listLacking(offer) != nil
+	if offer.IsPartial && d.Storage.Held() && !d.hasHeardParent { // Of the backup's offer, nothing may take away.
+		last = schedules.Offer{Grants: last.Grants, Machines: last.Machines}
+	}
+	if offer.IsPartial {
+		offer = applyPartial(last, offer)
+	} else {
+		d.isCurrent = !isLacking
+	}
+	d.above, d.hasHeardParent = offer, true
+
+	parent := "overlord/" + d.Parent.Name
+	if isStricter(offer, last) { // Machines witness the record, so that no snapshot of this sub-overlord undoes it.
+		d.records = append(d.records, &auditpb.Record{
+			Actor: parent, Action: "schedule.withdrawn", Detail: "for a maintenance or a lost right",
+		})
 	}
 
-	return k.Storage.DB.Update(store.Urgent(ctx), func(tx *store.Tx) error {
-		_, err := tx.Audit(&auditpb.Record{
-			Actor: "overlord/" + k.Parent.Name, Action: "schedule.withdrawn", Detail: "for a maintenance or a lost right",
-		})
-		return err
+	for _, e := range d.entries {
+		switch grant, before := findGrant(offer, e.ID), findGrant(last, e.ID); {
+		case e.State == withdrawn:
+		case grant.ID != "":
+			e.setLease(d.Trust.Root(), grant.Lease)
+		case isLacking && mayAdopt && before.ID != "" && slices.Contains(offer.Finish, e.ID):
+			// It stays until its successor has come, and so do the denials of its grant.
+			d.above.Grants = append(slices.Clip(d.above.Grants), before)
+		default:
+			d.endEntry(e, withdrawn, parent)
+		}
+	}
+}
+
+// findGrant returns the zero value if the offer does not grant the version.
+func findGrant(offer schedules.Offer, id string) (none schedules.Grant) {
+	for _, g := range offer.Grants {
+		if g.ID == id {
+			return g
+		}
+	}
+	return none
+}
+
+// isStricter reports whether an offer has a maintenance or a denial that the last one lacked.
+func isStricter(offer, last schedules.Offer) bool {
+	isNewRest := func(r schedules.Rest) bool { return !hasRest(last, r) }
+	deniesMore := func(g schedules.Grant) bool {
+		old := findGrant(last, g.ID)
+		return old.ID != "" && len(nameset.Subtract(unfold(g.Denied), unfold(old.Denied))) > 0
+	}
+	return slices.ContainsFunc(offer.Rests, isNewRest) || slices.ContainsFunc(offer.Grants, deniesMore)
+}
+
+// adoptDocuments stores the documents of an offer that is in force. A write that takes too long goes on by itself.
+func (k *Keeper) adoptDocuments(offer schedules.Offer, documents []schedules.Signed) {
+	done := make(chan error, 1)
+	k.Background.Go(func() {
+		var err error
+		for _, signed := range documents {
+			err = errors.Join(err, k.adoptDocument(k.Life, offer, signed))
+		}
+		done <- err
+	})
+
+	err := context.DeadlineExceeded
+	select {
+	case err = <-done:
+	case <-time.After(adoptTime):
+	}
+	if err != nil {
+		k.Log.Warn("schedules of the parent not all stored", "error", err)
+	}
+	k.change(func(d *draft) {
+		if d.above.Now.Equal(offer.Now) {
+			d.takeOffer(offer, err == nil)
+		}
 	})
 }
 
-func (k *Keeper) adoptLocked(ctx context.Context, signed schedules.Signed) error {
+func (k *Keeper) adoptDocument(ctx context.Context, offer schedules.Offer, signed schedules.Signed) error {
 	e, _, err := k.newEntry(signed)
 	if err != nil {
 		return err
 	}
-	old := k.findLocked(e.ID)
-	if old != nil && old.State != withdrawn {
-		return nil
-	}
-	if old == nil && len(k.entries) >= 2*maxVersions {
-		return errors.New("the overlord has too many versions of schedules")
-	}
 	if k.Storage.Held() { // Its audit log may take no ordinary record.
 		ctx = store.Urgent(ctx)
 	}
-	record, row := e.describeSetting("overlord/"+k.Parent.Name), e.row()
-	if err := k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
-		_, err := tx.Audit(record)
-		return errors.Join(err, tx.PutSchedule(ctx, row))
-	}); err != nil {
+
+	if err := k.writing.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	if old != nil {
-		e.MayRun, e.MayRunUntil = old.MayRun, old.MayRunUntil
-		k.entries = slices.DeleteFunc(k.entries, func(other *entry) bool { return other == old })
-	}
-	k.addLocked(e)
-	return nil
-}
+	defer k.writing.Release(1)
 
-func (k *Keeper) makeReceiptLocked() schedules.Receipt {
-	all := slices.Collect(maps.Keys(k.via))
-	r := schedules.Receipt{
-		Machines: fold(all), Resting: fold(filter(all, k.isRestingLocked)), MayRun: k.collectMayRunLocked(),
-		Unconfirmed: fold(k.listUnconfirmedLocked()), Outdated: fold(k.findOutdatedLocked()),
-		Renames: k.listRenamesLocked(),
-	}
-	for _, e := range k.entries {
-		for _, why := range slices.Sorted(maps.Keys(e.unable)) {
-			r.Unable = append(r.Unable, schedules.Excuse{ID: e.ID, Machines: fold(e.unable[why]), Why: why})
+	return k.grant(ctx, func(d *draft) error {
+		switch old := d.findEntry(e.ID); {
+		case !d.above.Now.Equal(offer.Now), old != nil && old.State != withdrawn: // A newer offer may not grant it.
+			return nil
+		case old != nil:
+			e.MayRun, e.MayRunUntil = old.MayRun, old.MayRunUntil
+			d.removeEntry(old)
+		case len(d.entries) >= 2*maxVersions:
+			return errors.New("the overlord has too many versions of schedules")
 		}
-	}
-	k.toldVersion = k.version
-	return r
-}
-
-func (k *Keeper) collectMayRunLocked() map[string]string {
-	mayRun := make(map[string]string)
-	for _, e := range k.entries {
-		if e.MayRun != "" {
-			mayRun[e.ID] = e.MayRun
-		}
-	}
-	return mayRun
-}
-
-// isParentStale reports whether the parent's last receipt no longer holds.
-func (k *Keeper) isParentStale() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.toldParent.MayRun == nil { // The parent has made this process no offer.
-		return false
-	}
-	if k.toldVersion == k.version {
-		return !maps.Equal(k.collectMayRunLocked(), k.toldParent.MayRun) ||
-			fold(k.listUnconfirmedLocked()) != k.toldParent.Unconfirmed
-	}
-	stale := !reflect.DeepEqual(k.makeReceiptLocked(), k.toldParent)
-	if stale {
-		k.toldVersion = -1
-	}
-	return stale
-}
-
-// Forward sends the parent the waiting results. Only one goroutine calls it.
-func (k *Keeper) Forward(ctx context.Context) (err error) {
-	if !k.Parent.Status().GetConnected() || time.Now().Before(k.nextReport) {
+		d.records = append(d.records, d.addEntry(*e).describeSetting("overlord/"+k.Parent.Name))
+		d.takeOffer(offer, true)
 		return nil
-	}
-	report := schedules.Report{Stale: k.isParentStale()}
-	if report.Runs, err = k.takeUnseen(ctx, schedules.MaxPage); err != nil || len(report.Runs) == 0 && !report.Stale {
-		return err
-	}
-	k.nextReport = time.Now().Add(reportEvery)
-	ctx, stop := context.WithTimeout(ctx, sessiontable.CallTimeout)
-	defer stop()
-	if err := k.Parent.Agent.Ask(ctx, session.MethodRuns, report, new(struct{})); err != nil {
-		return err
-	}
-	return k.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.DeleteRuns(ctx, report.Runs) })
+	})
 }

@@ -12,14 +12,14 @@ import (
 func TestSubWaitsForASuccessorOnlyWhileItCanStoreOne(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		s.Parent = &core.Parent{Name: "top"}
-		old := s.findLocked("ping")
+		old := s.find("ping")
 		inherit := func(offer schedules.Offer, want ...string) {
 			t.Helper()
 			offer.Now, offer.Machines = time.Now(), "m1,m2"
 			_, err := s.Inherit(t.Context(), []byte(encode(offer)))
 			s.must(err)
-			if !slices.Equal(old.allowed, want) {
-				t.Errorf("%q have the schedule; want %q", old.allowed, want)
+			if got := s.find(old.ID).allowed; !slices.Equal(got, want) {
+				t.Errorf("%q have the schedule; want %q", got, want)
 			}
 		}
 

@@ -19,7 +19,7 @@ func (k *Keeper) Part() core.Part {
 		Load:           k.Load,
 		Run:            k.saveAtShutdown,
 		Notices:        k.Notices,
-		Collect:        k.collectMetrics,
+		Collect:        k.ledger.collectMetrics,
 		RestoreEffects: k.listRestoreEffects,
 		Tasks: []core.Task{
 			core.Every(time.Second, "tend the schedules", k.Tend),

@@ -11,11 +11,8 @@ import (
 
 // ListPending returns the active schedules, also with the machines that the policy denies today.
 func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.planLocked()
-	for _, e := range k.entries {
-		if e.State != active || e.work == nil {
+	for _, e := range k.readPlan().entries {
+		if e.State != active {
 			continue
 		}
 		pending := e.describePending(time.Now())

@@ -1,15 +1,16 @@
 package scheduler
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
@@ -23,63 +24,98 @@ const whyCloned = "paused while two machines use its certificate; see: dominion 
 // whyDisputed is the reason for a name that the directory gives to no single machine.
 const whyDisputed = "another machine has or had this name; see: dominion status"
 
-// grounds identifies all that a plan depends on beside the Keeper's own state. Each part is replaced when it changes.
-type grounds struct {
-	policy      *policy.Policy
-	groups      uint64
-	directory   *directory.Directory
-	maintenance *storage.Maintenance
-	roster      *roster.Version
-	clones      uint64
-	isHeld      bool
+// view is all that a plan depends on beside the versions: what is in force, the time, and what the peers have said.
+type view struct {
+	judge.Moment
+	hearsay
+	isTop      bool
+	ownRenames []storage.Rename
 }
 
-func (k *Keeper) replanLocked() { k.grounds = grounds{isHeld: k.grounds.isHeld} }
+// plan says which machines run which version. It never changes, so it is read without a lock.
+type plan struct {
+	versions
+	view
+	number int  // number grows with each plan that peers have to confirm.
+	isHeld bool // isHeld reports whether the schedules are a backup's. That lasts until the review after the hold.
 
-// isInUseLocked reports whether a machine may have a schedule. After a restore the store may have lost it.
-func (k *Keeper) isInUseLocked() bool {
-	return len(k.entries)+k.unreadable > 0 || !k.tree.Offer.Now.IsZero() || k.Storage.Held() ||
-		!k.Storage.Restore().Ended.IsZero()
+	via   map[string]string   // via has the peer of each machine.
+	below map[string][]string // below has the sorted machines of each sub-overlord.
+	// judged has the sorted machines that may have schedules: the parent has judged them, if there is one.
+	judged []string
+
+	usedAbove   usedTable          // usedAbove is from the parent's offer.
+	renames     []schedules.Rename // renames has the finished ones of the whole subtree, the oldest first.
+	formerNames map[string][]schedules.Rename
 }
 
-// planLocked decides which machines run which schedule, if something has changed.
-func (k *Keeper) planLocked() {
-	if !k.isInUseLocked() {
-		return
+// placement is what a plan says about one version. Its lists are sorted.
+type placement struct {
+	work            *judge.Work // work is nil if the version needs no judging.
+	refusals        []judge.Refusal
+	allowed, denied []string            // allowed and denied are together all machines of the target.
+	unable          map[string][]string // unable has the machines that do not run the version, by the reason.
+	cloned          []string            // cloned has the machines that are denied only because they are cloned.
+	pausedOn        []string            // pausedOn has the machines that would be allowed if it were not paused.
+	isBlocked       bool                // isBlocked reports whether the roster stops it on all its machines.
+}
+
+// makePlan decides which machines run which version. It changes neither argument, and takes the time from the view.
+func makePlan(v versions, now view) *plan {
+	p := &plan{versions: v.copyEntries(), view: now}
+	if !p.isInUse() {
+		return p
 	}
-	now := grounds{policy: k.Access.Policy(), groups: k.Storage.Groups.Version(), maintenance: k.Storage.Maintenance()}
-	now.roster, now.directory = k.Access.Roster.Load(), k.Directory.Now()
-	now.clones, now.isHeld = k.Fleet.CloneVersion(), k.isHeldLocked()
-	if now == k.grounds {
-		return
-	}
-	k.grounds = now
-	k.version++
-	k.findMachinesLocked(now.directory)
-	k.judged = slices.Sorted(maps.Keys(k.via))
-	if k.Parent != nil {
-		above := unfold(k.tree.Offer.Machines)
-		k.judged = filter(k.judged, func(name string) bool { return nameset.Contains(above, name) })
-	}
+
+	isUnreviewed := func(e *entry) bool { return e.isLive() && !e.Restore.Equal(p.Restore.Ended) }
+	p.isHeld = p.Restore.Held() || p.isTop && slices.ContainsFunc(p.entries, isUnreviewed)
+	p.findMachines()
+	p.collectRenames()
 
 	lost := make(map[string][]string)
-	for _, e := range k.entries {
-		k.planEntryLocked(e)
-		if !k.isLeftAloneLocked(e) {
-			lost[e.Name] = append(lost[e.Name], k.updateMachinesLocked(e)...)
+	for _, e := range p.entries {
+		p.placeEntry(e)
+		if !p.isLeftAlone(e) {
+			lost[e.Name] = append(lost[e.Name], p.updateMachines(e)...)
 		}
 	}
-	k.trackWithdrawalsLocked(lost)
-	k.trackMaintenanceLocked()
-	k.indexRenamesLocked()
+
+	p.skips, p.usedAbove = v.skips.clone(), unfoldUsed(p.above.Used)
+	p.trackWithdrawals(lost)
+	p.trackMaintenance()
+	return p
 }
 
-// planEntryLocked also judges a schedule whose last runs go on, since a withdrawn right must stop those too.
-func (k *Keeper) planEntryLocked(e *entry) {
-	e.allowed, e.denied, e.cloned, e.pausedOn, e.refusals = nil, nil, nil, nil, nil
-	e.unable, e.isBlocked = make(map[string][]string), false
-	if e.needsJudging() {
-		k.judgeLocked(e, e.Among(k.judged))
+// isInUse reports whether a machine may have a schedule. After a restore the store may have lost it.
+func (p *plan) isInUse() bool {
+	return len(p.entries)+p.unreadable > 0 || !p.above.Now.IsZero() || p.Restore.Held() || !p.Restore.Ended.IsZero()
+}
+
+// findMachines gives each machine one peer: the sub-overlord that asks for its schedules, if the directory agrees.
+func (p *plan) findMachines() {
+	p.via, p.below = make(map[string]string, len(p.Members)), make(map[string][]string)
+	for _, name := range nameset.Subtract(p.Members, p.Subs) {
+		p.via[name] = name
+	}
+	for _, sub := range p.Subs {
+		for _, name := range unfold(p.receipts[sub].Machines) {
+			if p.via[name] == "" && (name == sub || p.Directory.LeadsTo(sub, name)) {
+				p.via[name], p.below[sub] = sub, append(p.below[sub], name)
+			}
+		}
+	}
+
+	p.judged = slices.Sorted(maps.Keys(p.via))
+	if !p.isTop {
+		p.judged = intersect(p.judged, unfold(p.above.Machines))
+	}
+}
+
+// placeEntry also judges a schedule whose last runs go on, since a withdrawn right must stop those too.
+func (p *plan) placeEntry(e *entry) {
+	e.placement = placement{unable: make(map[string][]string)}
+	if e.needsJudging(p.Time) {
+		p.judgeEntry(e, e.Among(p.judged))
 	}
 
 	if e.State == paused {
@@ -90,131 +126,124 @@ func (k *Keeper) planEntryLocked(e *entry) {
 	}
 }
 
-// updateMachinesLocked sets Machines and MayRun by the plan, and returns the machines that have lost the schedule.
-func (k *Keeper) updateMachinesLocked(e *entry) (lost []string) {
-	var unreached []string
-	if e.State != ended && e.State != lapsed || k.grounds.isHeld { // Machines know both by themselves.
-		lost = nameset.Subtract(unfold(e.Machines), e.allowed)
-		for sub, below := range k.below { // It may have withdrawn the schedule first, as from a clone.
-			unreached = append(unreached, intersect(unfold(k.tree.Receipts[sub].MayRun[e.ID]), below)...)
-		}
-	}
-
-	before := unfold(e.MayRun)
-	unreached = nameset.Subtract(nameset.Subtract(unreached, e.allowed), before)
-	if len(lost)+len(unreached) > 0 {
-		e.MayRunUntil, e.strayedAt = slices.MinFunc([]time.Time{e.lease.End(), e.Until}, time.Time.Compare), time.Now()
-		if k.grounds.isHeld { // Machines may have a newer lease or version than the backup.
-			e.MayRunUntil = time.Now().Add(schedules.LeaseLife)
-		}
-	}
-
-	running := nameset.Subtract(e.allowed, nameset.Sort(slices.Concat(slices.Collect(maps.Values(e.unable))...)))
-	machines, mayRun := target.Fold(running), fold(slices.Concat(lost, unreached, nameset.Subtract(before, e.allowed)))
-	e.dirty = e.dirty || machines != e.Machines || mayRun != e.MayRun
-	e.Machines, e.MayRun = machines, mayRun
-	return lost
-}
-
-// findMachinesLocked gives each machine one peer: the sub-overlord that asks for its schedules, if the directory agrees.
-func (k *Keeper) findMachinesLocked(d *directory.Directory) {
-	names, subs := k.Fleet.Names(), k.Fleet.Subs()
-	k.via, k.below = make(map[string]string, len(names)), make(map[string][]string)
-	for _, name := range nameset.Subtract(names, subs) {
-		k.via[name] = name
-	}
-	maps.DeleteFunc(k.tree.Receipts, func(name string, _ schedules.Receipt) bool {
-		return !nameset.Contains(names, name)
-	})
-	maps.DeleteFunc(k.accepted, func(name string, _ int) bool { return !nameset.Contains(names, name) })
-	maps.DeleteFunc(k.outdated, func(name string, _ bool) bool { return !nameset.Contains(names, name) })
-	for _, sub := range subs {
-		for _, name := range unfold(k.tree.Receipts[sub].Machines) {
-			if k.via[name] == "" && (name == sub || d.LeadsTo(sub, name)) {
-				k.via[name], k.below[sub] = sub, append(k.below[sub], name)
-			}
-		}
-	}
-}
-
-// judgeLocked sorts the machines of a schedule's target into allowed, denied and unable ones.
-func (k *Keeper) judgeLocked(e *entry, machines []string) {
-	if at := slices.IndexFunc(k.tree.Offer.Grants, func(g schedules.Grant) bool { return g.ID == e.ID }); at >= 0 {
-		e.denied = unfold(k.tree.Offer.Grants[at].Denied)
-	}
+// judgeEntry sorts the machines of a schedule's target into allowed, denied and unable ones.
+func (p *plan) judgeEntry(e *entry, machines []string) {
+	e.denied = unfold(findGrant(p.above, e.ID).Denied)
 	machines = nameset.Subtract(machines, e.denied)
 	w := &judge.Work{Kind: judge.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
-	w.Claim, w.Signed, w.Listed = e.Claim, e.signedAt(), k.listLiteralNames(e)
-	if e.Operator() != caller.Root || k.Parent != nil {
+	w.Claim, w.Signed, w.Listed = e.Claim, e.signedAt(), e.listLiteralNames()
+	if e.Operator() != caller.Root || !p.isTop {
 		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.
-		seen, hidden := k.Access.Policy().ViewOf(policy.SubjectOf(w.Operator, w.Signer)).Split(policy.Names, machines)
-		if len(seen) > 0 && strings.ContainsAny(e.Target, "*?") && !k.grounds.isHeld {
+		seen, hidden := p.Policy.ViewOf(policy.SubjectOf(w.Operator, w.Signer)).Split(policy.Names, machines)
+		if len(seen) > 0 && strings.ContainsAny(e.Target, "*?") && !p.isHeld {
 			machines, w.Machines, e.denied = seen, seen, append(e.denied, hidden...)
 		}
-		w.Rights, w.Count = k.listCalls(e), len(seen)
+		w.Rights, w.Count = e.listCalls(), len(seen)
 	}
 	e.work = w
-	e.refusals = k.judge.Now().Refusals(w, machines)
-	k.dropRefusalsOfBackupLocked(e, machines)
+	e.refusals = p.Refusals(w, machines)
+	p.dropRefusalsOfBackup(e, machines)
 	for _, r := range e.refusals {
 		e.unable[r.Why.Detail] = append(e.unable[r.Why.Detail], r.Machines...)
 		e.denied = append(e.denied, r.Machines...)
 	}
 
 	slices.Sort(e.denied)
-	e.cloned = nameset.Subtract(intersect(k.Fleet.ClonedNames(), machines), e.denied)
+	e.cloned = nameset.Subtract(intersect(p.Cloned, machines), e.denied)
 	if len(e.cloned) > 0 {
 		e.unable[whyCloned], e.denied = slices.Clone(e.cloned), append(e.denied, e.cloned...)
 	}
 	slices.Sort(e.denied)
 	e.allowed = nameset.Subtract(machines, e.denied)
-	for peer, receipt := range k.tree.Receipts {
+	for peer, receipt := range p.receipts {
 		for _, x := range receipt.Unable {
 			if x.ID != "" && x.ID != e.ID {
 				continue
 			}
-			isIts := func(name string) bool { return k.via[name] == peer && nameset.Contains(e.allowed, name) }
+			isIts := func(name string) bool { return p.via[name] == peer && nameset.Contains(e.allowed, name) }
 			if names := filter(unfold(x.Machines), isIts); len(names) > 0 {
 				e.unable[x.Why] = append(e.unable[x.Why], names...)
 			}
 		}
 	}
-	d := k.Directory.Last()
+	d := p.Directory
 	disputed := e.Among(d.ListRefused().With(d.Conflicts.List()...).List())
-	if disputed = filter(disputed, func(name string) bool { return k.via[name] == "" }); len(disputed) > 0 {
+	if disputed = filter(disputed, func(name string) bool { return p.via[name] == "" }); len(disputed) > 0 {
 		e.unable[whyDisputed] = disputed
 	}
-	k.markStoppedLocked(e, machines)
+	p.markStopped(e, machines)
 }
 
-// confirmLocked takes the machines out of MayRun whose peer has accepted the present plan. A machine that has left the
-// fleet never confirms.
-func (k *Keeper) confirmLocked() {
-	now, sure := k.TrustedTime()
-	for _, e := range k.entries {
-		isLeftAlone := k.isLeftAloneLocked(e)
-		left := target.Fold(filter(unfold(e.MayRun), func(name string) bool {
-			return k.via[name] != "" && (!sure || now.Before(e.MayRunUntil)) &&
-				(isLeftAlone || !k.hasConfirmedLocked(e, name))
-		}))
-		e.MayRun, e.dirty = left, e.dirty || left != e.MayRun
+// listLiteralNames returns the sorted names that the schedule's target spells out.
+func (e *entry) listLiteralNames() []string {
+	expr, err := target.Parse(e.Target)
+	if err != nil { // It was parsed when the schedule was opened.
+		return nil
 	}
+	found, _ := expr.Resolve(target.Env{}) // Only a group could be missing.
+	return found.Unknown
 }
 
-// hasConfirmedLocked reports whether a machine is known to have dropped a schedule.
-func (k *Keeper) hasConfirmedLocked(e *entry, machine string) bool {
-	peer := k.via[machine]
-	if k.accepted[peer] != k.version {
-		return false
+// markStopped finds the machines on which the roster stops a schedule, and adds the fix to their reason.
+func (p *plan) markStopped(e *entry, machines []string) {
+	v := p.Roster
+	if v == nil {
+		return
+	}
+	verdict, unsigned := p.AskRoster(e.work), v.CheckAuthor(e.Claim) != nil
+	stopped, unable := slices.Clone(verdict.Denied), make(map[string][]string)
+	for why, names := range e.unable {
+		// A schedule without a personal signature is offered to all machines, and those with the roster refuse it.
+		if why == verdict.Why && verdict.Denied != nil || unsigned && strings.Contains(why, errtext.Roster) {
+			stopped = append(stopped, names...)
+			why = describeStop(e, why, unsigned, verdict)
+		}
+		unable[why] = append(unable[why], names...)
+	}
+	slices.Sort(stopped)
+	e.unable, e.isBlocked = unable, len(stopped) > 0 && len(nameset.Subtract(machines, stopped)) == 0
+}
+
+func describeStop(e *entry, why string, unsigned bool, verdict *roster.Verdict) string {
+	if strings.HasPrefix(why, errtext.StoppedByRoster) { // A sub-overlord has described it.
+		return why
+	}
+	fix := fmt.Sprintf("%s runs: dominion schedule sign %s", e.Operator(), e.Name)
+	switch {
+	case unsigned:
+		fix = "a person of the roster repeats its dominion schedule set"
+	case verdict.IsHopeless:
+		fix = fmt.Sprintf("a keeper gives %s the right with: dominion roster edit", e.Operator())
+	}
+	return fmt.Sprintf("%s%s; to fix it, %s", errtext.StoppedByRoster, why, fix)
+}
+
+// updateMachines sets Machines and MayRun by the plan, and returns the machines that have lost the schedule.
+func (p *plan) updateMachines(e *entry) (lost []string) {
+	var unreached []string
+	if e.State != ended && e.State != lapsed || p.isHeld { // Machines know both by themselves.
+		lost = nameset.Subtract(unfold(e.Machines), e.allowed)
+		for sub, below := range p.below { // It may have withdrawn the schedule first, as from a clone.
+			unreached = append(unreached, intersect(unfold(p.receipts[sub].MayRun[e.ID]), below)...)
+		}
 	}
 
-	receipt := k.tree.Receipts[peer] // Of a cloned sub-overlord, it speaks only for one.
-	return peer == machine || k.Fleet.CloneText(peer) == "" &&
-		!target.Contains(receipt.MayRun[e.ID], machine) && !target.Contains(receipt.Unconfirmed, machine)
+	before := unfold(e.MayRun)
+	unreached = nameset.Subtract(nameset.Subtract(unreached, e.allowed), before)
+	if len(lost)+len(unreached) > 0 {
+		e.MayRunUntil, e.strayedAt = slices.MinFunc([]time.Time{e.lease.End(), e.Until}, time.Time.Compare), p.Time
+		if p.isHeld { // Machines may have a newer lease or version than the backup.
+			e.MayRunUntil = p.Time.Add(schedules.LeaseLife)
+		}
+	}
+
+	running := nameset.Subtract(e.allowed, nameset.Sort(slices.Concat(slices.Collect(maps.Values(e.unable))...)))
+	e.Machines, e.MayRun = target.Fold(running), fold(slices.Concat(lost, unreached, nameset.Subtract(before, e.allowed)))
+	return lost
 }
 
-// isRestingLocked reports whether a machine is in maintenance, here or at its sub-overlord.
-func (k *Keeper) isRestingLocked(machine string) bool {
-	return k.Storage.Maintenance().Covers(machine, time.Now()) ||
-		k.via[machine] != machine && target.Contains(k.tree.Receipts[k.via[machine]].Resting, machine)
+// isResting reports whether a machine is in maintenance now, here or at its sub-overlord.
+func (p *plan) isResting(machine string) bool {
+	return p.Maintenance.Covers(machine, time.Now()) ||
+		p.via[machine] != machine && target.Contains(p.receipts[p.via[machine]].Resting, machine)
 }

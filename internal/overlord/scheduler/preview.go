@@ -19,10 +19,10 @@ import (
 type SchedulePreview struct{ Keeper *Keeper }
 
 // PreviewSetSchedule implements PreviewServiceHandler.
-func (p SchedulePreview) PreviewSetSchedule(
+func (sp SchedulePreview) PreviewSetSchedule(
 	ctx context.Context, r *connect.Request[apipb.PreviewScheduleRequest],
 ) (*connect.Response[apipb.PreviewScheduleResponse], error) {
-	k, c := p.Keeper, caller.From(ctx)
+	k, c := sp.Keeper, caller.From(ctx)
 	e, err := k.readDraft(c, r.Msg)
 	if err != nil {
 		return nil, err
@@ -34,17 +34,16 @@ func (p SchedulePreview) PreviewSetSchedule(
 		loss = k.checkReplacement(ctx, e)
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	old := k.findLocked(e.Name)
-	if err := k.admitLocked(ctx, e, old); err != nil {
+	p := k.readPlan()
+	old := p.findEntry(e.Name)
+	if err := k.admitVersion(ctx, p, e); err != nil {
 		return nil, err
 	}
-	_, full := k.findRoomLocked(old)
+	_, full := p.findRoom(old)
 	if err := cmp.Or(full, loss); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(k.describeCurrentLocked(ctx, old)), nil
+	return connect.NewResponse(k.describeCurrent(ctx, p, old)), nil
 }
 
 // readDraft is readRequest for a schedule that the caller has yet to sign.
@@ -65,40 +64,29 @@ func (k *Keeper) readDraft(c caller.Caller, r *apipb.PreviewScheduleRequest) (*e
 }
 
 // PreviewStopSchedule implements PreviewServiceHandler.
-func (p SchedulePreview) PreviewStopSchedule(
+func (sp SchedulePreview) PreviewStopSchedule(
 	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
 ) (*connect.Response[apipb.PreviewScheduleResponse], error) {
-	k := p.Keeper
-	if err := k.checkIsTop(); err != nil {
-		return nil, err
-	}
-
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	e, err := k.findToWithdrawLocked(ctx, r.Msg.Name)
+	p, e, err := sp.Keeper.findOwned(ctx, r.Msg.Name)
 	if err != nil {
 		return nil, err
 	}
-	if err := k.admitOwner(ctx, e); err != nil {
-		return nil, err
-	}
-	return connect.NewResponse(k.describeCurrentLocked(ctx, e)), nil
+	return connect.NewResponse(sp.Keeper.describeCurrent(ctx, p, e)), nil
 }
 
-// describeCurrentLocked returns a version with its steps, so the caller must have passed admitOwner. e may be nil.
-func (k *Keeper) describeCurrentLocked(ctx context.Context, e *entry) *apipb.PreviewScheduleResponse {
+// describeCurrent returns a version with its steps, so the caller must have passed admitOwner. e may be nil.
+func (k *Keeper) describeCurrent(ctx context.Context, p *plan, e *entry) *apipb.PreviewScheduleResponse {
 	if e == nil || e.State == stopped {
 		return new(apipb.PreviewScheduleResponse)
 	}
 
-	k.planLocked() // A version of the roster may have come since the last Tend.
-	current := k.describeForCallerLocked(ctx, e)
+	current := k.describeForCaller(ctx, p, e)
 	current.Document = []byte(encode(e.signed))
-	return &apipb.PreviewScheduleResponse{Current: current, Stale: k.explainStaleLocked(e)}
+	return &apipb.PreviewScheduleResponse{Current: current, Stale: k.explainStale(p, e)}
 }
 
-// explainStaleLocked says why a version needs a new signature, or returns "". It does not wait for the next Tend.
-func (k *Keeper) explainStaleLocked(e *entry) string {
+// explainStale says why a version needs a new signature, or returns "". It does not wait for the next Tend.
+func (k *Keeper) explainStale(p *plan, e *entry) string {
 	_, isRevoked := k.Access.IsRevoked(e.Signer.Leaf)
 	switch {
 	case e.State != active && e.State != paused:
@@ -109,7 +97,7 @@ func (k *Keeper) explainStaleLocked(e *entry) string {
 		return restored
 	case e.isBlocked:
 		return schedules.Blocked
-	case len(k.listRenamedOutLocked(e, k.collectRenamesLocked())) > 0:
+	case len(p.listRenamedOut(e)) > 0:
 		return "has lost a machine by a rename"
 	case len(e.unable[judge.ErrListed.Detail]) > 0:
 		return "lists an ephemeral machine that has enrolled since"

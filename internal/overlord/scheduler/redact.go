@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/schedules"
 	"dominion/internal/work/steps"
@@ -70,32 +71,34 @@ func (k *Keeper) RedactSchedule(
 
 // redactVersions hides the steps of a name, and those of its coming runs. It names the places that still have them.
 func (k *Keeper) redactVersions(ctx context.Context, name string) (isKnown bool, left []string, _ error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	newest := k.findLocked(name)
+	if err := k.writing.Acquire(ctx, 1); err != nil {
+		return false, nil, err
+	}
+	defer k.writing.Release(1)
+
+	p := k.readPlan()
+	newest := p.findEntry(name)
 	if newest == nil {
 		return false, nil, nil
 	}
-	redacted := *newest
-	redacted.redactLines()
-	if err := k.storeControl(ctx, &redacted, "schedule.redact", ""); err != nil {
-		return true, nil, err
-	}
 
-	for _, e := range k.entries {
-		if e.Name == name {
-			e.redactLines()
-		}
-	}
-	isInRun := func(e *entry) bool { return e.Name == name && (len(e.Open) > 0 || e.Kept != nil) }
-	if slices.ContainsFunc(k.entries, isInRun) {
+	isInRun := func(e *entry) bool { return e.Name == name && (len(e.book.Load().Open) > 0 || e.Kept != nil) }
+	if slices.ContainsFunc(p.entries, isInRun) {
 		left = append(left, "the steps and results of a run under way, until it becomes a job")
 	}
 	if newest.signed.Args != nil {
 		left = append(left, "the signed steps, which machines still run and log; "+
 			"set the schedule again with a new secret and --private")
 	}
-	return true, left, k.saveLocked(ctx)
+	return true, left, k.grant(ctx, func(d *draft) error {
+		for _, e := range d.entries {
+			if e.Name == name {
+				e.redactLines()
+			}
+		}
+		d.addRecord(caller.From(ctx).Actor(), "schedule.redact", newest, "")
+		return nil
+	})
 }
 
 // redactLines leaves only the methods. It does not change the slices of a copy of the entry.
@@ -106,5 +109,5 @@ func (e *entry) redactLines() {
 		lines[i] = method + " " + redactedText
 	}
 	e.Lines, e.Line, e.Comment = lines, steps.Method+" (private)", ""
-	e.Redacted, e.dirty = true, true
+	e.Redacted = true
 }

@@ -2,8 +2,6 @@ package scheduler
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -11,8 +9,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/storage"
-	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -42,10 +38,9 @@ func (k *Keeper) findRenameEffect(ctx context.Context, r schedules.Rename) sched
 		}
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	effect := schedules.RenameEffect{Partial: k.Parent != nil && k.isInUseLocked()}
-	for _, e := range k.entries {
+	p := k.readPlan()
+	effect := schedules.RenameEffect{Partial: k.Parent != nil && p.isInUse()}
+	for _, e := range p.entries {
 		if e.isLive() || e.awaitsSigner() {
 			effect.Add(e.Opened, r)
 		}
@@ -60,9 +55,7 @@ func (k *Keeper) answerRename(ctx context.Context, s *session.Session, args []by
 		return schedules.RenameEffect{}, err
 	}
 
-	k.mu.Lock()
-	via := k.via[r.Old] // It is empty for a machine that has just joined.
-	k.mu.Unlock()
+	via := k.plan.Load().via[r.Old] // It is empty for a machine that has just joined.
 	if s.Peer().Role != pki.Overlord || via != "" && via != s.Peer().Name {
 		return schedules.RenameEffect{}, call.Errorf(call.Denied, "a sub-overlord may ask only about its own machines")
 	}
@@ -88,50 +81,4 @@ func (k *Keeper) PreviewRename(
 	return connect.NewResponse(&apipb.PreviewRenameResponse{
 		Gains: e.Gains, Loses: e.Loses, Outdates: e.Outdates, Refusal: e.Refusal, Partial: e.Partial,
 	}), nil
-}
-
-// listRenamesLocked returns the newest renames of the whole subtree, for the parent.
-func (k *Keeper) listRenamesLocked() []schedules.Rename {
-	list := k.collectRenamesLocked()
-	return list[max(0, len(list)-schedules.MaxRenames):]
-}
-
-// collectRenamesLocked returns the finished renames, the oldest first. A sub-overlord's word counts for no name that
-// another peer has.
-func (k *Keeper) collectRenamesLocked() (list []schedules.Rename) {
-	for _, r := range k.Storage.Renames() {
-		if r.Stage == storage.RenameCarried || r.Stage == storage.RenameDone {
-			list = append(list, schedules.Rename{Old: r.Old, New: r.New, At: r.At.UTC()})
-		}
-	}
-
-	for _, sub := range slices.Sorted(maps.Keys(k.below)) {
-		isIts := func(name string) bool { return k.via[name] == "" || k.via[name] == sub }
-		for _, r := range k.tree.Receipts[sub].Renames {
-			if r.IsValid() && isIts(r.Old) && isIts(r.New) && time.Until(r.At) < call.Tolerance {
-				list = append(list, r)
-			}
-		}
-	}
-	slices.SortStableFunc(list, func(a, b schedules.Rename) int { return a.At.Compare(b.At) })
-	return list
-}
-
-// listRenamedOutLocked returns the sorted machines that renames have taken out of a schedule since it was signed, and
-// that a new signature would not bring back.
-func (k *Keeper) listRenamedOutLocked(e *entry, renames []schedules.Rename) []string {
-	if !e.isLive() {
-		return nil
-	}
-
-	hadIt := make(map[string]bool)
-	for _, r := range renames {
-		if r.At.After(e.Since) && (hadIt[r.Old] || e.Names(r.Old)) {
-			delete(hadIt, r.Old)
-			hadIt[r.New] = true
-		}
-	}
-	return filter(slices.Sorted(maps.Keys(hadIt)), func(name string) bool {
-		return k.via[name] != "" && !e.Names(name) && !nameset.Contains(e.comparison.gains, name)
-	})
 }

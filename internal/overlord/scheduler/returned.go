@@ -7,61 +7,51 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/internal/store"
-	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/schedules"
 )
 
-// takeBackLocked makes an entry of a schedule that a restore has lost. It is never granted: a machine could return
+// takeBack makes an entry of a schedule that a restore has lost. It is never granted: a machine could return
 // one that was stopped since. The entry counts even if the store fails, so that root can stop it.
-func (k *Keeper) takeBackLocked(ctx context.Context, from pki.Identity, text []byte) error {
+func (k *Keeper) takeBack(from pki.Identity, text []byte) error {
 	returned, err := schedules.ParseReturned(k.Trust, text)
 	if err != nil {
 		return err
 	}
+	p := k.readPlan()
 	e, _, err := k.newEntry(returned.Signed)
 	switch {
 	case err != nil:
 		return err
-	case k.findLocked(e.ID) != nil:
+	case p.findEntry(e.ID) != nil:
 		return nil
 	case e.Overlord != k.Config.Name, from.Role != pki.Overlord && !e.Names(from.Name):
 		return errors.New("it is for another overlord or machine")
-	case len(k.entries) >= 2*maxVersions:
+	case len(p.entries) >= 2*maxVersions:
 		return errors.New("the overlord has too many versions of schedules")
 	}
 
-	old := k.findLocked(e.Name)
-	e.Lease, e.IsReturned, e.Machines = returned.Lease, true, fold(e.Among(k.judged))
-	k.addLocked(e)
-	k.placeReturnedLocked(e, old)
-	for _, strays := range k.holders.strays {
-		delete(strays, e.ID)
-	}
-
-	record, rows := e.describeSetting(from.String()), []store.Schedule{e.row()}
+	e.Lease, e.IsReturned, e.Machines = returned.Lease, true, fold(e.Among(p.judged))
+	record := e.describeSetting(from.String())
 	record.Action = "schedule.returned"
-	if old != nil {
-		rows = append(rows, old.row())
-	}
-	ctx = store.Urgent(ctx)
-	return k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
-		_, err := tx.Audit(record)
-		for _, row := range rows {
-			err = errors.Join(err, tx.PutSchedule(ctx, row))
-		}
-		return err
+	_, isRevoked := k.Access.IsRevoked(e.Signer.Leaf)
+
+	k.change(func(d *draft) {
+		old := d.findEntry(e.Name)
+		d.placeReturned(d.addEntry(*e), old, isRevoked)
+		d.records = append(d.records, record)
 	})
+	k.peers.forgetStray(e.ID)
+	k.saveStops()
+	return nil
 }
 
-// placeReturnedLocked gives a returned version its state. old was the newest version of its name, and may be nil.
-func (k *Keeper) placeReturnedLocked(e, old *entry) {
-	_, isRevoked := k.Access.IsRevoked(e.Signer.Leaf)
-	e.Halted = isRevoked && slices.ContainsFunc(k.entries, func(other *entry) bool {
+// placeReturned gives a returned version its state. old was the newest version of its name, and may be nil.
+func (d *draft) placeReturned(e, old *entry, isRevoked bool) {
+	e.Halted = isRevoked && slices.ContainsFunc(d.entries, func(other *entry) bool {
 		return other.Halted && other.Signer.Identity == e.Signer.Identity
 	})
-	isNewest := k.findLocked(e.Name) == e
+	isNewest := d.findEntry(e.Name) == e
 	// The lease is from before the restore, so a later decision about the name is meant for this version too.
 	if old != nil && old.Pause != nil && old.Pause.At.After(e.lease.From) {
 		e.Pause = old.Pause
@@ -73,19 +63,19 @@ func (k *Keeper) placeReturnedLocked(e, old *entry) {
 	switch {
 	case !isNewest:
 		e.IsOverlooked = true
-		e.setEnd(replaced)
+		e.moveTo(replaced)
 	case old != nil && old.State == stopped && old.Since.After(e.lease.From):
-		e.setEnd(stopped)
+		e.moveTo(stopped)
 	case isRevoked:
-		e.setEnd(revoked)
-	case !k.Storage.Held():
-		e.setEnd(restored)
+		e.moveTo(revoked)
+	case !d.Storage.Held():
+		e.moveTo(restored)
 	case e.Pause != nil:
-		e.State = paused
+		e.moveTo(paused)
 	} // Otherwise it stays active until the hold ends, as those of the backup do.
 
-	if isNewest && old != nil && old.State != stopped {
-		old.setEnd(replaced)
+	if isNewest && old != nil {
+		old.moveTo(replaced)
 	}
 }
 
@@ -94,21 +84,19 @@ func (k *Keeper) listRestoreEffects(ctx context.Context) (list []*apipb.RestoreE
 	if k.Parent != nil { // The parent offers them again.
 		return nil, nil
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.awaitPeersLocked(ctx, confirmTime)
+	p := k.awaitPeers(ctx, confirmTime)
 
-	for _, e := range k.entries {
+	for _, e := range p.entries {
 		if !e.isLive() {
 			continue
 		}
 
 		effect := &apipb.RestoreEffect{
-			Kind: "schedule", Name: e.Name, State: "stopped", Machines: fold(e.Among(k.judged)),
+			Kind: "schedule", Name: e.Name, State: "stopped", Machines: fold(e.Among(p.judged)),
 			Detail: fmt.Sprintf("%s, signed by %s", e.DescribeTimes(), e.Operator()),
 		}
 		isOfBackup := func(other *entry) bool { return other.Name == e.Name && !other.IsReturned }
-		if e.IsReturned && slices.ContainsFunc(k.entries, isOfBackup) {
+		if e.IsReturned && slices.ContainsFunc(p.entries, isOfBackup) {
 			effect.State = "newer"
 		} else if e.IsReturned {
 			effect.State = "lost"
@@ -116,22 +104,8 @@ func (k *Keeper) listRestoreEffects(ctx context.Context) (list []*apipb.RestoreE
 		list = append(list, effect)
 	}
 
-	if unasked := k.findUnaskedLocked(); len(unasked) > 0 {
+	if unasked := k.peers.findUnasked(p); len(unasked) > 0 {
 		list = append(list, &apipb.RestoreEffect{Kind: "schedule", State: "unknown", Machines: fold(unasked)})
 	}
 	return list, nil
-}
-
-// describeOverlookedLocked completes a sentence about a version that came back only after its name was signed again.
-func (k *Keeper) describeOverlookedLocked(e *entry) string {
-	if !e.IsOverlooked {
-		return ""
-	}
-
-	next := k.entries[min(slices.Index(k.entries, e)+1, len(k.entries)-1)]
-	if next.Name != e.Name || !next.isLive() || next.IsReturned || next.Since.Before(k.Storage.Restore().Ended) {
-		return ""
-	}
-	return fmt.Sprintf("was signed before a machine returned the version of %s, which a restore had lost; set or sign "+
-		"it again after you have read: dominion schedule show %s", phrase.StampOf(&e.From), e.ID)
 }

@@ -68,10 +68,10 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 				v := rt.First(s.Keys.Pin(), tt.lines, "ann")
 				if tt.key != "" {
 					statement := roster.Statement{Kind: roster.Schedule, Fleet: v.Fleet, Serial: v.Serial, Author: "ann"}
-					s.findLocked("ping").Claim.Evidence = rt.Vouch(statement, tt.key, strings.Fields(tt.approver)...)
+					s.find("ping").Claim.Evidence = rt.Vouch(statement, tt.key, strings.Fields(tt.approver)...)
 				}
 				for machine, why := range tt.excuses {
-					s.tree.Receipts[machine] = schedules.Receipt{Unable: []schedules.Excuse{{Machines: machine, Why: why}}}
+					s.peers.keepReceipt(machine, schedules.Receipt{Unable: []schedules.Excuse{{Machines: machine, Why: why}}})
 				}
 				s.pass(time.Second)
 				s.Access.Roster.Store(v)

@@ -2,59 +2,120 @@ package scheduler
 
 import (
 	"context"
+	"slices"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/trust/pki"
+	"dominion/internal/wire/enrol"
 )
 
 // StopSchedule implements ScheduleServiceHandler.
 func (k *Keeper) StopSchedule(
 	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
 ) (*connect.Response[apipb.Schedule], error) {
-	if err := k.checkIsTop(); err != nil {
+	if _, _, err := k.findOwned(ctx, r.Msg.Name); err != nil {
 		return nil, err
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	e, err := k.findToWithdrawLocked(ctx, r.Msg.Name)
-	if err != nil {
-		return nil, err
-	}
-	if err := k.admitOwner(ctx, e); err != nil {
-		return nil, err
-	}
-	if k.Storage.Held() { // A version from after the backup may have any target.
-		e.Machines = fold(append(unfold(e.Machines), k.findUnaskedLocked()...))
-	}
-	err = k.endLocked(ctx, e, stopped, caller.From(ctx).Actor())
-	if k.awaitPeersLocked(ctx, confirmTime); err != nil {
-		return nil, call.Errorf(call.Unavailable, "%s is stopped, but only until the overlord restarts: %s; "+
-			"repeat the command when that is fixed", e.Name, call.DetailOf(err))
-	}
-	return connect.NewResponse(k.describeForCallerLocked(ctx, e)), nil
+	return k.applyStop(ctx, r.Msg.Name, func(d *draft, e *entry) { d.endEntry(e, stopped, caller.From(ctx).Actor()) })
 }
 
-// findToWithdrawLocked returns the schedule that is to be stopped or paused. During a hold it first lets the machines
-// return theirs, and unlocks meanwhile.
-func (k *Keeper) findToWithdrawLocked(ctx context.Context, name string) (*entry, error) {
-	var unasked []string
+// applyStop puts a stop in force, and tells the machines while it is being stored.
+func (k *Keeper) applyStop(
+	ctx context.Context, name string, stop func(*draft, *entry),
+) (*connect.Response[apipb.Schedule], error) {
+	k.change(func(d *draft) {
+		e := d.findEntry(name)
+		if e == nil {
+			return
+		}
+		if k.Storage.Held() { // A version from after the backup may have any target.
+			e.Machines = fold(append(unfold(e.Machines), k.peers.findUnasked(k.plan.Load())...))
+		}
+		stop(d, e)
+	})
+
+	awaitStored := k.saveStops()
+	out, err := k.awaitSchedule(ctx, name)
+	if err := awaitStored(ctx); err != nil {
+		return nil, err
+	}
+	return out, err
+}
+
+// findOwned returns a schedule that the caller may stop. During a hold it first lets the machines return theirs.
+func (k *Keeper) findOwned(ctx context.Context, name string) (*plan, *entry, error) {
+	if err := k.checkIsTop(); err != nil {
+		return nil, nil, err
+	}
+	p, unasked := k.readPlan(), []string(nil)
 	if k.Storage.Held() {
-		k.awaitPeersLocked(ctx, confirmTime)
-		unasked = k.findUnaskedLocked()
+		p = k.awaitPeers(ctx, confirmTime)
+		unasked = k.peers.findUnasked(p)
 	}
 
-	switch e := k.findLocked(name); {
+	switch e := p.findEntry(name); {
 	case e != nil:
-		return e, nil
+		return p, e, k.admitOwner(ctx, e)
 	case len(unasked) > 0:
-		return nil, call.Errorf(call.NotFound, "there is no schedule %.60q in the backup, and nothing was stopped; it MAY "+
-			"RUN until the hold ends on machines that are offline or too old to tell: %.300s", name, fold(unasked))
-	case k.Access.Roster.Load() != nil:
-		return nil, call.Errorf(call.NotFound, "there is no schedule %.60q; see: dominion schedule list; to stop one that "+
-			"is approved but not set yet, reject its request, which this lists: dominion approve --all", name)
+		return p, nil, call.Errorf(call.NotFound, "there is no schedule %.60q in the backup, and nothing was stopped; "+
+			"it MAY RUN until the hold ends on machines that are offline or too old to tell: %.300s", name, fold(unasked))
+	case p.Roster != nil:
+		return p, nil, call.Errorf(call.NotFound, "there is no schedule %.60q; see: dominion schedule list; to stop "+
+			"one that is approved but not set yet, reject its request, which this lists: dominion approve --all", name)
 	}
-	return nil, errNoSchedule(name)
+	return p, nil, errNoSchedule(name)
+}
+
+// SignedBy returns the schedules that end when an operator is revoked.
+func (k *Keeper) SignedBy(operator string, v enrol.Revocation) (names []string) {
+	for _, e := range k.plan.Load().entries {
+		key := pki.FingerprintOf(e.Signer.Leaf)
+		stays := slices.ContainsFunc(v.OtherKeys, func(c enrol.Cert) bool { return c.Fingerprint == key })
+		if e.Operator() == operator && e.isLive() && !stays {
+			names = append(names, e.Name)
+		}
+	}
+	return names
+}
+
+// Halt ends the running steps of a removed operator, also those of schedules that have ended before.
+func (k *Keeper) Halt(signer pki.Identity) {
+	k.change(func(d *draft) {
+		for _, e := range d.entries {
+			e.Halted = e.Halted || e.Signer.Identity == signer
+		}
+	})
+}
+
+// Revoke ends schedules, whose certificate may be too old for the revocation list. It returns the folded machines that
+// may still run each.
+func (k *Keeper) Revoke(ctx context.Context, names []string) (mayRun map[string]string) {
+	if len(names) == 0 {
+		return nil
+	}
+	k.change(func(d *draft) {
+		for _, name := range names {
+			if e := d.findEntry(name); e != nil {
+				d.endEntry(e, revoked, k.Actor())
+			}
+		}
+	})
+
+	awaitStored := k.saveStops()
+	p := k.awaitPeers(ctx, confirmTime)
+	if err := awaitStored(ctx); err != nil {
+		k.Log.Error("end of schedules not stored yet", "error", err)
+	}
+
+	mayRun = make(map[string]string)
+	for _, name := range names {
+		if machines := p.listMayRun(name); machines != "" {
+			mayRun[name] = machines
+		}
+	}
+	return mayRun
 }

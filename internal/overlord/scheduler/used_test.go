@@ -3,7 +3,9 @@ package scheduler
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dominion/call"
@@ -45,7 +47,7 @@ func TestSecondRunIsToldFromAResentResult(t *testing.T) {
 
 func (s *site) wantMarks(name, machine string, want schedules.Marks) {
 	s.t.Helper()
-	if got := unfoldUsed(s.listUsedLocked([]string{machine}))[name][machine]; got != want {
+	if got := unfoldUsed(s.ledger.listUsed(s.readPlan(), []string{machine}))[name][machine]; got != want {
 		s.t.Errorf("marks of %s = %+v; want %+v", machine, got, want)
 	}
 }
@@ -53,7 +55,7 @@ func (s *site) wantMarks(name, machine string, want schedules.Marks) {
 func TestBegunSlotOutlastsRestartVersionAndRename(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		s.pass(day)
-		begun := schedules.Run{Schedule: s.findLocked("ping").ID, Slot: time.Now().Truncate(day), Machine: "m1", Began: 1}
+		begun := schedules.Run{Schedule: s.find("ping").ID, Slot: time.Now().Truncate(day), Machine: "m1", Began: 1}
 		foreign := begun
 		foreign.Machine = "m2"
 		report := schedules.Report{Begun: []schedules.Run{begun, foreign}}
@@ -99,7 +101,7 @@ func TestFreezeIsSoftAndItsSlotsStaySkipped(t *testing.T) {
 		s.must(s.Access.LoadPolicy())
 		s.pass(time.Second)
 		for machine, isFinal := range map[string]bool{"m1": false, "m2": true} {
-			offer := s.makeOfferLocked(pki.Identity{Role: pki.Minion, Name: machine})
+			offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine})
 			if len(offer.Stops) != 1 || offer.Stops[0].IsFinal != isFinal || offer.Grants != nil {
 				t.Errorf("offer for %s = %+v; want one stop with final = %v", machine, offer, isFinal)
 			}
@@ -147,32 +149,34 @@ func TestReturnedVersionIsNamedAndNeverGranted(t *testing.T) {
 	for name, want := range map[string]string{"untouched": restored, "stopped": stopped, "signed": replaced} {
 		t.Run(name, func(t *testing.T) {
 			withSite(t, func(t *testing.T, s *site) {
-				backup := s.findLocked("ping").row()
+				backup := s.find("ping").encodeRow()
 				s.pass(time.Minute)
 				s.must(s.set("ping", 9*day))
-				lost := s.findLocked("ping")
-				s.must(s.removeLocked(t.Context(), lost))
+				lost := s.find("ping")
+				s.change(func(d *draft) { d.removeEntry(d.findEntry(lost.ID)) })
+				s.must(s.lockAndSave(t.Context()))
 				s.must(s.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 					return tx.PutSchedule(t.Context(), backup)
 				}))
 				s.Storage.ChangeRestore(func(r *store.Restore) { r.Ended = time.Now() })
 				s.restart()
 				s.pass(time.Minute)
-				if got := s.listUnaskedLocked(s.findLocked("ping")); got != "m[1,2]" {
+				if got := fmt.Sprint(s.describePing().Unprotected); !strings.HasSuffix(got, "backup:m[1,2]]") {
 					t.Errorf("%q may have a newer version; want both machines", got)
 				}
 
 				switch name {
 				case "stopped":
-					s.must(s.endLocked(t.Context(), s.findLocked("ping"), stopped, "operator/ann"))
+					s.endPing(stopped)
 				case "signed":
 					s.must(s.set("ping", 9*day))
 				}
 				text := schedules.Returned{Signed: lost.signed, Lease: lost.Lease}.CutPiece(0)
-				s.must(s.takeBackLocked(t.Context(), pki.Identity{Role: pki.Minion, Name: "m1"}, text))
+				s.must(s.takeBack(m1, text))
+				synctest.Wait()
 				s.restart()
-				e := s.findLocked(lost.ID)
-				if warning := s.describeOverlookedLocked(e); e.State != want || (warning != "") != (name == "signed") {
+				e := s.find(lost.ID)
+				if warning := s.readPlan().describeOverlooked(e); e.State != want || (warning != "") != (name == "signed") {
 					t.Errorf("state %s and warning %q; want %s", e.State, warning, want)
 				}
 			})
@@ -192,7 +196,7 @@ func TestHoldPassesOnOnlyRightsLostDuringIt(t *testing.T) {
 			s.pass(time.Minute)
 			got := ""
 			for _, machine := range []string{"m1", "m2"} {
-				for _, stop := range s.makeOfferLocked(pki.Identity{Role: pki.Minion, Name: machine}).Stops {
+				for _, stop := range s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}).Stops {
 					got += fmt.Sprintf("%s final=%v", machine, stop.IsFinal)
 				}
 			}

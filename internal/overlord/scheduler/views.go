@@ -26,14 +26,14 @@ func (k *Keeper) isVisible(ctx context.Context, e *entry) bool {
 	if err != nil || typed.Exclude != "" || typed.Where != "" || strings.ContainsAny(typed.Target, "!&") {
 		return false
 	}
-	found, _ := expr.Resolve(target.Env{Known: k.judged}) // A schedule names no groups.
+	found, _ := expr.Resolve(target.Env{Known: k.plan.Load().judged}) // A schedule names no groups.
 	seen, hidden := view.Split(policy.Jobs, slices.Concat(found.Names, found.Unknown))
 	return len(seen) > 0 && len(hidden) == 0
 }
 
-// describeForCallerLocked leaves out the hidden machines that a pattern has come to match.
-func (k *Keeper) describeForCallerLocked(ctx context.Context, e *entry) *apipb.Schedule {
-	out, view := k.describeLocked(e), caller.ViewOf(ctx)
+// describeForCaller leaves out the hidden machines that a pattern has come to match.
+func (k *Keeper) describeForCaller(ctx context.Context, p *plan, e *entry) *apipb.Schedule {
+	out, view := k.describeEntry(p, e), caller.ViewOf(ctx)
 	if view.HasAll(policy.Names) {
 		return out
 	}

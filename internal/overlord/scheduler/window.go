@@ -20,13 +20,13 @@ type closedWindow struct {
 	until time.Time   // and stands until then.
 }
 
-func (k *Keeper) findClosedWindowLocked(e *entry) closedWindow {
+func (k *Keeper) findClosedWindow(e *entry) closedWindow {
 	v, now := k.Access.Roster.Load(), time.Now()
-	if v == nil || !v.Policy.ReadsTime() || e.State != active || e.work == nil || e.Next(now).IsZero() {
+	if v == nil || !v.Policy.ReadsTime() || e.State != active || e.Next(now).IsZero() {
 		return closedWindow{}
 	}
-	if e.window.work == e.work && now.Before(e.window.until) {
-		return e.window
+	if last := e.window.Load(); last != nil && last.work == e.work && now.Before(last.until) {
+		return *last
 	}
 
 	pending := e.describePending(now)
@@ -42,6 +42,6 @@ func (k *Keeper) findClosedWindowLocked(e *entry) closedWindow {
 			errtext.StoppedByRoster, verdict.Why)
 		return len(denied) > 0
 	})
-	e.window = found
+	e.window.Store(&found)
 	return found
 }

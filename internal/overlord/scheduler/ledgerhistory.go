@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -104,38 +105,43 @@ func readHistory(ctx context.Context, tx *store.Tx, machine string, slot time.Ti
 	return h, err
 }
 
-func (k *Keeper) loadHistoriesLocked(ctx context.Context) error {
-	all, err := metaHistory.All(ctx, k.Storage.DB)
-	for _, h := range all {
-		k.cacheHistoryLocked(&h)
-	}
-	return err
-}
-
-func (k *Keeper) cacheHistoryLocked(h *history) {
+func (l *ledger) cacheHistory(h *history) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for name, attempts := range h.Attempts {
-		k.reported.set(name, h.Machine, findMarks(attempts))
-		k.trackUnfinishedLocked(problemKey{name, h.Machine}, attempts)
+		l.reported.set(name, h.Machine, findMarks(attempts))
+		l.trackUnfinishedLocked(problemKey{name, h.Machine}, attempts)
 	}
 }
 
-// pruneHistoriesLocked removes the histories of the machines that have left, and have no slot after oldest.
-func (k *Keeper) pruneHistoriesLocked(ctx context.Context, oldest int64) error {
-	newest := make(map[string]int64)
-	for _, machines := range k.reported {
-		for machine, m := range machines {
-			newest[machine] = max(newest[machine], m.Slot)
-		}
-		maps.DeleteFunc(machines, func(_ string, m schedules.Marks) bool { return m.Slot < oldest })
-	}
+func (l *ledger) findReported(name, machine string) schedules.Marks {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.reported[name][machine]
+}
 
-	maps.DeleteFunc(newest, func(machine string, slot int64) bool { return slot >= oldest || k.via[machine] != "" })
-	if len(newest) == 0 {
+// forgetSlots drops the reported marks that isVoid picks, and the histories of the machines that have none left.
+// A machine in present keeps its history, since it may be reporting a new slot.
+func (l *ledger) forgetSlots(
+	ctx context.Context, present map[string]string, isVoid func(machine string, m schedules.Marks) bool,
+) error {
+	hasMarks := make(map[string]bool)
+	l.mu.Lock()
+	for _, machines := range l.reported {
+		maps.DeleteFunc(machines, func(machine string, m schedules.Marks) bool {
+			hasMarks[machine] = hasMarks[machine] || !isVoid(machine, m)
+			return isVoid(machine, m)
+		})
+	}
+	l.mu.Unlock()
+
+	maps.DeleteFunc(hasMarks, func(machine string, has bool) bool { return has || present[machine] != "" })
+	if len(hasMarks) == 0 {
 		return nil
 	}
-	return k.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
-		for machine := range newest {
-			err = cmp.Or(err, metaHistory.At(machine).Delete(ctx, tx))
+	return l.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
+		for machine := range hasMarks {
+			err = errors.Join(err, metaHistory.At(machine).Delete(ctx, tx))
 		}
 		return err
 	})

@@ -23,12 +23,12 @@ const eventPrefix = "schedule-"
 
 type problemKey struct{ schedule, machine string }
 
-func (k *Keeper) loadProblemsLocked(ctx context.Context) error {
-	open, err := k.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
-	k.problems = make(map[problemKey]string)
+func (l *ledger) loadProblems(ctx context.Context) error {
+	open, err := l.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
+	l.problems = make(map[problemKey]string)
 	for _, e := range open {
 		if name, ours := strings.CutPrefix(e.Name, eventPrefix); ours {
-			k.problems[problemKey{name, e.Machine}] = e.Value
+			l.problems[problemKey{name, e.Machine}] = e.Value
 		}
 	}
 	return err
@@ -59,8 +59,9 @@ func (e *entry) describeProblem(r schedules.Run) (value, text string) {
 	return "", run + " was in order"
 }
 
-// raiseLocked raises an event for each machine whose newest result differs in kind from its last one.
-func (k *Keeper) raiseLocked(ctx context.Context, e *entry, results []schedules.Run) error {
+// raiseEvents raises an event for each machine whose newest result differs in kind from its last one.
+func (l *ledger) raiseEvents(ctx context.Context, e *entry, results []schedules.Run) error {
+	p := l.plan.Load()
 	var news []store.Event
 	for _, r := range results {
 		if newest := e.newest[r.Machine]; r.Slot.Unix() < newest && newest <= time.Now().Add(call.Tolerance).Unix() {
@@ -69,22 +70,23 @@ func (k *Keeper) raiseLocked(ctx context.Context, e *entry, results []schedules.
 		e.newest[r.Machine] = r.Slot.Unix()
 		value, text := e.describeProblem(r)
 		value = truncate.Line(value, event.MaxValue)
-		isGone := r.Code == call.NoAnswer && k.isExcusedAsEphemeral(r.Machine, r.Slot)
-		if r.Code == call.Stopped || isGone || !k.concernsLocked(e.Name, r.Machine) {
+		isGone := r.Code == call.NoAnswer && l.isExcusedAsEphemeral(r.Machine, r.Slot)
+		if r.Code == call.Stopped || isGone || !p.concerns(e.Name, r.Machine) {
 			continue
 		}
 
 		switch key := (problemKey{e.Name, r.Machine}); {
-		case value == "" || !k.isRestingLocked(r.Machine):
-			k.dropDeferredLocked(key)
-			if value != k.problems[key] {
+		case value == "" || !p.isResting(r.Machine):
+			l.dropDeferred(key)
+			if value != l.problems[key] {
 				news = append(news, newEvent(key, value, text))
 			}
 		case !isMissed(r):
-			k.tree.Deferred[key.encode()], k.treeDirty = failure{e.Name, r.Machine, value, text}, true
+			l.deferred[key.encode()] = failure{e.Name, r.Machine, value, text}
+			l.deferrals++
 		}
 	}
-	return k.storeEventsLocked(ctx, news)
+	return l.storeEvents(ctx, news)
 }
 
 // failure is the event of a run that has failed during a maintenance.
@@ -97,54 +99,56 @@ type failure struct {
 
 func (key problemKey) encode() string { return key.schedule + " " + key.machine }
 
-func (k *Keeper) dropDeferredLocked(key problemKey) {
-	if _, found := k.tree.Deferred[key.encode()]; found {
-		delete(k.tree.Deferred, key.encode())
-		k.treeDirty = true
+func (l *ledger) dropDeferred(key problemKey) {
+	if _, found := l.deferred[key.encode()]; found {
+		delete(l.deferred, key.encode())
+		l.deferrals++
 	}
 }
 
-// raiseDeferredLocked raises the failures that have outlasted the maintenance of their machines.
-func (k *Keeper) raiseDeferredLocked(ctx context.Context) error {
+// raiseDeferred raises the failures that have outlasted the maintenance of their machines.
+func (l *ledger) raiseDeferred(ctx context.Context) error {
+	p := l.plan.Load()
 	var news []store.Event
 	var due []problemKey
-	for _, f := range k.tree.Deferred {
-		if k.isRestingLocked(f.Machine) {
+	for _, f := range l.deferred {
+		if p.isResting(f.Machine) {
 			continue
 		}
 
 		key := problemKey{f.Schedule, f.Machine}
 		due = append(due, key)
-		if k.concernsLocked(f.Schedule, f.Machine) && f.Value != k.problems[key] {
+		if p.concerns(f.Schedule, f.Machine) && f.Value != l.problems[key] {
 			news = append(news, newEvent(key, f.Value, f.Text))
 		}
 	}
 
-	if err := k.storeEventsLocked(ctx, news); err != nil {
+	if err := l.storeEvents(ctx, news); err != nil {
 		return err
 	}
 	for _, key := range due {
-		k.dropDeferredLocked(key)
+		l.dropDeferred(key)
 	}
 	return nil
 }
 
-// concernsLocked reports whether a machine's problem with a schedule is still worth an event. That of a last run is.
-func (k *Keeper) concernsLocked(name, machine string) bool {
-	e := k.findLocked(name)
+// concerns reports whether a machine's problem with a schedule is still worth an event. That of a last run is.
+func (p *plan) concerns(name, machine string) bool {
+	e := p.findEntry(name)
 	return e != nil && (nameset.Contains(e.allowed, machine) || nameset.Contains(e.pausedOn, machine) ||
-		nameset.Contains(e.cloned, machine) || e.State == ended && k.via[machine] != "")
+		nameset.Contains(e.cloned, machine) || e.State == ended && p.via[machine] != "")
 }
 
-// closeVoidProblemsLocked closes the events that no run will close.
-func (k *Keeper) closeVoidProblemsLocked(ctx context.Context) error {
+// closeVoidProblems closes the events that no run will close.
+func (l *ledger) closeVoidProblems(ctx context.Context) error {
+	p := l.plan.Load()
 	var news []store.Event
-	for key := range k.problems {
-		if !k.concernsLocked(key.schedule, key.machine) {
+	for key := range l.problems {
+		if !p.concerns(key.schedule, key.machine) {
 			news = append(news, newEvent(key, "", "the machine no longer has the schedule"))
 		}
 	}
-	return k.storeEventsLocked(ctx, news)
+	return l.storeEvents(ctx, news)
 }
 
 func newEvent(key problemKey, value, text string) store.Event {
@@ -158,14 +162,14 @@ func newEvent(key problemKey, value, text string) store.Event {
 	}
 }
 
-func (k *Keeper) storeEventsLocked(ctx context.Context, news []store.Event) error {
-	if err := k.Events.Raise(ctx, news); err != nil {
+func (l *ledger) storeEvents(ctx context.Context, news []store.Event) error {
+	if err := l.Events.Raise(ctx, news); err != nil {
 		return err
 	}
 	for _, e := range news {
 		key := problemKey{strings.TrimPrefix(e.Name, eventPrefix), e.Machine}
-		if k.problems[key] = e.Value; e.Value == "" {
-			delete(k.problems, key)
+		if l.problems[key] = e.Value; e.Value == "" {
+			delete(l.problems, key)
 		}
 	}
 	return nil

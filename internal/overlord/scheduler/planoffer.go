@@ -5,50 +5,48 @@ import (
 	"time"
 
 	"dominion/internal/overlord/judge"
-	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/schedules"
 	"dominion/target"
 )
 
-// listMachinesLocked returns the sorted machines for which a peer gets schedules.
-func (k *Keeper) listMachinesLocked(peer pki.Identity) []string {
+// listMachines returns the sorted machines for which a peer gets schedules.
+func (p *plan) listMachines(peer pki.Identity) []string {
 	if peer.Role == pki.Overlord {
-		return k.below[peer.Name]
+		return p.below[peer.Name]
 	}
 	return []string{peer.Name}
 }
 
-// makeOfferLocked leaves out the schedules that none of a peer's machines may run, since they may hold secrets.
-func (k *Keeper) makeOfferLocked(peer pki.Identity) (offer schedules.Offer) {
-	machines := k.listMachinesLocked(peer)
-	offer.IsPartial = k.grounds.isHeld && !k.isJudgedAboveLocked(machines)
+// makeOffer leaves out the schedules that none of a peer's machines may run, since they may hold secrets.
+func (p *plan) makeOffer(peer pki.Identity) (offer schedules.Offer) {
+	machines := p.listMachines(peer)
+	offer.IsPartial = p.isHeld && !p.isJudgedAbove(machines)
 	if peer.Role == pki.Overlord {
-		offer.Machines = target.Fold(intersect(machines, k.judged))
+		offer.Machines = target.Fold(intersect(machines, p.judged))
 	}
-	for _, m := range k.Storage.Maintenance().DescribeImminent(machines) {
+	for _, m := range p.Maintenance.DescribeImminent(machines) {
 		offer.Rests = append(offer.Rests, schedules.Rest{Machines: m.Machines, Until: time.UnixMilli(m.UntilMs)})
 	}
-	if k.hasHeardParent || !k.grounds.isHeld {
-		passDown(&offer, k.tree.Offer, peer)
+	if p.hasHeardParent || !p.isHeld {
+		passDown(&offer, p.above, peer)
 	}
 
-	for _, e := range k.entries {
+	for _, e := range p.entries {
 		switch {
 		case intersect(machines, e.allowed) == nil:
-			k.addWithdrawalLocked(&offer, e, machines)
+			p.addWithdrawal(&offer, e, machines)
 		case !offer.IsPartial:
 			denied := target.Fold(intersect(machines, e.denied))
 			offer.Grants = append(offer.Grants, schedules.Grant{ID: e.ID, Lease: e.Lease, Denied: denied})
 		}
 
 		refusals := e.refusals
-		if e.State == replaced && k.isLeftAloneLocked(e) { // It runs on in place of its successor.
-			refusals = k.findLocked(e.Name).refusals
+		if e.State == replaced && p.isLeftAlone(e) { // It runs on in place of its successor.
+			refusals = p.findEntry(e.Name).refusals
 		}
 		offer.Stops = append(offer.Stops, listStops(e.ID, refusals, machines)...)
 	}
-	offer.Cancel = append(offer.Cancel, k.listStoppedStraysLocked(peer.Name)...)
 	return offer
 }
 
@@ -75,29 +73,24 @@ func passDown(offer *schedules.Offer, above schedules.Offer, peer pki.Identity) 
 	}
 }
 
-// addWithdrawalLocked says what becomes of the runs of a schedule that none of the machines may have.
-func (k *Keeper) addWithdrawalLocked(offer *schedules.Offer, e *entry, machines []string) {
+// addWithdrawal says what becomes of the runs of a schedule that none of the machines may have.
+func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string) {
 	switch {
 	case e.Halted:
 		offer.Halt = append(offer.Halt, e.ID)
 	case intersect(machines, e.cloned) != nil:
 		offer.Finish = append(offer.Finish, e.ID)
-	case e.State == active, e.State == lapsed, e.State == withdrawn, k.isLeftAloneLocked(e), !e.mayBeRunning():
+	case e.State == active, e.State == lapsed, e.State == withdrawn, p.isLeftAlone(e), !e.mayBeRunning(time.Now()):
 	case e.State == revoked, e.ReplacedIn == revoked:
 		offer.Stops = append(offer.Stops, schedules.Stop{ID: e.ID, IsFinal: true})
-	case k.hasEndedAsLocked(e, stopped):
+	case p.hasEndedAs(e, stopped):
 		offer.Cancel = append(offer.Cancel, e.ID)
-	case k.hasEndedAsLocked(e, restored):
+	case p.hasEndedAs(e, restored):
 		offer.Cancel = append(offer.Cancel, e.ID)
 		offer.Stops = append(offer.Stops, schedules.Stop{ID: e.ID, Why: "the schedule was stopped by a restore"})
 	default:
 		offer.Finish = append(offer.Finish, e.ID)
 	}
-}
-
-// mayBeRunning reports whether a machine may still have a run of a schedule that is not active.
-func (e *entry) mayBeRunning() bool {
-	return e.State == paused || time.Since(e.Since) <= e.Timeout+day || e.MayRun != ""
 }
 
 // listStops returns the judge's refusals for some sorted machines.
@@ -118,14 +111,4 @@ func listStops(id string, refusals []judge.Refusal, machines []string) (stops []
 		stops = append(stops, stop)
 	}
 	return stops
-}
-
-// intersect returns the names that are in a sorted set, or nil.
-func intersect(names, set []string) (both []string) {
-	for _, name := range names {
-		if nameset.Contains(set, name) {
-			both = append(both, name)
-		}
-	}
-	return both
 }

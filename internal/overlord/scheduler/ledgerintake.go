@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/api/auditpb"
 	"dominion/internal/store"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/truncate"
 	"dominion/internal/work/schedules"
 )
 
@@ -88,5 +90,18 @@ func (in *intake) recordRepeat(ctx context.Context, tx *store.Tx, r schedules.Ru
 		slot, r.Code, r.Machine, repeatPrefix+doc.Name))
 	news.Name = repeatPrefix + doc.Name
 	in.lastEvent, err = tx.AddNewEvent(ctx, news)
+	return err
+}
+
+func auditStrange(tx *store.Tx, actor string, runs []schedules.Run) error {
+	if len(runs) == 0 {
+		return nil
+	}
+	texts := []string{phrase.Plural(len(runs), "result") + " without a job"}
+	for _, r := range runs {
+		texts = append(texts, fmt.Sprintf("%s, %.12s of %s: %s", r.Machine, r.Schedule, phrase.StampOf(&r.Slot), r.Code))
+	}
+	detail := truncate.Marked(strings.Join(texts, "; "), 4000)
+	_, err := tx.Audit(&auditpb.Record{Actor: actor, Action: "schedule.results", Detail: detail})
 	return err
 }

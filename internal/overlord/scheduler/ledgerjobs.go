@@ -21,29 +21,42 @@ import (
 	"dominion/target"
 )
 
-// closeLocked makes a closed job of a run.
-func (k *Keeper) closeLocked(ctx context.Context, e *entry, r *run) error {
-	reported, err := k.Storage.DB.SeenRuns(ctx, e.ID, r.Slot)
+// whyAbsent is the detail of a run that an ephemeral machine was not there for.
+const whyAbsent = "the machine is ephemeral, and was not there for this run"
+
+// isExcusedAsEphemeral reports whether an ephemeral machine is offline, or may have got the schedule only after a slot.
+func (l *ledger) isExcusedAsEphemeral(name string, slot time.Time) bool {
+	m := l.Directory.FindEphemeral(name)
+	return m.IsOffline || slot.Sub(time.UnixMilli(m.SinceMs)) < reportTime
+}
+
+// closeRun makes a closed job of a run.
+func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
+	reported, err := l.Storage.DB.SeenRuns(ctx, id, r.Slot)
 	if err != nil {
 		return err
 	}
+
+	p := l.plan.Load()
+	e := p.findEntry(id)
+	next := e.copyBook()
 	results, total, missing := slices.Clone(reported), r.summary, []string(nil)
-	missedBefore, running := unfold(e.Missing), unfold(e.Machines)
+	missedBefore, running := unfold(next.Missing), unfold(e.Machines)
 	var news []schedules.Run
 	for _, name := range r.awaited {
 		absent := schedules.Run{Slot: r.Slot, Machine: name, Code: call.NoAnswer, Detail: "no result has come"}
-		switch {
-		case e.State == replaced && k.reported[e.Name][name].Finished >= r.Slot.UnixMilli():
+		switch hasBegun := l.findBegun(e, name).isOf(id, r.Slot); {
+		case e.State == replaced && l.findReported(e.Name, name).Finished >= r.Slot.UnixMilli():
 			total.Counts.Targeted-- // It has run the next version, so a rerun of this job must leave it out.
 			continue
-		case k.isExcusedAsEphemeral(name, r.Slot) && !k.begun[problemKey{e.Name, name}].isOf(e.ID, r.Slot):
+		case l.isExcusedAsEphemeral(name, r.Slot) && !hasBegun:
 			absent.Code, absent.Detail = call.Stopped, whyAbsent
-		case k.begun[problemKey{e.Name, name}].isOf(e.ID, r.Slot):
+		case hasBegun:
 			absent.Detail = "it has begun the run, and no result has come"
 			missing, news = append(missing, name), append(news, absent)
-		case k.isRestingLocked(name), k.isSkippedLocked(schedules.AnyName, e, name, r.Slot):
+		case p.isResting(name), l.isSkipped(p, schedules.AnyName, e, name, r.Slot):
 			absent.Code, absent.Detail = call.Stopped, schedules.InMaintenance
-		case !nameset.Contains(running, name) && e.State != ended, k.isSkippedLocked(e.Name, e, name, r.Slot):
+		case !nameset.Contains(running, name) && e.State != ended, l.isSkipped(p, e.Name, e, name, r.Slot):
 			absent.Code, absent.Detail = call.Stopped, "the schedule has been stopped or changed for this machine"
 		default:
 			if missing = append(missing, name); !nameset.Contains(missedBefore, name) { // One absence is one event.
@@ -53,36 +66,25 @@ func (k *Keeper) closeLocked(ctx context.Context, e *entry, r *run) error {
 		results = append(results, absent)
 		total.add(absent)
 	}
-	next := e.state
-	next.Open = slices.DeleteFunc(slices.Clone(e.Open), func(other *run) bool { return other == r })
+
+	at, _ := next.findRun(r.Slot)
+	next.Open = slices.Delete(next.Open, at, at+1)
 	if len(results) > 0 {
 		next.addClosed(total, missing)
 	}
-	if err := k.raiseLocked(ctx, e, news); err != nil {
+	if err := l.raiseEvents(ctx, e, news); err != nil {
 		return err
 	}
-	text := encode(next)
-	if err := k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+	text := e.encodeState(next)
+	if err := l.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		return errors.Join(e.addJob(ctx, tx, r.Slot, results), tx.DeleteRuns(ctx, reported),
 			tx.SetScheduleState(ctx, e.ID, text))
 	}); err != nil {
 		return fmt.Errorf("close a run of schedule %s: %w", e.Name, err)
 	}
-	e.state = next
-	k.arrived.Store(true) // That measures the waiting results again.
+	e.book.Store(next)
+	l.arrived.Store(true) // That measures the waiting results again.
 	return nil
-}
-
-// addClosed leaves the slices of a copy of the state alone.
-func (s *state) addClosed(total summary, missing []string) {
-	s.Closed = append(slices.Clone(s.Closed), total)
-	slices.SortFunc(s.Closed, func(a, b summary) int { return a.Slot.Compare(b.Slot) })
-	if s.Closed = s.Closed[max(0, len(s.Closed)-maxShown):]; len(s.Open) == 0 || s.Open[0].Slot.After(total.Slot) {
-		s.Missing = target.Fold(missing)
-	}
-	if total.Counts.Unreachable > 0 {
-		s.Missed++
-	}
 }
 
 // addJob stores a run as the job of an order without a signature. Its record has the signed schedule instead.
@@ -147,15 +149,15 @@ func foldResults(results []schedules.Run) (groups []job.Group, names []string, c
 	return groups, names, counts
 }
 
-// addLateLocked adds results to a closed job, except those that it has. A machine repeats one whose receipt got lost.
-func (k *Keeper) addLateLocked(ctx context.Context, e *entry, all []schedules.Run) error {
+// addLate adds results to a closed job, except those that it has. A machine repeats one whose receipt got lost.
+func (l *ledger) addLate(ctx context.Context, e *entry, all []schedules.Run) error {
 	id := e.JobOf(all[0].Slot)
-	missing, late, err := k.Storage.DB.Unheard(ctx, id)
+	missing, late, err := l.Storage.DB.Unheard(ctx, id)
 	if err != nil {
 		return err
 	}
 	fresh := slices.DeleteFunc(slices.Clone(all), func(r schedules.Run) bool { return target.Contains(late, r.Machine) })
-	for g, err := range k.Storage.DB.Results(ctx, id, 0) {
+	for g, err := range l.Storage.DB.Results(ctx, id, 0) {
 		if err != nil {
 			return err
 		}
@@ -164,10 +166,10 @@ func (k *Keeper) addLateLocked(ctx context.Context, e *entry, all []schedules.Ru
 				(g.Code == r.Code || g.Code != call.NoAnswer && g.Code != call.Stopped)
 		})
 	}
-	if err := k.raiseLocked(ctx, e, fresh); err != nil {
+	if err := l.raiseEvents(ctx, e, fresh); err != nil {
 		return err
 	}
-	if err := k.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
+	if err := l.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
 		for _, r := range fresh {
 			e.redactRun(&r)
 			err = cmp.Or(err, tx.AddLate(ctx, id, resultOf(r), sumOf(r)))
@@ -178,21 +180,4 @@ func (k *Keeper) addLateLocked(ctx context.Context, e *entry, all []schedules.Ru
 	}
 	e.countLate(slices.DeleteFunc(fresh, func(r schedules.Run) bool { return !target.Contains(missing, r.Machine) }))
 	return nil
-}
-
-// countLate corrects the summary of a run that machines have not missed after all.
-func (e *entry) countLate(results []schedules.Run) {
-	var back []string
-	for _, r := range results {
-		back = append(back, r.Machine)
-		if at := slices.IndexFunc(e.Closed, func(s summary) bool { return s.Slot.Equal(r.Slot) }); at >= 0 {
-			s := &e.Closed[at]
-			s.Counts.Unreachable--
-			if s.add(r); s.Counts.Unreachable == 0 {
-				e.Missed--
-			}
-		}
-	}
-	slices.Sort(back)
-	e.Missing, e.dirty = target.Fold(nameset.Subtract(unfold(e.Missing), back)), true
 }

@@ -1,0 +1,33 @@
+package scheduler
+
+import (
+	"slices"
+
+	"dominion/internal/text/nameset"
+	"dominion/target"
+)
+
+// unfold returns sorted names, and none for a text that a peer has garbled.
+func unfold(folded string) []string {
+	names, _ := target.Unfold(folded)
+	slices.Sort(names)
+	return names
+}
+
+func fold(names []string) string {
+	return target.Fold(slices.Compact(slices.Sorted(slices.Values(names))))
+}
+
+func filter(names []string, keep func(string) bool) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !keep(name) })
+}
+
+// intersect returns the names that are in a sorted set, or nil.
+func intersect(names, set []string) (both []string) {
+	for _, name := range names {
+		if nameset.Contains(set, name) {
+			both = append(both, name)
+		}
+	}
+	return both
+}

@@ -1,0 +1,160 @@
+package scheduler
+
+import (
+	"crypto/sha256"
+	"maps"
+	"reflect"
+	"sync"
+
+	"dominion/internal/overlord/core"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/truncate"
+	"dominion/internal/wire/session"
+	"dominion/internal/work/schedules"
+	"dominion/target"
+)
+
+// hearsay is the last word of each peer, which counts while it is away.
+type hearsay struct {
+	news     int                          // news counts the changes.
+	receipts map[string]schedules.Receipt // receipts leaves out the empty ones.
+	outdated map[string]bool              // outdated has the peers of version 0.3.0.
+}
+
+// peers remembers what the own machines and sub-overlords have answered.
+type peers struct {
+	*core.Core
+
+	mu sync.Mutex // mu comes after Keeper.mu.
+	hearsay
+	holders
+	accepted map[string]int // accepted has the number of the last plan that each peer has confirmed.
+}
+
+func newPeers(co *core.Core) *peers {
+	return &peers{
+		Core: co, accepted: make(map[string]int),
+		hearsay: hearsay{receipts: make(map[string]schedules.Receipt), outdated: make(map[string]bool)},
+		holders: holders{asked: make(map[string]bool), strays: make(map[string]map[string]string)},
+	}
+}
+
+// load runs before any session.
+func (ps *peers) load(stored tree) {
+	maps.Copy(ps.receipts, stored.Receipts)
+	for _, peer := range unfold(stored.Outdated) {
+		ps.outdated[peer] = true
+	}
+}
+
+func (ps *peers) countNews() int {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return ps.news
+}
+
+// copyHearsay first forgets the peers that have left the fleet.
+func (ps *peers) copyHearsay() hearsay {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	members := ps.Fleet.Names()
+	keepOnly(ps.receipts, members)
+	keepOnly(ps.outdated, members)
+	keepOnly(ps.accepted, members)
+	return hearsay{ps.news, maps.Clone(ps.receipts), maps.Clone(ps.outdated)}
+}
+
+func keepOnly[T any](byName map[string]T, sorted []string) {
+	maps.DeleteFunc(byName, func(name string, _ T) bool { return !nameset.Contains(sorted, name) })
+}
+
+func (ps *peers) noteAccepted(name string, number int) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.accepted[name] = number
+}
+
+// noteVersion remembers whether a peer is outdated, also for the time when it is offline.
+func (ps *peers) noteVersion(s *session.Session) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	name := s.Peer().Name
+	if ps.outdated[name] == isOutdated(s) {
+		return
+	}
+
+	delete(ps.outdated, name)
+	if isOutdated(s) {
+		ps.outdated[name] = true
+	}
+	ps.news++
+}
+
+func (ps *peers) keepReceipt(name string, receipt schedules.Receipt) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if reflect.DeepEqual(receipt, ps.receipts[name]) {
+		return
+	}
+
+	if len(ps.Directory.Last().SelectUnknown(unfold(receipt.Machines))) > 0 { // A released sub-overlord sends no news.
+		ps.Directory.Refresh()
+	}
+	ps.receipts[name] = receipt
+	if reflect.ValueOf(receipt).IsZero() {
+		delete(ps.receipts, name)
+	}
+	ps.news++
+}
+
+// boundReceipt keeps only what a peer of its role may say.
+func boundReceipt(r schedules.Receipt, name string, isSub bool) schedules.Receipt {
+	for _, id := range r.Lacks {
+		r.Unable = append(r.Unable, schedules.Excuse{ID: id, Machines: r.Machines, Why: "the document was not accepted"})
+	}
+	r.Lacks, r.Unable = nil, r.Unable[:min(len(r.Unable), 10*schedules.Max)]
+	r.Holdings, r.Renames = schedules.Holdings{}, r.Renames[:min(len(r.Renames), schedules.MaxRenames)]
+	if !isSub {
+		r = schedules.Receipt{Unable: r.Unable[:min(len(r.Unable), schedules.Max)]}
+	}
+	for i := range r.Unable {
+		x := &r.Unable[i]
+		if x.ID, x.Why = truncate.Line(x.ID, 2*sha256.Size), truncate.Line(x.Why, maxWhy); !isSub {
+			x.Machines = name
+		}
+	}
+	return r
+}
+
+// hasConfirmed reports whether a machine is known to have dropped a schedule.
+func (ps *peers) hasConfirmed(p *plan, e *entry, machine string) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	peer := p.via[machine]
+	if ps.accepted[peer] != p.number || ps.news != p.news { // The plan must know the peer's receipt.
+		return false
+	}
+
+	receipt := p.receipts[peer] // Of a cloned sub-overlord, it speaks only for one.
+	return peer == machine || ps.Fleet.CloneText(peer) == "" &&
+		!target.Contains(receipt.MayRun[e.ID], machine) && !target.Contains(receipt.Unconfirmed, machine)
+}
+
+// listUnconfirmed returns the machines that may run a schedule which the backup of a sub-overlord lacks.
+func (ps *peers) listUnconfirmed(p *plan) (names []string) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for sub, below := range p.below {
+		names = append(names, intersect(unfold(p.receipts[sub].Unconfirmed), below)...)
+	}
+	if !p.isRecentlyRestored() {
+		return names
+	}
+
+	for name, peer := range p.via {
+		if _, hasAccepted := ps.accepted[peer]; !hasAccepted || p.isHeld && ps.accepted[peer] != p.number {
+			names = append(names, name)
+		}
+	}
+	return names
+}
