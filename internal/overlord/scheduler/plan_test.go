@@ -1,0 +1,61 @@
+package scheduler
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/statedir"
+)
+
+func TestPlanDependsOnlyOnItsArguments(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		freeze := time.Now().Add(time.Hour)
+		coretest.WriteFile(t, s.Core, statedir.Policy, fmt.Sprintf(
+			"- {operators: ann, methods: '*', targets: '*', when: 'now < timestamp(%q)'}", freeze.Format(time.RFC3339)))
+		s.must(s.Access.LoadPolicy())
+		first := s.readPlan()
+
+		s.Fleet.Forget("m2")
+		s.pausePing()
+		time.Sleep(day)
+
+		describe := func(p *plan) string {
+			e := p.entries[0]
+			return fmt.Sprintf("runs on %q, may run on %q, %d skip it", e.Machines, e.MayRun, len(p.skips["ping"]))
+		}
+		const unchanged = `runs on "m[1,2]", may run on "", 0 skip it`
+		for name, tt := range map[string]struct {
+			edit func(*view)
+			want string
+		}{
+			"the same view": {func(*view) {}, unchanged},
+			"in a freeze":   {func(v *view) { v.Time = freeze }, `runs on "", may run on "m[1,2]", 2 skip it`},
+			"with a clone":  {func(v *view) { v.Cloned = []string{"m2"} }, `runs on "m1", may run on "m2", 1 skip it`},
+			"a new machine": {
+				func(v *view) { v.Members = []string{"m1", "m2", "m5", "x"} }, `runs on "m[1,2,5]", may run on "", 0 skip it`,
+			},
+		} {
+			v := first.view
+			v.View = new(*v.View)
+			tt.edit(&v)
+			if got := describe(makePlan(first.versions, v)); got != tt.want {
+				t.Errorf("%s: %s; want %s", name, got, tt.want)
+			}
+			if got := describe(first); got != unchanged {
+				t.Errorf("%s: the first plan has become: %s", name, got)
+			}
+		}
+	})
+}
+
+func TestNoTransitionRevivesAVersion(t *testing.T) {
+	for _, from := range []string{revoked, restored, ended, stopped, replaced, withdrawn} {
+		for _, to := range []string{active, paused, lapsed} {
+			if e := (entry{state: state{State: from}}); e.moveTo(to) || e.State != from {
+				t.Errorf("a version went from %s to %s", from, to)
+			}
+		}
+	}
+}
