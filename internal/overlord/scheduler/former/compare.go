@@ -1,0 +1,127 @@
+package former
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/truncate"
+	"dominion/internal/work/schedules"
+)
+
+const (
+	compareEvery = time.Minute // Facts, programs with groups and sub-overlords change without a new plan.
+	compareShare = 20          // Comparisons in the background take at most one part in so many of the time.
+	compareWidth = 4           // So many targets are resolved at once.
+)
+
+// comparison is how a schedule's signed machines differ from those of its typed target. The names are sorted.
+type comparison struct {
+	gains, loses []string
+	undecided    []string // undecided lack facts, or are below a sub-overlord that does not answer.
+	problem      string   // problem says why the target cannot be resolved.
+
+	version   int       // version is that of the plan when the comparison began.
+	at        time.Time // at is when it began.
+	notBefore time.Time // notBefore is the earliest time for the next one in the background.
+}
+
+// compareDueTargets repeats the comparisons that may be out of date.
+func (k *Keeper) compareDueTargets(ctx context.Context) error {
+	k.compareTargets(ctx, func(e *entry) bool {
+		last := e.comparison
+		isStale := last.version != k.version || time.Since(last.at) > compareEvery
+		return (e.isLive() || e.awaitsSigner()) && isStale && !time.Now().Before(last.notBefore)
+	})
+	return nil
+}
+
+// compareTargets resolves the typed targets of some schedules. It calls isWanted with the mutex held, and asks the
+// sub-overlords without it.
+func (k *Keeper) compareTargets(ctx context.Context, isWanted func(*entry) bool) {
+	type question struct {
+		schedules.Typed
+		signer string
+	}
+	alike, began := make(map[question][]*entry), time.Now()
+
+	k.mu.Lock()
+	version := k.version
+	for _, e := range k.entries {
+		if k.Parent == nil && e.Typed.Target != "" && e.signed.Args != nil && isWanted(e) {
+			q := question{e.Typed, string(e.signed.Cert)}
+			alike[q] = append(alike[q], e)
+		}
+	}
+	k.mu.Unlock()
+
+	var group errgroup.Group
+	group.SetLimit(compareWidth)
+	for _, entries := range alike {
+		group.Go(func() error {
+			k.compareAlike(ctx, entries, comparison{version: version, at: began})
+			return nil
+		})
+	}
+	_ = group.Wait() // Each entry has its own problem.
+}
+
+// compareAlike resolves the target that some schedules share, as their signer sees the fleet.
+func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next comparison) {
+	doc := entries[0].Opened
+	signer := caller.Caller{Identity: doc.Signer.Identity, Cert: doc.Signer.Leaf}
+	if doc.Operator() != caller.Root {
+		signer.Rights = k.Access
+	}
+	request := &apipb.ResolveRequest{Target: doc.Typed.Target, Exclude: doc.Typed.Exclude, Where: doc.Typed.Where}
+	found, incomplete, err := k.Routes.ResolveInTree(caller.With(ctx, signer), request)
+	if ctx.Err() != nil {
+		return
+	}
+
+	today := nameset.Sort(slices.Concat(unfold(found.GetNames()), unfold(found.GetUnknown())))
+	undecided := unfold(found.GetConflicts())
+	if !strings.Contains(doc.Typed.Where, "labels") { // Missing facts may yet arrive, but a missing label is an answer.
+		undecided = append(undecided, unfold(found.GetUnjudged())...)
+	}
+	next.notBefore = next.at.Add(compareShare * min(time.Since(next.at), compareEvery))
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, sub := range incomplete {
+		undecided = slices.Concat(undecided, k.below[sub], k.Directory.Last().ListBelow(sub).List())
+	}
+	next.undecided = nameset.Sort(undecided)
+	if err != nil {
+		next.problem = truncate.Line(call.DetailOf(err), maxWhy)
+	} else if len(today)+len(undecided) == 0 {
+		next.problem = "it matches no machine"
+	}
+
+	for _, e := range entries {
+		if e.comparison.at.After(next.at) { // A later round has overtaken this one.
+			continue
+		}
+		if err == nil {
+			signed := unfold(e.Target)
+			next.gains = k.updateDifferenceLocked(e.comparison.gains, nameset.Subtract(today, signed), next.undecided)
+			next.loses = k.updateDifferenceLocked(e.comparison.loses, nameset.Subtract(signed, today), next.undecided)
+		}
+		e.comparison = next
+	}
+	k.publishNoticesLocked()
+}
+
+// updateDifferenceLocked keeps the last answer for undecided machines, and leaves out the names that no machine has.
+func (k *Keeper) updateDifferenceLocked(last, found, undecided []string) []string {
+	kept := filter(last, func(name string) bool { return nameset.Contains(undecided, name) })
+	all := nameset.Sort(append(kept, nameset.Subtract(found, undecided)...))
+	return filter(all, func(name string) bool { return k.via[name] != "" })
+}

@@ -1,0 +1,45 @@
+package former
+
+import (
+	"context"
+	"slices"
+
+	"dominion/internal/wire/session"
+	"dominion/internal/work/schedules"
+)
+
+// This file is about a machine that was cloned in the middle of a run. The original goes on with it. The clone finds it
+// interrupted, and must neither clean up nor give the result.
+
+// makeSessionOfferLocked is makeOfferLocked with a final stop for each copied run.
+func (k *Keeper) makeSessionOfferLocked(s *session.Session) schedules.Offer {
+	offer, name := k.makeOfferLocked(s.Peer()), s.Peer().Name
+	for _, e := range k.entries {
+		begun := k.begun[problemKey{e.Name, name}]
+		if begun.schedule == e.ID && k.Fleet.IsCopyOfWork(s, begun.slot.Add(e.DelayOf(name))) {
+			offer.Stops = append(offer.Stops, schedules.Stop{ID: e.ID, IsFinal: true})
+		}
+	}
+	return offer
+}
+
+// dropCopiedRuns leaves out the results that a clone has for the runs of its original. A run that the clone has begun
+// itself stays, because it is a repetition.
+func (k *Keeper) dropCopiedRuns(
+	ctx context.Context, s *session.Session, runs []schedules.Run,
+) ([]schedules.Run, error) {
+	name := s.Peer().Name
+	if !k.Fleet.MayHaveTwin(name) {
+		return runs, nil
+	}
+	known, _, err := metaHistory.At(name).Get(ctx, k.Storage.DB)
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.DeleteFunc(runs, func(r schedules.Run) bool {
+		e := k.findLocked(r.Schedule)
+		isSameStart := func(a attempt) bool { return a.Slot == r.Slot.UnixMilli() && a.Began == r.Began }
+		return e != nil && r.Machine == name && r.Began != 0 && slices.ContainsFunc(known.Attempts[e.Name], isSameStart) &&
+			k.Fleet.IsCopyOfWork(s, r.Slot.Add(e.DelayOf(name)))
+	}), err
+}

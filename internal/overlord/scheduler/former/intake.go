@@ -1,0 +1,92 @@
+package former
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/api/auditpb"
+	"dominion/internal/store"
+	"dominion/internal/text/phrase"
+	"dominion/internal/work/schedules"
+)
+
+// repeatPrefix and a schedule's name give the name of the event for a repeated run. Only an operator closes it.
+const repeatPrefix = "repeated-"
+
+// intake is one report on its way into the store.
+type intake struct {
+	actor string
+	isTop bool
+
+	begun, results []schedules.Run
+	strange        []schedules.Run              // strange fit no slot of the peer's machines.
+	documents      map[string]*schedules.Opened // documents has the schedules of the others, by id.
+
+	// The transaction sets the following fields.
+	histories map[string]*history
+	lastEvent int64
+}
+
+func (in *intake) write(ctx context.Context, tx *store.Tx) (err error) {
+	in.histories, in.lastEvent = make(map[string]*history), 0
+	for i, r := range slices.Concat(in.begun, in.results) {
+		next := newAttempt(r)
+		if i < len(in.begun) {
+			next.Unfinished = r.Schedule
+		}
+		if err := in.addAttempt(ctx, tx, r, next); err != nil {
+			return err
+		}
+	}
+	for machine, h := range in.histories {
+		err = cmp.Or(err, metaHistory.At(machine).Set(ctx, tx, *h))
+	}
+
+	first := slices.DeleteFunc(slices.Clone(in.results), func(r schedules.Run) bool { return r.Slot.Nanosecond() > 0 })
+	return errors.Join(err, tx.AddRuns(ctx, first), auditStrange(tx, in.actor, in.strange))
+}
+
+func (in *intake) addAttempt(ctx context.Context, tx *store.Tx, r schedules.Run, next attempt) (err error) {
+	if in.histories[r.Machine] == nil {
+		if in.histories[r.Machine], err = readHistory(ctx, tx, r.Machine, r.Slot); err != nil {
+			return err
+		}
+	}
+
+	repeat := in.histories[r.Machine].add(in.documents[r.Schedule].Name, next)
+	r.Slot = r.Slot.Truncate(time.Second)
+	switch {
+	case repeat == 0:
+		return nil
+	case in.isTop:
+		return in.recordRepeat(ctx, tx, r)
+	}
+
+	r.Slot = r.Slot.Add(time.Duration(repeat) * time.Millisecond) // So it waits for the parent beside the first.
+	r.DropOutput()
+	return tx.AddRuns(ctx, []schedules.Run{r})
+}
+
+// recordRepeat quotes neither error nor output, since audit redact reaches neither the record nor the event.
+func (in *intake) recordRepeat(ctx context.Context, tx *store.Tx, r schedules.Run) error {
+	doc, slot := in.documents[r.Schedule], phrase.StampOf(&r.Slot)
+	_, err := tx.Audit(&auditpb.Record{
+		Actor: in.actor, Action: "schedule.repeated", Subject: "schedule/" + doc.Name,
+		Detail: fmt.Sprintf("%s, run of %s, job %s: %s after %s", r.Machine, slot, doc.JobOf(r.Slot), r.Code,
+			resultOf(r).Took),
+	})
+	if err != nil {
+		return err
+	}
+
+	news := newEvent(problemKey{doc.Name, r.Machine}, slot, fmt.Sprintf("the run of %s was repeated or resumed (%s), "+
+		"so the machine was reverted or cloned; check it, and then: dominion events close %s %s",
+		slot, r.Code, r.Machine, repeatPrefix+doc.Name))
+	news.Name = repeatPrefix + doc.Name
+	in.lastEvent, err = tx.AddNewEvent(ctx, news)
+	return err
+}

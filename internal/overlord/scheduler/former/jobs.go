@@ -1,0 +1,198 @@
+package former
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/api/auditpb"
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/store"
+	"dominion/internal/text/nameset"
+	"dominion/internal/work/job"
+	"dominion/internal/work/schedules"
+	"dominion/internal/work/steps"
+	"dominion/target"
+)
+
+// closeLocked makes a closed job of a run.
+func (k *Keeper) closeLocked(ctx context.Context, e *entry, r *run) error {
+	reported, err := k.Storage.DB.SeenRuns(ctx, e.ID, r.Slot)
+	if err != nil {
+		return err
+	}
+	results, total, missing := slices.Clone(reported), r.summary, []string(nil)
+	missedBefore, running := unfold(e.Missing), unfold(e.Machines)
+	var news []schedules.Run
+	for _, name := range r.awaited {
+		absent := schedules.Run{Slot: r.Slot, Machine: name, Code: call.NoAnswer, Detail: "no result has come"}
+		switch {
+		case e.State == replaced && k.reported[e.Name][name].Finished >= r.Slot.UnixMilli():
+			total.Counts.Targeted-- // It has run the next version, so a rerun of this job must leave it out.
+			continue
+		case k.isExcusedAsEphemeral(name, r.Slot) && !k.begun[problemKey{e.Name, name}].isOf(e.ID, r.Slot):
+			absent.Code, absent.Detail = call.Stopped, whyAbsent
+		case k.begun[problemKey{e.Name, name}].isOf(e.ID, r.Slot):
+			absent.Detail = "it has begun the run, and no result has come"
+			missing, news = append(missing, name), append(news, absent)
+		case k.isRestingLocked(name), k.isSkippedLocked(schedules.AnyName, e, name, r.Slot):
+			absent.Code, absent.Detail = call.Stopped, schedules.InMaintenance
+		case !nameset.Contains(running, name) && e.State != ended, k.isSkippedLocked(e.Name, e, name, r.Slot):
+			absent.Code, absent.Detail = call.Stopped, "the schedule has been stopped or changed for this machine"
+		default:
+			if missing = append(missing, name); !nameset.Contains(missedBefore, name) { // One absence is one event.
+				news = append(news, absent)
+			}
+		}
+		results = append(results, absent)
+		total.add(absent)
+	}
+	next := e.state
+	next.Open = slices.DeleteFunc(slices.Clone(e.Open), func(other *run) bool { return other == r })
+	if len(results) > 0 {
+		next.addClosed(total, missing)
+	}
+	if err := k.raiseLocked(ctx, e, news); err != nil {
+		return err
+	}
+	text := encode(next)
+	if err := k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		return errors.Join(e.addJob(ctx, tx, r.Slot, results), tx.DeleteRuns(ctx, reported),
+			tx.SetScheduleState(ctx, e.ID, text))
+	}); err != nil {
+		return fmt.Errorf("close a run of schedule %s: %w", e.Name, err)
+	}
+	e.state = next
+	k.arrived.Store(true) // That measures the waiting results again.
+	return nil
+}
+
+// addClosed leaves the slices of a copy of the state alone.
+func (s *state) addClosed(total summary, missing []string) {
+	s.Closed = append(slices.Clone(s.Closed), total)
+	slices.SortFunc(s.Closed, func(a, b summary) int { return a.Slot.Compare(b.Slot) })
+	if s.Closed = s.Closed[max(0, len(s.Closed)-maxShown):]; len(s.Open) == 0 || s.Open[0].Slot.After(total.Slot) {
+		s.Missing = target.Fold(missing)
+	}
+	if total.Counts.Unreachable > 0 {
+		s.Missed++
+	}
+}
+
+// addJob stores a run as the job of an order without a signature. Its record has the signed schedule instead.
+func (e *entry) addJob(ctx context.Context, tx *store.Tx, slot time.Time, results []schedules.Run) error {
+	if len(results) == 0 {
+		return nil
+	}
+	for i := range results {
+		e.redactRun(&results[i])
+	}
+	groups, names, counts := foldResults(results)
+	tree, err := call.NewNames(names)
+	if err != nil {
+		return err
+	}
+	o := e.OrderOf(slot)
+	o.Count, o.Root = tree.Len(), tree.Root()
+	j := store.Job{
+		ID: o.Job, Operator: e.Operator(), Method: steps.Method, Order: o.Marshal(), OperatorCert: e.signed.Cert,
+		Target: e.DescribeTarget(), Names: target.Fold(names), Created: slot, Expires: o.Expiry, Timeout: e.Timeout,
+		Counts: counts,
+	}
+	j.Record, err = tx.AuditNoted(&auditpb.Record{
+		Actor: e.Signer.Identity.String(), Action: "schedule.run", Subject: o.Job.String(), Detail: steps.Method,
+		Order:     &auditpb.Order{Order: j.Order, OperatorCert: j.OperatorCert, Names: j.Names},
+		Statement: []byte(encode(e.signed.WithoutSteps())),
+	}, audit.NewNote(e.Line, strings.TrimSuffix("schedule "+e.Name+": "+e.Comment, ": ")))
+	if err != nil {
+		return err
+	}
+	return cmp.Or(tx.LimitScheduledOutputs(ctx), tx.AddJob(ctx, j), tx.AddResults(ctx, j.ID, groups),
+		tx.CloseJob(ctx, j.ID, time.Now(), counts, ""))
+}
+
+func sumOf(r schedules.Run) [sha256.Size]byte {
+	if len(r.Sum) == sha256.Size {
+		return [sha256.Size]byte(r.Sum)
+	}
+	return sha256.Sum256(r.Output)
+}
+
+func foldResults(results []schedules.Run) (groups []job.Group, names []string, counts call.Counts) {
+	slices.SortFunc(results, func(a, b schedules.Run) int { return cmp.Compare(a.Machine, b.Machine) })
+	numbers := make(map[string]int)
+	for _, r := range results {
+		result, sum := resultOf(r), sumOf(r)
+		key := fmt.Sprintf("%x %d %d %d %s", sum, r.Code, result.Status(), r.Cut, r.Detail)
+		if _, known := numbers[key]; !known {
+			numbers[key], groups = len(groups), append(groups, job.Group{
+				Number: len(groups), Status: result.Status(), Code: r.Code, Detail: r.Detail, Output: r.Output, Cut: r.Cut,
+				Sum: sum,
+			})
+		}
+		g := &groups[numbers[key]]
+		g.Names, g.Took, names = append(g.Names, r.Machine), append(g.Took, result.Took), append(names, r.Machine)
+		counts.Add(g.Status, 1)
+	}
+	for i, g := range groups {
+		groups[i].Folded, groups[i].Count = target.Fold(g.Names), len(g.Names)
+	}
+	counts.Targeted = len(names)
+	return groups, names, counts
+}
+
+// addLateLocked adds results to a closed job, except those that it has. A machine repeats one whose receipt got lost.
+func (k *Keeper) addLateLocked(ctx context.Context, e *entry, all []schedules.Run) error {
+	id := e.JobOf(all[0].Slot)
+	missing, late, err := k.Storage.DB.Unheard(ctx, id)
+	if err != nil {
+		return err
+	}
+	fresh := slices.DeleteFunc(slices.Clone(all), func(r schedules.Run) bool { return target.Contains(late, r.Machine) })
+	for g, err := range k.Storage.DB.Results(ctx, id, 0) {
+		if err != nil {
+			return err
+		}
+		fresh = slices.DeleteFunc(fresh, func(r schedules.Run) bool {
+			return target.Contains(g.Folded, r.Machine) &&
+				(g.Code == r.Code || g.Code != call.NoAnswer && g.Code != call.Stopped)
+		})
+	}
+	if err := k.raiseLocked(ctx, e, fresh); err != nil {
+		return err
+	}
+	if err := k.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
+		for _, r := range fresh {
+			e.redactRun(&r)
+			err = cmp.Or(err, tx.AddLate(ctx, id, resultOf(r), sumOf(r)))
+		}
+		return cmp.Or(err, tx.DeleteRuns(ctx, all))
+	}); err != nil {
+		return err
+	}
+	e.countLate(slices.DeleteFunc(fresh, func(r schedules.Run) bool { return !target.Contains(missing, r.Machine) }))
+	return nil
+}
+
+// countLate corrects the summary of a run that machines have not missed after all.
+func (e *entry) countLate(results []schedules.Run) {
+	var back []string
+	for _, r := range results {
+		back = append(back, r.Machine)
+		if at := slices.IndexFunc(e.Closed, func(s summary) bool { return s.Slot.Equal(r.Slot) }); at >= 0 {
+			s := &e.Closed[at]
+			s.Counts.Unreachable--
+			if s.add(r); s.Counts.Unreachable == 0 {
+				e.Missed--
+			}
+		}
+	}
+	slices.Sort(back)
+	e.Missing, e.dirty = target.Fold(nameset.Subtract(unfold(e.Missing), back)), true
+}

@@ -1,0 +1,97 @@
+package former
+
+import (
+	"context"
+	"strings"
+
+	"dominion/internal/overlord/core"
+)
+
+// measured is what /metrics says about one schedule.
+type measured struct {
+	state    string
+	lastRun  summary        // lastRun is the newest closed run of any version. Its slot is zero if there is none.
+	problems map[string]int // problems counts machines by the first word of their event's value.
+}
+
+// newProblemCounts has each first word of describeProblem's values.
+func newProblemCounts() map[string]int { return map[string]int{"failed": 0, "missed": 0, "drift": 0} }
+
+// publishMetricsLocked copies the state for scrapes. They cannot take the mutex, which is held while the store hangs.
+func (k *Keeper) publishMetricsLocked() {
+	if k.Parent != nil { // The top overlord reports for the whole tree.
+		return
+	}
+
+	all := make(map[string]*measured)
+	for _, e := range k.entries { // The newest version of a name comes last.
+		m := all[e.Name]
+		if m == nil {
+			m = &measured{problems: newProblemCounts()}
+			all[e.Name] = m
+		}
+		m.state = e.State
+		if n := len(e.Closed); n > 0 && e.Closed[n-1].Slot.After(m.lastRun.Slot) {
+			m.lastRun = e.Closed[n-1]
+		}
+	}
+
+	for key, value := range k.problems {
+		if m := all[key.schedule]; m != nil && m.state == active && !k.isRestingLocked(key.machine) {
+			kind, _, _ := strings.Cut(value, " ")
+			m.problems[kind]++
+		}
+	}
+	k.metrics.Store(&all)
+}
+
+// collectMetrics gives the totals to everybody, since they only count events.
+func (k *Keeper) collectMetrics(_ context.Context, s *core.Scrape) {
+	all := k.metrics.Load()
+	if all == nil {
+		return
+	}
+
+	totals := newProblemCounts()
+	for name, m := range *all {
+		for kind, n := range m.problems {
+			totals[kind] += n
+		}
+		if s.MayReadJobs && m.state != stopped {
+			m.addSeries(s, name)
+		}
+	}
+
+	add := s.Gauge("dominion_schedules_problems",
+		"Machines of the tree whose last run has a problem, summed over the active schedules.", "problem")
+	for kind, n := range totals {
+		add(float64(n), kind)
+	}
+}
+
+func (m *measured) addSeries(s *core.Scrape, name string) {
+	s.Gauge("dominion_schedule_state", "1 for the state that the schedule has.", "schedule", "state")(1, name, m.state)
+
+	addProblem := s.Gauge("dominion_schedule_problems",
+		"Machines of the tree whose last run of the schedule has a problem.", "schedule", "problem")
+	if m.state == active {
+		for kind, n := range m.problems {
+			addProblem(float64(n), name, kind)
+		}
+	}
+
+	if m.lastRun.Slot.IsZero() {
+		return
+	}
+	addTime := s.Gauge("dominion_schedule_last_run_timestamp_seconds",
+		"When the last finished run was due.", "schedule")
+	addTime(float64(m.lastRun.Slot.Unix()), name)
+
+	addResult := s.Gauge("dominion_schedule_last_run_machines",
+		"Machines of the tree by their result in the last finished run.", "schedule", "result")
+	counts := m.lastRun.Counts
+	addResult(float64(counts.Answered), name, "ok")
+	addResult(float64(counts.Failed), name, "failed")
+	addResult(float64(counts.Unreachable), name, "missed")
+	addResult(float64(counts.Skipped), name, "skipped")
+}

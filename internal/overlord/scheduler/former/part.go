@@ -1,0 +1,39 @@
+package former
+
+import (
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb/apipbconnect"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/wire/session"
+)
+
+// Part adds schedules to the daemon.
+func (k *Keeper) Part() core.Part {
+	return k.sender.AddTo(core.Part{
+		Life:           directory.Hooks{directory.Retired: k.forgetRuns},
+		Load:           k.Load,
+		Run:            k.saveAtShutdown,
+		Notices:        k.Notices,
+		Collect:        k.collectMetrics,
+		RestoreEffects: k.listRestoreEffects,
+		Tasks: []core.Task{
+			core.Every(time.Second, "tend the schedules", k.Tend),
+			core.Every(time.Second, "forward the results of schedules", k.Forward),
+			core.Every(time.Second, "compare the targets of schedules", k.compareDueTargets),
+		},
+		FromMachines: []session.Route{
+			session.HandleReport(session.MethodRuns, k.answerRuns),
+			session.Handle(session.MethodSchedulesRename, k.answerRename),
+		},
+		FromParent: []session.Route{core.AnswerParent(session.MethodSchedules, k.Inherit)},
+		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
+			mux.Handle(apipbconnect.NewScheduleServiceHandler(k, options))
+			mux.Handle(apipbconnect.NewScheduleControlServiceHandler(k, options))
+		},
+	})
+}

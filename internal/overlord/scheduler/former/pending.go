@@ -1,0 +1,46 @@
+package former
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"dominion/internal/overlord/judge"
+	"dominion/internal/work/schedules"
+)
+
+// ListPending returns the active schedules, also with the machines that the policy denies today.
+func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.planLocked()
+	for _, e := range k.entries {
+		if e.State != active || e.work == nil {
+			continue
+		}
+		pending := e.describePending(time.Now())
+		pending.IsHidden = !k.isVisible(ctx, e)
+		list = append(list, pending)
+	}
+	return list
+}
+
+func (e *entry) describePending(now time.Time) judge.Pending {
+	next := e.Next(now)
+	return judge.Pending{
+		Work: e.work, Name: e.Name, Machines: e.work.Machines, At: next, Later: sampleSlots(e.Opened, next),
+	}
+}
+
+// sampleSlots yields the slots of the year after one. Of a schedule that runs more often, it takes about one an hour.
+func sampleSlots(s *schedules.Opened, after time.Time) iter.Seq[time.Time] {
+	const gap = 52 * time.Minute // It divides no hour, so the samples meet different minutes.
+	return func(yield func(time.Time) bool) {
+		for slot := after; !slot.IsZero() && slot.Sub(after) < 366*day; {
+			slot = s.Next(slot.Add(gap))
+			if slot.IsZero() || !yield(slot) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package former
+
+import (
+	"cmp"
+	"context"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/judge"
+	"dominion/internal/text/private"
+	"dominion/internal/trust/pki"
+	"dominion/internal/work/schedules"
+)
+
+// SchedulePreview answers the previews of schedules.
+type SchedulePreview struct{ Keeper *Keeper }
+
+// PreviewSetSchedule implements PreviewServiceHandler.
+func (p SchedulePreview) PreviewSetSchedule(
+	ctx context.Context, r *connect.Request[apipb.PreviewScheduleRequest],
+) (*connect.Response[apipb.PreviewScheduleResponse], error) {
+	k, c := p.Keeper, caller.From(ctx)
+	e, err := k.readDraft(c, r.Msg)
+	if err != nil {
+		return nil, err
+	}
+
+	// A person of the roster gets the approvals before the schedule comes here, and the client knows which.
+	var loss error
+	if v := k.Access.Roster.Load(); v != nil && (c.Local || !v.Has(c.Name)) {
+		loss = k.checkReplacement(ctx, e)
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	old := k.findLocked(e.Name)
+	if err := k.admitLocked(ctx, e, old); err != nil {
+		return nil, err
+	}
+	_, full := k.findRoomLocked(old)
+	if err := cmp.Or(full, loss); err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(k.describeCurrentLocked(ctx, old)), nil
+}
+
+// readDraft is readRequest for a schedule that the caller has yet to sign.
+func (k *Keeper) readDraft(c caller.Caller, r *apipb.PreviewScheduleRequest) (*entry, error) {
+	if err := k.checkCanSet(); err != nil {
+		return nil, err
+	}
+	unsigned := schedules.Signed{Body: r.Body, Salt: call.NewSalt(r.Private), Args: r.Args}
+	doc, err := unsigned.OpenDraft(pki.Verified{Identity: c.Identity, Leaf: c.Cert})
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	e, plan, err := k.buildEntry(doc, unsigned)
+	if err != nil {
+		return nil, err
+	}
+	return e, cmp.Or(k.checkAddressAndTime(e), private.Error(unsigned.Salt, e.CheckSteps(plan)))
+}
+
+// PreviewStopSchedule implements PreviewServiceHandler.
+func (p SchedulePreview) PreviewStopSchedule(
+	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
+) (*connect.Response[apipb.PreviewScheduleResponse], error) {
+	k := p.Keeper
+	if err := k.checkIsTop(); err != nil {
+		return nil, err
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	e, err := k.findToWithdrawLocked(ctx, r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	if err := k.admitOwner(ctx, e); err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(k.describeCurrentLocked(ctx, e)), nil
+}
+
+// describeCurrentLocked returns a version with its steps, so the caller must have passed admitOwner. e may be nil.
+func (k *Keeper) describeCurrentLocked(ctx context.Context, e *entry) *apipb.PreviewScheduleResponse {
+	if e == nil || e.State == stopped {
+		return new(apipb.PreviewScheduleResponse)
+	}
+
+	k.planLocked() // A version of the roster may have come since the last Tend.
+	current := k.describeForCallerLocked(ctx, e)
+	current.Document = []byte(encode(e.signed))
+	return &apipb.PreviewScheduleResponse{Current: current, Stale: k.explainStaleLocked(e)}
+}
+
+// explainStaleLocked says why a version needs a new signature, or returns "". It does not wait for the next Tend.
+func (k *Keeper) explainStaleLocked(e *entry) string {
+	_, isRevoked := k.Access.IsRevoked(e.Signer.Leaf)
+	switch {
+	case e.State != active && e.State != paused:
+		return e.State
+	case isRevoked:
+		return revoked
+	case !e.Restore.Equal(k.Storage.Restore().Ended):
+		return restored
+	case e.isBlocked:
+		return schedules.Blocked
+	case len(k.listRenamedOutLocked(e, k.collectRenamesLocked())) > 0:
+		return "has lost a machine by a rename"
+	case len(e.unable[judge.ErrListed.Detail]) > 0:
+		return "lists an ephemeral machine that has enrolled since"
+	}
+	return ""
+}

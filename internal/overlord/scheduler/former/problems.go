@@ -1,0 +1,172 @@
+package former
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/machine/event"
+	"dominion/internal/overlord/events"
+	"dominion/internal/store"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
+	"dominion/internal/text/truncate"
+	"dominion/internal/work/schedules"
+	"dominion/internal/work/steps"
+)
+
+// eventPrefix and a schedule's name give the name of its events.
+const eventPrefix = "schedule-"
+
+type problemKey struct{ schedule, machine string }
+
+func (k *Keeper) loadProblemsLocked(ctx context.Context) error {
+	open, err := k.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
+	k.problems = make(map[problemKey]string)
+	for _, e := range open {
+		if name, ours := strings.CutPrefix(e.Name, eventPrefix); ours {
+			k.problems[problemKey{name, e.Machine}] = e.Value
+		}
+	}
+	return err
+}
+
+// describeProblem returns the value and the text of a result's event. The value is empty if all is well. The text
+// quotes no error, since audit redact does not reach events.
+func (e *entry) describeProblem(r schedules.Run) (value, text string) {
+	run, see := "the run of "+phrase.StampOf(&r.Slot), "; see: dominion job results "+e.JobOf(r.Slot).String()
+	name := func(is func(steps.Outcome) bool) string {
+		var names []string
+		for i, o := range steps.ParseResult(r.Output).Steps {
+			if is(o) {
+				names = append(names, fmt.Sprintf("step %d (%.60s)", i+1, cmp.Or(o.ID, o.Method)))
+			}
+		}
+		return truncate.Marked(strings.TrimSuffix(" in "+strings.Join(names, ", "), " in "), event.MaxValue/2)
+	}
+	switch {
+	case isMissed(r):
+		return "missed", run + " was missed: " + r.Detail
+	case r.Code != call.OK:
+		value = "failed" + name(func(o steps.Outcome) bool { return o.Status == steps.Failed || o.Status == steps.Unknown })
+		return value, run + " did not succeed (" + r.Code.String() + ")" + see
+	case r.Changed && e.DryRun:
+		return "drift" + name(steps.Outcome.Changed), run + " would change something" + see
+	}
+	return "", run + " was in order"
+}
+
+// raiseLocked raises an event for each machine whose newest result differs in kind from its last one.
+func (k *Keeper) raiseLocked(ctx context.Context, e *entry, results []schedules.Run) error {
+	var news []store.Event
+	for _, r := range results {
+		if newest := e.newest[r.Machine]; r.Slot.Unix() < newest && newest <= time.Now().Add(call.Tolerance).Unix() {
+			continue
+		}
+		e.newest[r.Machine] = r.Slot.Unix()
+		value, text := e.describeProblem(r)
+		value = truncate.Line(value, event.MaxValue)
+		isGone := r.Code == call.NoAnswer && k.isExcusedAsEphemeral(r.Machine, r.Slot)
+		if r.Code == call.Stopped || isGone || !k.concernsLocked(e.Name, r.Machine) {
+			continue
+		}
+
+		switch key := (problemKey{e.Name, r.Machine}); {
+		case value == "" || !k.isRestingLocked(r.Machine):
+			k.dropDeferredLocked(key)
+			if value != k.problems[key] {
+				news = append(news, newEvent(key, value, text))
+			}
+		case !isMissed(r):
+			k.tree.Deferred[key.encode()], k.treeDirty = failure{e.Name, r.Machine, value, text}, true
+		}
+	}
+	return k.storeEventsLocked(ctx, news)
+}
+
+// failure is the event of a run that has failed during a maintenance.
+type failure struct {
+	Schedule string `json:"schedule"`
+	Machine  string `json:"machine"`
+	Value    string `json:"value"`
+	Text     string `json:"text"`
+}
+
+func (key problemKey) encode() string { return key.schedule + " " + key.machine }
+
+func (k *Keeper) dropDeferredLocked(key problemKey) {
+	if _, found := k.tree.Deferred[key.encode()]; found {
+		delete(k.tree.Deferred, key.encode())
+		k.treeDirty = true
+	}
+}
+
+// raiseDeferredLocked raises the failures that have outlasted the maintenance of their machines.
+func (k *Keeper) raiseDeferredLocked(ctx context.Context) error {
+	var news []store.Event
+	var due []problemKey
+	for _, f := range k.tree.Deferred {
+		if k.isRestingLocked(f.Machine) {
+			continue
+		}
+
+		key := problemKey{f.Schedule, f.Machine}
+		due = append(due, key)
+		if k.concernsLocked(f.Schedule, f.Machine) && f.Value != k.problems[key] {
+			news = append(news, newEvent(key, f.Value, f.Text))
+		}
+	}
+
+	if err := k.storeEventsLocked(ctx, news); err != nil {
+		return err
+	}
+	for _, key := range due {
+		k.dropDeferredLocked(key)
+	}
+	return nil
+}
+
+// concernsLocked reports whether a machine's problem with a schedule is still worth an event. That of a last run is.
+func (k *Keeper) concernsLocked(name, machine string) bool {
+	e := k.findLocked(name)
+	return e != nil && (nameset.Contains(e.allowed, machine) || nameset.Contains(e.pausedOn, machine) ||
+		nameset.Contains(e.cloned, machine) || e.State == ended && k.via[machine] != "")
+}
+
+// closeVoidProblemsLocked closes the events that no run will close.
+func (k *Keeper) closeVoidProblemsLocked(ctx context.Context) error {
+	var news []store.Event
+	for key := range k.problems {
+		if !k.concernsLocked(key.schedule, key.machine) {
+			news = append(news, newEvent(key, "", "the machine no longer has the schedule"))
+		}
+	}
+	return k.storeEventsLocked(ctx, news)
+}
+
+func newEvent(key problemKey, value, text string) store.Event {
+	now, level := time.Now(), event.Warning
+	if value == "" {
+		level = event.OK
+	}
+	return store.Event{
+		Source: events.OwnSource, Machine: key.machine, Name: eventPrefix + key.schedule, Level: int(level),
+		Text: truncate.Line(text, event.MaxText), Value: value, Time: now, Since: now, Received: now,
+	}
+}
+
+func (k *Keeper) storeEventsLocked(ctx context.Context, news []store.Event) error {
+	if err := k.Events.Raise(ctx, news); err != nil {
+		return err
+	}
+	for _, e := range news {
+		key := problemKey{strings.TrimPrefix(e.Name, eventPrefix), e.Machine}
+		if k.problems[key] = e.Value; e.Value == "" {
+			delete(k.problems, key)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+package former
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/trust/policy"
+	"dominion/internal/work/schedules"
+	"dominion/internal/work/steps"
+)
+
+// RedactSchedule implements ScheduleControlServiceHandler. It covers every version of the name, since a secret usually
+// outlasts an edit.
+func (k *Keeper) RedactSchedule(
+	ctx context.Context, r *connect.Request[apipb.RedactScheduleRequest],
+) (*connect.Response[apipb.RedactScheduleResponse], error) {
+	name := r.Msg.Name
+	if err := schedules.CheckName(name); err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	c, err := k.Access.Admit(ctx, policy.AuditRedact, "schedule/"+name)
+	if err != nil {
+		return nil, err
+	}
+
+	// The versions come first, so that no run slips in between.
+	isKnown, left, err := k.redactVersions(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	runs, err := k.Storage.DB.RedactAll(ctx, c.Actor(), func(record *audit.Record, note audit.Note) bool {
+		_, comment := note.Text()
+		return schedules.FindName(record.Statement) == name ||
+			strings.HasPrefix(record.Detail, steps.Method) && strings.HasPrefix(comment, schedules.DescribeManualRun(name))
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !isKnown && len(runs) == 0 {
+		return nil, errNoSchedule(name)
+	}
+
+	sum := &apipb.RedactResponse{Line: true, NotReached: append(left,
+		"the machines' own logs and journals",
+		"other overlords that have had the schedule; run this command on each",
+		"backups, states that a restore has set aside, and exported copies of the audit log",
+	)}
+	for _, run := range runs {
+		sum.Details += uint64(run.Details)
+		sum.OutputBytes += uint64(run.OutputBytes)
+		if run.Arguments {
+			sum.Open = true
+			sum.NotReached = append(sum.NotReached,
+				fmt.Sprintf("the coming results of an open job; when it has finished: dominion audit redact %s",
+					run.Job))
+		}
+	}
+	if err := k.Storage.DB.Scrub(ctx); err != nil {
+		sum.NotReached = append(sum.NotReached, err.Error())
+	}
+	return connect.NewResponse(&apipb.RedactScheduleResponse{Runs: uint64(len(runs)), Removed: sum}), nil
+}
+
+// redactVersions hides the steps of a name, and those of its coming runs. It names the places that still have them.
+func (k *Keeper) redactVersions(ctx context.Context, name string) (isKnown bool, left []string, _ error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	newest := k.findLocked(name)
+	if newest == nil {
+		return false, nil, nil
+	}
+	redacted := *newest
+	redacted.redactLines()
+	if err := k.storeControl(ctx, &redacted, "schedule.redact", ""); err != nil {
+		return true, nil, err
+	}
+
+	for _, e := range k.entries {
+		if e.Name == name {
+			e.redactLines()
+		}
+	}
+	isInRun := func(e *entry) bool { return e.Name == name && (len(e.Open) > 0 || e.Kept != nil) }
+	if slices.ContainsFunc(k.entries, isInRun) {
+		left = append(left, "the steps and results of a run under way, until it becomes a job")
+	}
+	if newest.signed.Args != nil {
+		left = append(left, "the signed steps, which machines still run and log; "+
+			"set the schedule again with a new secret and --private")
+	}
+	return true, left, k.saveLocked(ctx)
+}
+
+// redactLines leaves only the methods. It does not change the slices of a copy of the entry.
+func (e *entry) redactLines() {
+	lines := make([]string, len(e.Lines))
+	for i, line := range e.Lines {
+		method, _, _ := strings.Cut(line, " ")
+		lines[i] = method + " " + redactedText
+	}
+	e.Lines, e.Line, e.Comment = lines, steps.Method+" (private)", ""
+	e.Redacted, e.dirty = true, true
+}

@@ -1,0 +1,56 @@
+package former
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/trust/policy"
+	"dominion/internal/work/schedules"
+	"dominion/target"
+)
+
+// isVisible reports whether the caller may know of a schedule. Its signed document cannot be cut to a view, so she must
+// be allowed to read the jobs of all machines that it names.
+func (k *Keeper) isVisible(ctx context.Context, e *entry) bool {
+	c, view := caller.From(ctx), caller.ViewOf(ctx)
+	if view.HasAll(policy.Jobs) || c.Name == e.Operator() || k.Access.Allows(c, policy.Schedules.Name) {
+		return true
+	}
+	typed := cmp.Or(e.Typed, schedules.Typed{Target: e.Target, Exclude: e.Exclude})
+	expr, err := target.Parse(e.Target)
+	if err != nil || typed.Exclude != "" || typed.Where != "" || strings.ContainsAny(typed.Target, "!&") {
+		return false
+	}
+	found, _ := expr.Resolve(target.Env{Known: k.judged}) // A schedule names no groups.
+	seen, hidden := view.Split(policy.Jobs, slices.Concat(found.Names, found.Unknown))
+	return len(seen) > 0 && len(hidden) == 0
+}
+
+// describeForCallerLocked leaves out the hidden machines that a pattern has come to match.
+func (k *Keeper) describeForCallerLocked(ctx context.Context, e *entry) *apipb.Schedule {
+	out, view := k.describeLocked(e), caller.ViewOf(ctx)
+	if view.HasAll(policy.Names) {
+		return out
+	}
+
+	for _, machines := range []*string{
+		&out.Machines, &out.MayRun, &out.PausedOn, &out.Gains, &out.Loses, &out.Undecided, &out.RenamedOut,
+	} {
+		*machines, _ = view.SelectFolded(policy.Names, *machines)
+	}
+	for _, byReason := range []map[string]string{out.Unable, out.Unprotected} {
+		for why, machines := range byReason {
+			byReason[why], _ = view.SelectFolded(policy.Names, machines)
+		}
+		maps.DeleteFunc(byReason, func(_, machines string) bool { return machines == "" })
+	}
+	if out.TargetProblem != "" && caller.From(ctx).Name != e.Operator() { // The text is for the signer's view.
+		out.TargetProblem = "its signer can see why"
+	}
+	return out
+}
