@@ -310,7 +310,7 @@ func TestPlansEqualThoseOfTheFormerScheduler(t *testing.T) {
 							w.Directory.Now()
 							err := apply(w)
 							w.Directory.Now()
-							if strings.Contains("wait slot restart hold", told[len(told)-1]) {
+							if s.isSub || strings.Contains("wait slot restart hold", told[len(told)-1]) {
 								// The former scheduler made no new plan after it had pruned old marks.
 								err = errors.Join(err, w.k.Tend(w.Life))
 								w.k.Hear("nobody", schedules.Receipt{Resting: time.Now().String()})
