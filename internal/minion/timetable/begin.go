@@ -71,7 +71,7 @@ func (t *timetable) hasStepsOf(id string, w *agent.Work) bool {
 // checkDue returns why a run that was due at some time must not start now, or nil.
 func (h *heldSchedule) checkDue(due, now time.Time) error {
 	switch {
-	case due.Before(h.RestUntil):
+	case due.Before(h.findRestEnd(now)):
 		return call.Errorf(call.Stopped, "%s", schedules.InMaintenance)
 	case h.doc.Within > 0 && now.Sub(due) > h.doc.Within:
 		return call.Errorf(call.Expired, "it could not start within %s", phrase.Duration(h.doc.Within))

@@ -87,6 +87,8 @@ type heldSchedule struct {
 	Last      time.Time       `json:"last"` // No slot up to this time starts any more.
 	RestUntil time.Time       `json:"rest_until,omitzero"`
 	Output    []byte          `json:"output,omitempty"` // It is the digest of the last run's output.
+	// Planned has the maintenances that had not begun at the last offer.
+	Planned []schedules.Rest `json:"planned,omitempty"`
 	// SignedLease proves to a restored overlord that it had admitted the schedule.
 	SignedLease []byte `json:"signed_lease,omitempty"`
 
@@ -327,7 +329,7 @@ func (t *timetable) addLocked(via string, doc *schedules.Opened, signed schedule
 			return errors.New("this machine has a newer version of it")
 		}
 		h.Last, h.RestUntil = old.Last, old.RestUntil // The last slot may still be due, if the new version has it.
-		h.queued = old.queued
+		h.queued, h.Planned = old.queued, old.Planned
 		t.dropLocked(id, "it was replaced")
 	}
 	text, err := json.Marshal(signed)

@@ -12,9 +12,13 @@ const lateAfter = 30 * time.Second
 
 // skipSlots takes from an offer which slots must not start. The disk cannot know them after a snapshot or an absence.
 func (h *heldSchedule) skipSlots(offer schedules.Offer, machine string, now time.Time) {
-	if h.RestUntil.After(now) && !offer.IsPartial { // The slots of a maintenance that ends early stay skipped.
-		h.RestUntil = now.Round(0)
+	if !offer.IsPartial {
+		h.RestUntil, h.Planned = h.findRestEnd(now), nil
+		if h.RestUntil.After(now) { // The slots of a maintenance that ends early stay skipped.
+			h.RestUntil = now.Round(0)
+		}
 	}
+	h.Planned = schedules.UniteRests(h.Planned, offer.Planned)
 	for _, r := range offer.Rests {
 		h.RestUntil = latestOf(h.RestUntil, r.Until)
 	}
@@ -27,6 +31,17 @@ func (h *heldSchedule) skipSlots(offer schedules.Offer, machine string, now time
 			h.Last = latestOf(h.Last, time.UnixMilli(u.Slot), skipped.Add(-h.doc.DelayOf(machine)))
 		}
 	}
+}
+
+// findRestEnd returns the end of the last maintenance that has begun by now. No slot before it starts.
+func (h *heldSchedule) findRestEnd(now time.Time) time.Time {
+	end := h.RestUntil
+	for _, r := range h.Planned {
+		if !r.From.After(now) {
+			end = latestOf(end, r.Until)
+		}
+	}
+	return end
 }
 
 // awaitsNewsLocked reports whether a late slot has to wait for an offer, and asks for one. A process that was reverted

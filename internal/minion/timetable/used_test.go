@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dominion/internal/minion/agent"
-	. "dominion/internal/minion/miniontest"
 	"dominion/internal/minion/miniontest/parttest"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
@@ -68,6 +67,31 @@ func TestLateSlotWaitsForAFreshOffer(t *testing.T) {
 			m.Book.Want(t, "step ended", runs)
 			Pass(time.Hour)
 			m.Book.Want(t, "step ended", runs+1)
+		})
+	}
+}
+
+func TestPlannedMaintenanceHoldsWithoutTheOverlord(t *testing.T) {
+	t.Parallel()
+	for later, runs := range map[string]int{"silence": 2, "an offer during a hold": 2, "a cancellation": 4} {
+		t.Run(later, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := parttest.New(t, Part())
+				p, _ := m.Connect("")
+				offer := signHourly(t, m, 1, 0, pingSteps)
+				from := time.Now().Add(2 * time.Hour) // It covers the second and the third slot.
+				offer.Planned = []schedules.Rest{{From: from, Until: from.Add(2 * time.Hour)}}
+				WantNil(t, p.Session.Ask(t.Context(), session.MethodSchedules, offer, nil))
+				if later != "silence" {
+					offer.Planned, offer.IsPartial = nil, later != "a cancellation"
+					WantNil(t, p.Session.Ask(t.Context(), session.MethodSchedules, offer, nil))
+				}
+
+				m.Restart()
+				m.Start()
+				Pass(4*time.Hour + time.Minute)
+				m.Book.Want(t, "step ended", runs)
+			})
 		})
 	}
 }

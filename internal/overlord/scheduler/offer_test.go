@@ -11,10 +11,12 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/core"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
+	"dominion/internal/work/maintenance"
 	"dominion/internal/work/schedules"
 )
 
@@ -138,5 +140,29 @@ func TestScheduleOfABackupIsNeverOffered(t *testing.T) {
 		s.wantOffers(a)
 		s.pass(time.Second)
 		s.wantOffers(a, "0/0")
+	})
+}
+
+func TestPlannedMaintenanceIsOfferedToItsMachinesAtEachLevel(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		from := time.Now().UTC().Add(day)
+		own := maintenance.Period{Since: from, Until: from.Add(time.Hour), IsPlanned: true, By: "ann"}
+		_, err := s.Storage.BeginMaintenance(t.Context(), "operator/ann", []string{"m1"}, own)
+		s.must(err)
+		s.Parent = &core.Parent{Name: "top"}
+		above := []schedules.Rest{{Machines: "m2", From: from, Until: from.Add(time.Hour)}}
+		for _, offer := range []schedules.Offer{{Now: time.Now(), Planned: above}, {Now: time.Now(), IsPartial: true}} {
+			_, err = s.Inherit(t.Context(), []byte(encode(offer)))
+			s.must(err)
+		}
+		s.restart()
+
+		for _, machine := range []string{"m1", "m2"} {
+			offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine})
+			want := []schedules.Rest{{Machines: machine, From: own.Since, Until: own.Until}}
+			if encode(offer.Planned) != encode(want) || offer.Rests != nil {
+				t.Errorf("offer = %+v; want only the planned %+v", offer, want)
+			}
+		}
 	})
 }

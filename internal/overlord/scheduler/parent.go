@@ -109,12 +109,13 @@ func findGrant(offer schedules.Offer, id string) (none schedules.Grant) {
 
 // isStricter reports whether an offer has a maintenance or a denial that the last one lacked.
 func isStricter(offer, last schedules.Offer) bool {
-	isNewRest := func(r schedules.Rest) bool { return !hasRest(last, r) }
+	known := slices.Concat(last.Rests, last.Planned)
+	hasNewRest := len(schedules.UniteRests(known, slices.Concat(offer.Rests, offer.Planned))) > len(known)
 	deniesMore := func(g schedules.Grant) bool {
 		old := findGrant(last, g.ID)
 		return old.ID != "" && len(nameset.Subtract(unfold(g.Denied), unfold(old.Denied))) > 0
 	}
-	return slices.ContainsFunc(offer.Rests, isNewRest) || slices.ContainsFunc(offer.Grants, deniesMore)
+	return hasNewRest || slices.ContainsFunc(offer.Grants, deniesMore)
 }
 
 // adoptDocuments stores the documents of an offer that is in force. A write that takes too long goes on by itself.

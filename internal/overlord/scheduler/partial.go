@@ -15,13 +15,8 @@ func applyPartial(last, partial schedules.Offer) schedules.Offer {
 	next.Halt = unite(last.Halt, partial.Halt)
 	next.Stops = unite(last.Stops, partial.Stops)
 	next.Used = unite(last.Used, partial.Used)
-
-	next.Rests = slices.Clone(last.Rests)
-	for _, r := range partial.Rests {
-		if !hasRest(last, r) {
-			next.Rests = append(next.Rests, r)
-		}
-	}
+	next.Rests = schedules.UniteRests(last.Rests, partial.Rests)
+	next.Planned = schedules.UniteRests(last.Planned, partial.Planned)
 
 	forAll := partial
 	forAll.Stops = slices.DeleteFunc(slices.Clone(partial.Stops), func(s schedules.Stop) bool { return s.Machines != "" })
@@ -36,12 +31,6 @@ func applyPartial(last, partial schedules.Offer) schedules.Offer {
 		}
 	}
 	return next
-}
-
-func hasRest(offer schedules.Offer, r schedules.Rest) bool {
-	return slices.ContainsFunc(offer.Rests, func(other schedules.Rest) bool {
-		return other.Machines == r.Machines && other.Until.Equal(r.Until)
-	})
 }
 
 func unite[T comparable](old, more []T) []T {

@@ -28,6 +28,12 @@ func (p *plan) makeOffer(peer pki.Identity) (offer schedules.Offer) {
 	for _, m := range p.Maintenance.DescribeImminent(machines) {
 		offer.Rests = append(offer.Rests, schedules.Rest{Machines: m.Machines, Until: time.UnixMilli(m.UntilMs)})
 	}
+	for _, m := range p.Maintenance.ListPeriods(machines) {
+		if m.IsPlanned {
+			rest := schedules.Rest{Machines: target.Fold(m.Machines), From: m.Since, Until: m.Until}
+			offer.Planned = append(offer.Planned, rest)
+		}
+	}
 	if p.hasHeardParent || !p.isHeld {
 		passDown(&offer, p.above, peer)
 	}
@@ -66,11 +72,10 @@ func passDown(offer *schedules.Offer, above schedules.Offer, peer pki.Identity) 
 		}
 		offer.Stops = append(offer.Stops, s)
 	}
-	for _, r := range above.Rests {
-		if r.Until.After(time.Now()) && concerns(r.Machines) {
-			offer.Rests = append(offer.Rests, r)
-		}
-	}
+
+	isVoid := func(r schedules.Rest) bool { return !r.Until.After(time.Now()) || !concerns(r.Machines) }
+	offer.Rests = append(offer.Rests, slices.DeleteFunc(slices.Clone(above.Rests), isVoid)...)
+	offer.Planned = append(offer.Planned, slices.DeleteFunc(slices.Clone(above.Planned), isVoid)...)
 }
 
 // addWithdrawal says what becomes of the runs of a schedule that none of the machines may have.

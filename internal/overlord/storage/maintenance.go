@@ -61,6 +61,11 @@ func (m *Maintenance) FindLongest(machine string, at time.Time) (maintenance.Per
 	return m.periods.FindLongest(machine, at)
 }
 
+// ListPeriods returns all periods of some machines, each once.
+func (m *Maintenance) ListPeriods(machines []string) []maintenance.Shared {
+	return m.periods.SelectMachines(machines).ListPeriods()
+}
+
 // Machines returns the sorted names that have a begun period, which may just have ended. The caller must not change
 // them.
 func (m *Maintenance) Machines() []string { return m.names }

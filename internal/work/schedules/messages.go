@@ -45,6 +45,9 @@ type Offer struct {
 	IsPartial bool `json:"partial,omitempty"`
 	// Inquiry makes the call a question that changes nothing.
 	Inquiry *Inquiry `json:"inquiry,omitempty"`
+
+	// Planned has the maintenances that have yet to begin. Version 0.4.0 ignores it, and hears of them in Rests.
+	Planned []Rest `json:"planned,omitempty"`
 }
 
 // Withdraws reports whether the offer says what becomes of a schedule's runs.
@@ -102,8 +105,19 @@ type Grant struct {
 
 // Rest is a maintenance.
 type Rest struct {
-	Machines string    `json:"machines"` // They are folded.
+	Machines string    `json:"machines"`      // They are folded.
+	From     time.Time `json:"from,omitzero"` // From is set only in Offer.Planned.
 	Until    time.Time `json:"until"`
+}
+
+// UniteRests returns old, followed by those of more that it lacks.
+func UniteRests(old, more []Rest) []Rest {
+	isKnown := func(r Rest) bool {
+		return slices.ContainsFunc(old, func(other Rest) bool {
+			return other.Machines == r.Machines && other.From.Equal(r.From) && other.Until.Equal(r.Until)
+		})
+	}
+	return slices.Concat(old, slices.DeleteFunc(slices.Clone(more), isKnown))
 }
 
 // Receipt answers an Offer. All names are folded.
