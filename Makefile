@@ -214,7 +214,7 @@ vulncheck:
 BENCH = DOMINION_PROGRAMS=$(abspath bin) $(GO) run ./internal/testing/fleettest/budget/bench \
   -only '$(ONLY)' $(if $(TRIAL),-trial)
 
-## bench: times beside their goals, into docs/reference/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
+## bench: print times and goals, and write docs/reference/performance.md (ONLY=Name: one benchmark; TRIAL=1: tiny sizes)
 .PHONY: bench
 bench: check-root setup build $(RELEASED)
 	@$(BENCH) -prefix TestBench -page docs/reference/performance.md $(call tagged,bench)

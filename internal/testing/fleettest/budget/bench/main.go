@@ -1,4 +1,4 @@
-// Bench runs the benchmarks of some packages, prints their tables, and writes them into a page of the manual.
+// Bench runs the benchmarks of some packages, prints their tables, and writes what users compare into a page.
 // make bench and make bench-scale call it.
 package main
 
@@ -41,9 +41,10 @@ func run(ctx context.Context, opt options) error {
 	began := time.Now()
 	r := newResults(os.Stdout)
 	err := runBenchmarks(ctx, opt, r)
-	report := describeMachine(ctx, began) + r.formatTables()
+	machine := describeMachine(ctx, began)
+	report := machine + r.formatTables()
 	fmt.Printf("\n%s\n%d benchmarks took %s.\n", report, r.finished, time.Since(began).Round(time.Second))
-	return publish(opt, report, errors.Join(r.check(), err))
+	return publish(opt, machine+r.formatPageTables(), errors.Join(r.check(), err))
 }
 
 // publish writes the report into the page, but only that of a whole run at full size without a failure.
@@ -59,7 +60,7 @@ func publish(opt options, report string, failure error) error {
 	if err := writePage(opt.page, report); err != nil {
 		return fmt.Errorf("write %s: %w", opt.page, err)
 	}
-	fmt.Printf("%s has these tables now.\n", opt.page)
+	fmt.Printf("%s has the rows for users now.\n", opt.page)
 	return nil
 }
 

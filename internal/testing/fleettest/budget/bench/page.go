@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"dominion/internal/testing/fleettest/budget"
@@ -28,7 +29,7 @@ var layouts = []layout{
 		"work | Dominion | goal | version 0.3.0 | the other tool | its round trips | ratio of times",
 	},
 	{budget.Traffic, "Bytes on a slow link", "work | Dominion | goal | version 0.3.0 | the other tool | its bytes"},
-	{budget.Itself, "Beside another size, way or version", "work | time | compared with | its time | ratio | goal"},
+	{budget.Itself, "Dominion beside itself", "work | time | compared with | its time | ratio | goal"},
 	{budget.Overlord, "The overlord", valueColumns},
 	{budget.Agent, "The agent", valueColumns},
 	{budget.Transfers, "Copies, terminals and tunnels", valueColumns},
@@ -41,16 +42,55 @@ var layouts = []layout{
 	},
 }
 
-// formatTables returns the tables that have rows, in Markdown.
+// A page leaves out what only contributors compare: goals, old releases, and costs inside the program.
+var (
+	contributorColumn = regexp.MustCompile(`^(goal$|version \d)`)
+	contributorRow    = regexp.MustCompile(
+		`version \d|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to)`)
+)
+
+// formatTables returns all rows and columns, for the output of the run.
 func (r *results) formatTables() string {
 	var text strings.Builder
 	for _, l := range layouts {
-		if rows := r.rows[l.table]; len(rows) > 0 {
-			rule := strings.Repeat("---|", strings.Count(l.columns, "|")+1)
-			fmt.Fprintf(&text, "\n## %s\n\n| %s |\n|%s\n%s\n", l.heading, l.columns, rule, strings.Join(rows, "\n"))
-		}
+		text.WriteString(formatTable(l.heading, "| "+l.columns+" |", r.rows[l.table]))
 	}
 	return text.String()
+}
+
+// formatPageTables returns the rows and columns that a user compares, whether Dominion wins or loses.
+func (r *results) formatPageTables() string {
+	var text strings.Builder
+	for _, l := range layouts {
+		var rows []string
+		for _, row := range r.rows[l.table] {
+			if !contributorRow.MatchString(row) {
+				rows = append(rows, l.dropContributorCells(row))
+			}
+		}
+		text.WriteString(formatTable(l.heading, l.dropContributorCells("| "+l.columns+" |"), rows))
+	}
+	return text.String()
+}
+
+func (l layout) dropContributorCells(row string) string {
+	columns := strings.Split(l.columns, " | ")
+	var kept []string
+	for i, cell := range strings.SplitN(strings.Trim(row, "|"), "|", len(columns)) {
+		if !contributorColumn.MatchString(columns[i]) {
+			kept = append(kept, cell)
+		}
+	}
+	return "|" + strings.Join(kept, "|") + "|"
+}
+
+// formatTable returns a table in Markdown, or nothing if it has no rows.
+func formatTable(heading, header string, rows []string) string {
+	if len(rows) == 0 {
+		return ""
+	}
+	rule := strings.Repeat("---|", strings.Count(header, "|")-1)
+	return fmt.Sprintf("\n## %s\n\n%s\n|%s\n%s\n", heading, header, rule, strings.Join(rows, "\n"))
 }
 
 // writePage puts the report between the marks of a page. The page changes at once or not at all.
