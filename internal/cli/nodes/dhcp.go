@@ -47,7 +47,18 @@ of --files and --tftp, if you repeat those flags.
 
 With --hosts, the machines come from a file instead of the overlord's list of
 nodes. The file has lines of MAC[,MAC] NAME [ADDRESS], or any format that
-dominion node import reads.`,
+dominion node import reads.
+
+An address outside all networks is left out, with a warning. dnsmasq's DNS is
+off by default, so that it can start beside another resolver. It does not
+resolve names such as 1001, 12h or ignore, which it would read as a lease time
+or a keyword.
+
+Kea moves a shared address to a node's second card only when the first card's
+lease has expired, which takes up to an hour. With Kea, put InfiniBand ports
+into a network of their own. In a mixed network, a node loses its fixed address
+if its system sends another client id than iPXE did. Kea 2.6 does not understand
+the keys of kea3.`,
 		Example: `  # dnsmasq, for BIOS and UEFI machines
   dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 \
     --tftp-root /srv/tftp

@@ -40,7 +40,11 @@ It warns of every driver and firmware file that it cannot pack.
 
 Without FILE it replaces STATEDIR/boot/kernel and STATEDIR/boot/initramfs, which
 nodes boot unless their capsule has its own. It replaces both files or neither,
-so it is safe to run while nodes boot.`,
+so it is safe to run while nodes boot.
+
+The system may be Debian, Ubuntu, RHEL, Fedora, openSUSE or Alpine. For ARM64
+nodes, give ARM64 programs with --busybox and --provisiond. A node script must
+load the modules for file systems with modprobe.`,
 		Example: `  # Let nodes boot the kernel of this host
   dominion boot build-initramfs --kernel-version "$(uname -r)"
   # Unpack packages without installing them

@@ -23,7 +23,10 @@ In the state init, the node identifies itself by the value of dominion.nonce= on
 the kernel command line. In other states it uses the certificate of its minion.
 
 The exit status is that of the script. It is 255 if no server sent a script, and
-1 for wrong usage.`,
+1 for wrong usage.
+
+It takes the fleet's pin from the first of these places: --pin, the agent's root
+certificate (except in init), /etc/dominion/pin, and the kernel command line.`,
 		Example: `  # Run this node's ready script once
   dominion provisiond dc1 ready
   # Run it every 5 minutes, from either server

@@ -153,7 +153,10 @@ SOURCE holds one of these, at its top or in its only folder:
 If a root file system or a container image has exactly one kernel, import builds an
 initramfs for it, and the capsule's nodes boot that kernel. This initramfs also gets the
 pin and the modules of the shared one. Nodes of other capsules boot the shared kernel
-and initramfs in STATEDIR/boot.`,
+and initramfs in STATEDIR/boot.
+
+Import leaves out sockets, /.dockerenv and /run/.containerenv, and never runs the
+programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be installed.`,
 		Example: `  # A chroot from debootstrap or mkosi
   dominion vnfs import /srv/chroots/debian13
   # A container image

@@ -29,7 +29,16 @@ func (a *app) vnfsUnpackCmd() *cobra.Command {
 		Use: "unpack NAME DIR", Short: "Unpack a capsule's root file system as a node does",
 		Long: `Unpack writes the root file system of a capsule into DIR, which must be new or empty.
 Then it compares every file with the capsule's manifest. A node runs the same code.
-Run it as root, so that it can restore owners, devices and capabilities.`,
+Run it as root, so that it can restore owners, devices and capabilities.
+
+On a node, vnfs-unpack unpacks while it downloads, and needs no memory for the
+archive. It fails if the file system refuses a capability or an ACL. Before
+Linux 6.6, a root in memory cannot store the attributes user.*, which is only a
+warning.
+
+A node script that uses busybox's tar instead loses extended attributes, and
+fills the holes of sparse files; it fails if they reach 8 GiB. To switch,
+install the current example 20-capsule, and build a new initramfs.`,
 		Example: `  # Unpack an image
   dominion vnfs unpack debian13 /srv/chroots/work
   # Change it

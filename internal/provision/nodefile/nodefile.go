@@ -1,5 +1,15 @@
 // Package nodefile reads lists of nodes: spreadsheets, hosts files, configurations of DHCP servers, and the
 // exports of Warewulf, xCAT and Cobbler. It joins what several lines or files say about one node.
+//
+// Warewulf's older spellings are understood, such as "ipmi ipaddr" for ipmi/ipaddr. So are Kea's extensions to JSON:
+// comments, <?include?>, extra commas and numbers such as .5.
+//
+// A list of MAC addresses has no header. Each line has one of two forms, and any other word is an error:
+//
+//   - MAC[,MAC] [NAME] [ADDRESS], with the words in any order, describes a node. /etc/ethers has this form. Further
+//     lines with the same name add network cards to that node.
+//   - ADDRESS NAME... is the form of /etc/hosts. Such a line completes a node from another line or file: it supplies
+//     the IP address if only the node's name is known, or the name if only its address is known.
 package nodefile
 
 import (
