@@ -57,7 +57,12 @@ idempotent: a second run changes nothing. A new installation also gets
 dominion-backup.timer, which makes a backup each night.
 
 Each flag is written to overlord.yaml as a key. If the file already has that
-key, setup keeps the value in the file.`,
+key, setup keeps the value in the file.
+
+A new overlord or standby host is confined by the file
+/etc/systemd/system/dominion-overlord.service.d/confine.conf. Setup does not
+write it for an overlord that has run before, or after you have removed it. A
+sub-overlord is never confined, because its agent must carry out orders as root.`,
 		Example: `  # Set up the server
   sudo dominion setup overlord
   # Choose the address that machines get
