@@ -1,7 +1,3 @@
-// Package budget lets a benchmark report its measurements beside their goals. A missed goal fails nothing.
-//
-// A benchmark is a test with the build tag bench. Each row is an attribute of that test, which the program in the
-// folder bench collects. docs/develop/budgets.md describes the method.
 package budget
 
 import (

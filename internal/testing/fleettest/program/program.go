@@ -1,6 +1,3 @@
-// Package program gives tests the builds of dominion. They are in the folder that
-// DOMINION_PROGRAMS names. Without that variable, make builds each one when a test first
-// needs it.
 package program
 
 import (
