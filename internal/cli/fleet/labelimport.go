@@ -31,7 +31,16 @@ label list, machines and call.
 An empty cell leaves that label unchanged, unless you give --remove-empty. A row
 that is not about a machine, such as a patch panel in NetBox, is skipped with a
 note. If any other line has an error, the command lists all errors and changes
-no label.`
+no label.
+
+Headings are converted to keys: "Position (U)" becomes position_u, and a heading
+without Latin letters or digits becomes a key such as column_3. --columns also
+takes such keys, and numbers of columns. Newlines and no-break spaces in a cell
+become spaces. For a dash as a value, write '- in the cell. Title lines and rows
+that begin with # are skipped.
+
+The output of inventory gives a label for each item, and that of call one for
+each field, such as result_os.`
 
 // labelImportFlags are the flags of label import.
 type labelImportFlags struct {
