@@ -30,7 +30,12 @@ transfer is read again. Files in /proc and /sys are read to their end. If a file
 cannot be read, it is reported, and the other files are still fetched.
 
 Permissions, modification times and holes in sparse files are preserved; owners
-are not. Symbolic links and devices are skipped and reported.`
+are not. Symbolic links and devices are skipped and reported.
+
+A replaced local file keeps its ACL. For a new file, its directory's default ACL
+applies instead of your umask. You always get full permissions on new
+directories. If two fetches write the same file at once, the later one fails for
+that file.`
 
 func (a *app) fetchCmd() *cobra.Command {
 	var (
