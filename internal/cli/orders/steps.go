@@ -24,7 +24,8 @@ example:
 
   - {run: [/usr/local/bin/drain]}
   - {id: up, call: package.upgrade, with: {security: true, refresh: true}}
-  - {call: reboot.now, with: {wait: true}, if: steps.up.changed}
+  - {run: [systemctl, restart, nginx], if: steps.up.changed}
+  - {call: reboot.now, with: {if_wanted: true, wait: true}}
   - {script: check.sh, timeout: 5m}
   - {copy: motd, to: /etc/motd}
   - {run: [/usr/local/bin/undrain], always: true}
