@@ -45,7 +45,18 @@ machine enrols under the name that you give.
 installed machines to the groups that the inventory gives them. TARGET then
 chooses among the inventory's hosts, also by glob or @group; the default is all.
 The inventory's user, port and ssh arguments override the flags of this command,
-and the flags override ansible.cfg.`
+and the flags override ansible.cfg.
+
+Install reads group_vars and host_vars beside the inventory and in the current
+folder, which wins. From ansible.cfg it takes remote_user, remote_port,
+private_key_file and become_method. It reads neither from a world-writable
+current folder. An underscore in a name becomes a hyphen.
+
+A plain variable in a template is filled in. A host whose connection needs any
+other template is skipped; for ansible_user, the user that you give applies.
+Vaults, unknown keys and ssh_args in ansible.cfg are ignored, with a warning. In
+a folder, .ini files are read too. Inventory scripts and plugins are not run, so
+export their hosts with ansible-inventory.`
 
 const installExample = `  # As the user admin, with sudo
   dominion install 'web[01-50]' --user admin

@@ -80,7 +80,10 @@ when the server on the machine closes the connection. If the command has read
 input that did not reach the server, the exit status is 1.
 
 The command is meant as a ProxyCommand for ssh; see "dominion ssh-config". The
-policy must allow you the method tunnel.connect.`,
+policy must allow you the method tunnel.connect.
+
+Exit status 0 does not prove that the server has read the input. A server that
+is bound to a network device needs --address.`,
 		Example: `  # Log in with ssh, without a configuration file
   ssh -o ProxyCommand='dominion connect %h:%p' web1
   # Ask a service that listens only on localhost

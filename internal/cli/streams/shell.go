@@ -42,7 +42,11 @@ for work that must continue.
 
 The exit status is that of the shell, or 255 if the terminal could not be opened
 or was disconnected. The policy must allow you the method terminal.open. To run
-a single program on a terminal, use "dominion run -t".`,
+a single program on a terminal, use "dominion run -t".
+
+The directory and the program are checked with the user's permissions, so homes
+on NFS with root_squash work. If the user cannot enter the home, the shell
+starts in /. A limit that the kernel refuses causes only a warning.`,
 		Example: `  # Log in as root
   dominion shell web1
   # As another user, recorded, with a reason for the audit log

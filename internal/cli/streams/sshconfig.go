@@ -39,7 +39,16 @@ There are two exceptions, because a machine could have the name of a host
 outside the fleet. If the fleet has a roster, the host key of a name that
 contains a dot is accepted automatically only if TARGET spells out that name or
 its domain. And names that mean your own computer, such as localhost, are left
-out unless TARGET spells them out.`,
+out unless TARGET spells them out.
+
+To keep your own proxy for a machine, leave it out of TARGET. An alias whose
+HostName is a machine goes through Dominion if it has no proxy, and stands above
+the Include line, with "Match all" between them. Its host key is never accepted
+automatically.
+
+The configuration sets CanonicalizeHostname, so your "Match canonical" blocks
+apply to these machines. StrictHostKeyChecking in a "Match final" block has no
+effect on them.`,
 		Example: `  # Write a file; then begin ~/.ssh/config with: Include dominion.conf
   dominion ssh-config > ~/.ssh/dominion.conf
   # Include the machines below sub-overlords
