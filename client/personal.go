@@ -36,6 +36,7 @@ func (c *Conn) notify(format string, args ...any) {
 }
 
 // findSigners finds at least one of the wanted keys, the newest first. file is the user's choice, and may be empty.
+// The file of an operator's own key is remembered once roster init or --key has named it.
 func (c *Conn) findSigners(wanted []sshsig.Key, file string) ([]sshsig.Signer, error) {
 	home, _ := findHome() // Without a home there are no files.
 	named, _ := readFile(c.known.shelf.dir, keyListFile)
@@ -85,6 +86,8 @@ func (c *Conn) sortNewestFirst(signers []sshsig.Signer) {
 }
 
 // chooseSigner returns the first key that a script can use, or else the first that is in ssh-agent, or else the first.
+// So an older key wins if the newest needs a passphrase or a touch. Each order takes one signature, whatever its
+// machines and stages; an upgrade is two orders, and each connection through a tunnel is one.
 func chooseSigner(signers []sshsig.Signer) sshsig.Signer {
 	if len(signers) == 1 {
 		return signers[0]

@@ -151,6 +151,7 @@ func (a *app) whoamiCmd() *cobra.Command {
 func nameByFleet(oc *client.Context) string { return oc.Name + "." + oc.Pin[len(oc.Pin)-6:] }
 
 // avoidOtherFleet renames a new context if a login for another fleet has its name.
+// A name from --context is refused instead, before the token is used. Single sign-on renames even such a name.
 func (a *app) avoidOtherFleet(dir string, oc *client.Context) {
 	wanted := oc.Name
 	for call.CodeOf(client.CheckLogin(dir, oc)) == call.Conflict {

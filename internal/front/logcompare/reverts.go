@@ -115,6 +115,9 @@ func (c *comparison) checkRoot(tree *audit.Tree) {
 }
 
 // addForgotten counts an answer for the explanation that covers it, or else as a difference.
+// An explanation also covers a clone's answers, and a different result of a job that ran again. XML-RPC calls are
+// compared by their position in the machine's log, so a forgotten one shows only when that log has grown to its
+// position again, and needs another explanation then.
 func (c *comparison) addForgotten(l *minionLog, f forgotten) {
 	recorded := time.UnixMilli(f.timeMs).UTC()
 	for _, r := range l.reverts {

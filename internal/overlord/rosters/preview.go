@@ -80,6 +80,7 @@ func (k *Keeper) dropUnprotected(ctx context.Context, list []judge.Pending) []ju
 }
 
 // findLoss tries several starts of a schedule if a window may decide, so that the time of the edit does not.
+// They are the runs of the next year, at most about one an hour. If only some are denied, the list says "may stop".
 func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p judge.Pending) (first roster.Loss) {
 	var firstAt time.Time
 	goesOn := false

@@ -82,6 +82,7 @@ func (k *Keeper) AskApproval(
 }
 
 // summarize leaves the arguments out, since the text goes to alerts and stays on the log.
+// The audit log gets the arguments only if the order starts.
 func summarize(m *apipb.ApprovalRequest, r *approval.Request) {
 	switch r.Kind {
 	case roster.Order:

@@ -153,6 +153,7 @@ func withoutWork(m *apipb.ApprovalRequest) *apipb.ApprovalRequest {
 func (k *Keeper) listKnown() []string { return k.Directory.Now().Names.List() }
 
 // assess sets a request's state, and who may answer it, by a version. It fails if no approval can help.
+// If several teams must approve and one has, its other members no longer see the request.
 func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.Request, error) {
 	if v == nil {
 		return nil, call.Errorf(call.NotFound, "this overlord has no roster; see: dominion roster status")

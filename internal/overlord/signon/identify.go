@@ -83,6 +83,8 @@ func checkClaims(r settings.Runner, claims openid.Claims) error {
 }
 
 // chooseName may give two people one name. The registrar then refuses the second.
+// A name stays bound to its first account even if that is renamed, but a restore forgets the bindings since the backup.
+// A name is refused if it is too long, begins with "ci." or contains ".only.".
 func (c *setup) chooseName(p person) (string, error) {
 	claim := cmp.Or(c.NameClaim, "preferred_username")
 	from, err := p.findSource(claim)
@@ -106,6 +108,8 @@ func (c *setup) chooseName(p person) (string, error) {
 }
 
 // spellName returns a name that DNS allows. A part that has no ASCII letter or digit becomes a short digest.
+// An @ becomes a dot, and any other character but ASCII letters, digits and dots a hyphen. Hyphens at either end of a
+// part are dropped.
 func spellName(given string) string {
 	parts := strings.FieldsFunc(given, func(r rune) bool { return r == '@' || r == '.' })
 	for i, part := range parts {

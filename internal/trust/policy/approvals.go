@@ -53,6 +53,7 @@ func (m *Members) FindGroup(name string, among []string) ([]string, bool) {
 }
 
 // ParseRoster reads the lines of a roster. Every error wraps ErrPolicy.
+// Its conditions cannot use CEL's string functions or version(), because agents of every version must read them.
 func ParseRoster(lines []*yaml.Node, m *Members) (*Policy, error) {
 	p := &Policy{members: m, live: m.FindGroup, group: func(string) ([]string, bool) { return nil, false }}
 	language := sync.OnceValue(where.NewRosterCalls)

@@ -20,6 +20,7 @@ func (p *Policy) HasConditions() bool {
 func (p *Policy) HasTeamsOrConditions() bool { return p != nil && p.hasTeamsOrConditions }
 
 // ReadsTime reports whether a right can come or go with the time.
+// Agents and overlords close a terminal or tunnel when its window is over, in a policy as in a roster.
 func (p *Policy) ReadsTime() bool { return p != nil && p.readsTime }
 
 // CheckArguments refuses a condition that does not fit the arguments of its methods. It leaves out the lines that may

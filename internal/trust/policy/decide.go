@@ -175,6 +175,8 @@ func (p *Policy) findNaming(who Subject, name string) []*line {
 }
 
 // twinOf returns the method that does the same as one of Func's, or "".
+// A line for service.start, stop, restart, reload or status that has when or teams also covers Func's call, and its
+// condition finds the service in args.name.
 func twinOf(name string) string {
 	verb, is := strings.CutPrefix(name, "func.service_")
 	if is && slices.Contains([]string{"start", "stop", "restart", "reload", "status"}, verb) {
@@ -191,6 +193,9 @@ func (p *Policy) versionsOf(method string) []module.Schema {
 }
 
 // decodeArgs returns the arguments as each version of the method would get them. A nil map stands for unknown ones.
+// A condition must hold with the defaults of every version. An omitted argument without a default is empty, 0 or false,
+// and reading one that the method lacks is an error. For a fetch with wildcards, path is the directory before the first
+// wildcard.
 func (p *Policy) decodeArgs(c Call) (out []map[string]any) {
 	versions := p.versionsOf(c.Method)
 	for _, v := range versions {
@@ -209,6 +214,7 @@ func (p *Policy) decodeArgs(c Call) (out []map[string]any) {
 }
 
 // decodeFuncArgs opens the list that a method of the module func gets as one text.
+// A condition reads it as args.args.
 func decodeFuncArgs(method string, args map[string]any) map[string]any {
 	text, isText := args["args"].(string)
 	if !isText || !strings.HasPrefix(method, "func.") {

@@ -7,6 +7,7 @@ import (
 
 // ListCalls returns all that needs a right when a method is called with known arguments. A copy that deletes also
 // counts as the removal of its destination, with all that is in it.
+// That call of file.remove has the copy's path and dry_run, and recursive is true.
 func ListCalls(method string, args []byte) []Call {
 	calls := []Call{CallOf(method, args)}
 	var fields map[string]json.RawMessage // A struct would also take names in another case.

@@ -38,6 +38,8 @@ func DescribeOutsider(operator string) string {
 
 // Forecast returns the answers to work that its author has yet to sign. states are the overlord's word. r is nil if
 // the author may not read the roster, which means that she is not in it.
+// The answers are only about rights, so an offline or cloned machine can be allowed. The answer is unknown for a
+// machine that has a version which the overlord lacks, or has not reported whether it has one.
 func Forecast(r *Roster, e *Evidence, w Work, states []Holders) (rulings []Ruling) {
 	for _, s := range states {
 		if s.Serial == 0 && s.Problem != "" {

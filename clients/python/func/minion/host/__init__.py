@@ -16,5 +16,14 @@ The host prints one JSON object with one of these keys. All that the module prin
     value      what the method returned
     raised     the type, message and place of its exception
 
+`dominion call` converts an argument whose parameter has a type, from register_method_args, an annotation or a default
+value. A list is written as a,b or in JSON, and a hash in JSON. As in Func, registered ranges and validators are not
+enforced. In results, tuples, sets and iterators become lists, dates become text, and integers of more than 64 bits
+arrive as floats. An xmlrpc.client.Binary never becomes text.
+
+Unless dominion_effects says otherwise, only inventory, grep and the standard methods that describe a module count as
+read-only. A call finishes only when all its threads have finished. While the import of one module hangs, changes to the
+others do not take effect.
+
 Agent and package are upgraded separately, so both ignore keys that they do not know.
 """
