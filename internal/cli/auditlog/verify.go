@@ -36,7 +36,10 @@ compared. For a machine that was reverted to a snapshot, see
 "dominion audit explain".
 
 To compare the machines below a sub-overlord, run the command against that
-sub-overlord.`,
+sub-overlord.
+
+--fleet needs about 150 bytes of temporary space for each record, in TMPDIR or
+/var/tmp.`,
 		Example: `  # Check the overlord's log
   dominion audit verify
   # Compare it with the machines' logs

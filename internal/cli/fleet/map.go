@@ -142,6 +142,14 @@ If two machines with different keys have the same name, the command reports
 that, and no order is routed to that name. If a sub-overlord appears below
 itself, the loop is cut at that point.
 
+A sub-overlord that keeps sending its answer gets four times --timeout. If an
+overlord has just restarted, --onlyalive waits for its machines to reconnect: 30
+seconds at the top, and 5 seconds at a sub-overlord.
+
+An agent with the same name as its overlord is taken to run on that overlord's
+host. At a sub-overlord, an order by the map for that name reaches the built-in
+agent, and not the separate one.
+
 In this command, --output has no short form.`,
 		Example: `  # Rebuild the map
   dominion map build

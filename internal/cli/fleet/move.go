@@ -39,7 +39,16 @@ are not.
 
 Machines in maintenance are told too. To include machines that are offline, add
 --wait-for. dominion status lists each machine that has not yet confirmed the
-address.`,
+address.
+
+An agent follows the move that was signed last. It saves the address in the file
+"moved" of its state directory, which overrides "overlords" in minion.yaml. To
+undo that, delete the file or remove the old address from minion.yaml, and
+restart the agent.
+
+The overlord keeps announcing the address of the last move, so run this command
+also if you later change the address by hand. To move a sub-overlord, send the
+command to it with --overlord and --context.`,
 		Example: `  # See which machines can reach the new address
   dominion move dc2.example.org --dry-run
   # Tell everybody, also machines that return within a week

@@ -42,7 +42,16 @@ You need the right agent.rename on both names. The rename is refused while
 another order is waiting for the machine. If a policy or a dynamic group
 contains the old name, you must change it yourself. The command lists the
 schedules that will stop or start applying to the machine because of its new
-name.`,
+name.
+
+The new name must be unused at every level of the fleet. The agent ignores
+"name" in minion.yaml from now on. It keeps its old log as log.before-JOB, and
+audit verify --fleet compares only the new log. Open events are raised again
+under the new name, and the hooks for signing and removing run. A later machine
+with the old name needs a token with --replace.
+
+dominion status reports a machine that is not back within a minute. It also
+reports a schedule that has lost the machine, until you sign that again.`,
 		Example: `  # Rename a machine
   dominion machines rename db1 db2
   # Rename one below a sub-overlord

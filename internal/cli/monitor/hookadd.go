@@ -73,7 +73,20 @@ alertmanager or webhook. Use webhook for any other receiver; it gets a POST
 request with the body {"text": …, "event": {…}, "events": […]}.
 
 To keep a secret URL, key or header off the command line, write it into a file
-and give @FILE in its place.`,
+and give @FILE in its place.
+
+A mail login uses PLAIN, LOGIN, SCRAM, CRAM-MD5 or NTLM, as the server offers.
+Port 465 uses implicit TLS. A server on localhost gets STARTTLS only if it
+demands that, and its certificate is verified only with --tls or --ca-file.
+
+With --merge-offline, machines that go offline within 2 minutes share an
+incident, under a name such as outage:3fa9c2d1:1. Neither a maintenance nor a
+change of the flag resolves it. While 10 such incidents are open, each further
+machine gets its own.
+
+A destination stays when the operator who added it is removed. Every operator
+can list the destinations; if the policy limits reading, that needs
+overlord.alerts, or the right to read the facts of all machines.`,
 		Example: `  # Send mail through a server that needs a login
   dominion alert add mail ops@example.org --user ops --password-file pw
   # Post to a chat
