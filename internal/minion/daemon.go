@@ -312,6 +312,9 @@ func (s settings) readPolicy() (*policy.Policy, error) {
 	if err == nil && p == nil && s.policyMust {
 		err = fmt.Errorf("read policy: %s does not exist", s.policy)
 	}
+	if err := p.RefuseAdmin(); err != nil {
+		return nil, fmt.Errorf("read policy %s: %w", s.policy, err)
+	}
 	return p, err
 }
 

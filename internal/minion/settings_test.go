@@ -75,6 +75,10 @@ func TestPolicyIsCheckedWithTheConfiguration(t *testing.T) {
 	_, err = UpgradeSettings(c)
 	WantError(t, err, "does not exist")
 
+	PutFile(t, c.Policy, "- {operators: alice, methods: '@admin', targets: '*'}")
+	_, err = PolicyWarningsOf(c)
+	WantError(t, err, "@admin is valid only in an overlord's policy")
+
 	PutFile(t, c.Policy, "- {operators: alice, methods: 'test.ping,test.pnig', targets: '*'}")
 	if got := Must[[]string](t)(PolicyWarningsOf(c)); len(got) != 1 || !strings.Contains(got[0], "test.pnig") {
 		t.Errorf("warnings = %q; want one about the unknown method", got)

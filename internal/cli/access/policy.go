@@ -30,7 +30,7 @@ policy never limits root on the overlord's host.
 
 Write the lines to /var/lib/dominion/overlord/policy.yaml:
 
-  - {operators: "alice", methods: "*,cert.*", read: "*", targets: "*"}
+  - {operators: "alice", methods: "@admin", read: "*", targets: "*"}
   - {team: web, members: "bob,carol"}
   - {teams: web, methods: "@read-only", read: "facts,jobs", targets: "web*"}
   - {teams: web, methods: service.restart, targets: "web*",
@@ -39,7 +39,8 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
   operators  who may act: names or globs, separated by commas
   teams      who may act, by team
   methods    what they may call: methods or globs. "dominion run" calls
-             command.run. @read-only stands for all methods that only read
+             command.run. @read-only stands for all methods that only read,
+             and @admin for all methods and administrative actions
   targets    on which machines (dominion help targets)
   when       a condition in CEL over args, count, labels and now
   read       what they may read: facts, jobs, outputs. If no line has this key,
@@ -50,9 +51,10 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
 Administrative actions, such as token.create, are listed under methods too, and
 their line needs targets: "*". The glob "*" under methods does not include the
 actions of cert, token, operator, overlord, cluster.key and audit.redact; list
-those explicitly.
+those explicitly, or use @admin.
 
-A machine can have its own policy, which no overlord overrides.`,
+A machine can have its own policy, which no overlord overrides. @admin bypasses
+neither that policy nor a roster, and both refuse the word.`,
 		`  # Find mistakes in the file
   dominion config check
   # Put it in force

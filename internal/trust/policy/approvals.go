@@ -67,7 +67,7 @@ func ParseRoster(lines []*yaml.Node, m *Members) (*Policy, error) {
 		}
 		p.add(l)
 	}
-	return p, nil
+	return p, p.RefuseAdmin()
 }
 
 func (l *line) setRosterKey(name, text string) (err error) {

@@ -225,11 +225,7 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 			l.teams, err = append(l.teams, team), cmp.Or(err, bad)
 		}
 	case "methods":
-		all := alternatives(text)
-		rest := slices.DeleteFunc(all, func(m string) bool { return isSpelt(m, ReadOnly) || isSpelt(m, ReadOnlyInRoster) })
-		if l.looks = len(rest) < len(all); len(rest) > 0 {
-			l.methods, err = parseMethods(strings.Join(rest, ","))
-		}
+		err = l.setMethods(text)
 	case "targets":
 		if l.targets, err = target.Parse(text); err == nil {
 			err = ownGroups(l.targets)
@@ -249,6 +245,43 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 		err = l.setRosterKey(name, text)
 	}
 	return err
+}
+
+func (l *line) setMethods(text string) (err error) {
+	var patterns []string
+	for _, m := range alternatives(text) {
+		switch {
+		case isSpelt(m, ReadOnly), isSpelt(m, ReadOnlyInRoster):
+			l.looks = true
+		case isSpelt(m, admin): // Checks and explanations read the patterns, and treat the line as one for "*".
+			l.isAdmin, patterns = true, append(patterns, "*")
+		default:
+			patterns = append(patterns, m)
+		}
+	}
+
+	if patterns != nil {
+		l.methods, err = parseMethods(strings.Join(patterns, ","))
+	}
+	return err
+}
+
+// admin stands for all methods and all administrative actions, including those of later releases.
+const admin = "@admin"
+
+// RefuseAdmin returns an ErrPolicy if a line has @admin. Rosters and machines' policies have no administrative actions,
+// and a released agent could not read the word. p may be nil.
+func (p *Policy) RefuseAdmin() error {
+	if p == nil {
+		return nil
+	}
+	for _, l := range p.lines {
+		if l.isAdmin {
+			return fmt.Errorf(`%w: line %d: @admin is valid only in an overlord's policy; write "*" for all methods`,
+				ErrPolicy, l.number)
+		}
+	}
+	return nil
 }
 
 // Both words stand for the methods that only read. Agents up to version 0.3.0 know only the second.

@@ -10,7 +10,7 @@
 //
 //	operators      patterns of operator names (target.Glob), separated by commas
 //	teams          names of teams, in the place of operators
-//	methods        patterns of whole method names, or @read-only
+//	methods        patterns of whole method names, @read-only or @admin
 //	read           facts, jobs, outputs or *; see View
 //	targets        an expression (target.Parse)
 //	when           a condition (where.Calls)
@@ -21,7 +21,7 @@
 // Administrative actions ("cert.sign", "groups.set") concern the fleet and no
 // machine: a line allows them only when its targets are exactly "*". Methods
 // of operator, overlord, cert and token admit others to the fleet. A line allows them
-// only by a pattern that begins with that word, so "*" does not.
+// only by a pattern that begins with that word, so "*" does not. @admin includes them.
 //
 // A line whose targets name a group (@web) applies only where groups are
 // known, at the overlord (WithGroups). A minion does not know them, and there
@@ -75,6 +75,7 @@ type line struct {
 	teams     []string
 	methods   []method
 	looks     bool         // Its methods include @read-only.
+	isAdmin   bool         // isAdmin reports whether the methods include @admin.
 	targets   *target.Expr // It is nil in a line with login or team.
 	all       bool         // targets is "*"
 	when      *where.CallCondition
@@ -155,7 +156,7 @@ func (p *Policy) among(e *target.Expr, machines []string) []string {
 }
 
 func (l *line) coversMethod(name string) bool {
-	return slices.ContainsFunc(l.methods, func(m method) bool { return m.covers(name) })
+	return l.isAdmin || slices.ContainsFunc(l.methods, func(m method) bool { return m.covers(name) })
 }
 
 func (m method) covers(name string) bool {

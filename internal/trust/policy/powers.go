@@ -64,6 +64,7 @@ type Grant struct {
 
 // Grants returns the lines that allow one of the methods on one of the machines. If groups are not known,
 // or the line's operators may change them, it assumes that any machine may or may not be a member.
+// It leaves out the administrators of the whole fleet, who can get the overlord's keys by adding a standby host.
 func (p *Policy) Grants(methods, machines []string) (out []Grant) {
 	if p == nil {
 		return nil
@@ -71,7 +72,7 @@ func (p *Policy) Grants(methods, machines []string) (out []Grant) {
 	for _, l := range p.lines {
 		g := Grant{Line: l.number, Operators: cmp.Or(l.written["operators"], "team "+l.written["teams"])}
 		g.Methods = slices.DeleteFunc(slices.Clone(methods), func(m string) bool { return !l.coversMethod(m) })
-		if len(g.Methods) == 0 {
+		if len(g.Methods) == 0 || l.isAdmin && l.all {
 			continue
 		}
 		if g.Machines = p.reach(l, machines); len(g.Machines) > 0 {
