@@ -27,8 +27,9 @@ func (a *app) checkCmd() *cobra.Command {
 		Use: "check", Short: "Show what an assistant's login may read and propose",
 		Long: `Check makes the checks with which "dominion mcp" starts. It fails if the login
 could change anything without a person's approval, and says how to limit it. It
-warns if this account can also use the key of another person, and names the
-sub-overlords that need a check or an upgrade of their own.`,
+warns if the login can read other people's jobs, or if this account can also use
+the key of another person. It names the sub-overlords that need a check or an
+upgrade of their own.`,
 		Example: `  # Check the login named assistant
   dominion mcp check --context assistant`,
 		Args: cli.Args(0, 0, "flags only; name the login with --context"),

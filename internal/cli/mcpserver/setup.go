@@ -90,6 +90,7 @@ type setupDocument struct {
 	Operator      string          `json:"operator"`
 	Key           string          `json:"key"`
 	PeoplePolicy  string          `json:"people_policy"`
+	ReadersPolicy string          `json:"readers_policy"`
 	ReadPolicy    string          `json:"read_policy"`
 	RosterPerson  string          `json:"roster_person"`
 	RosterPolicy  string          `json:"roster_policy"`
@@ -125,9 +126,9 @@ func buildSetupDocument(s assistant.Setup, key string) (doc setupDocument, err e
 	}
 	client, err := json.Marshal(map[string]any{"mcpServers": map[string]any{"dominion": server}})
 	return setupDocument{
-		Operator: s.Operator, Key: key, PeoplePolicy: assistant.FormatPeoplePolicy(), ReadPolicy: s.FormatReadPolicy(),
+		Operator: s.Operator, Key: key, PeoplePolicy: assistant.PeoplePolicy, ReadPolicy: s.FormatReadPolicy(),
 		RosterPerson: indent(s.FormatRosterPerson()), RosterPolicy: indent(s.FormatRosterPolicy()),
-		ProposePolicy: s.FormatProposePolicy(), Client: client,
+		ProposePolicy: s.FormatProposePolicy(), ReadersPolicy: assistant.ReadersPolicy, Client: client,
 	}, err
 }
 
@@ -135,7 +136,7 @@ const setupSteps = `An assistant that has a shell can use every key and login of
 account than the approvers, or keep their keys on FIDO2 tokens.
 
 1. Add these lines to policy.yaml on the overlord, and run "dominion reload" there.
-   If some line has the key read, add read: facts to the second line.
+   They show the assistant facts, but no other person's jobs or output.
    log.journal, process.list, process.tree and cron.list can show secrets; you may take them out.
 
 %[2]s
@@ -144,6 +145,10 @@ account than the approvers, or keep their keys on FIDO2 tokens.
    names of all other operators in the place of PEOPLE:
 
 %[8]s
+   If you have a policy in which no line has the key read, add this line instead, or the others
+   can no longer read facts and each other's jobs. For a team, write teams in place of operators.
+
+%[9]s
 2. Create a token on the overlord's host, copy it here, and log in. That makes it this account's
    current login.
 
@@ -157,8 +162,8 @@ dominion login --context %[1]s --overlord ADDRESS --pin PIN --token-file %[1]s.t
    and give approvers to each line that has approvals.
 
 %[4]s
-4. To let the assistant propose, add this line to policy.yaml, and reload. It counts only while the
-   roster demands approvals from the assistant.
+4. To let the assistant propose, add these lines to policy.yaml, and reload. They count only while
+   the roster demands approvals from the assistant.
 
 %[5]s
 5. Check the login:
@@ -177,7 +182,7 @@ func (d setupDocument) formatSteps() string {
 	}
 	client, _ := json.MarshalIndent(d.Client, "", "  ") // It is valid JSON.
 	return fmt.Sprintf(setupSteps, d.Operator, d.ReadPolicy, d.RosterPerson, d.RosterPolicy,
-		d.ProposePolicy, client, check, d.PeoplePolicy)
+		d.ProposePolicy, client, check, d.PeoplePolicy, d.ReadersPolicy)
 }
 
 // indent moves lines below a key of the roster.

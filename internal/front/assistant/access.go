@@ -123,11 +123,20 @@ func (a *Access) evaluate(rights document.Rights, r *roster.Roster) error {
 	if a.lacksFacts = !rights.ReadsAll && !slices.ContainsFunc(rights.Lines, showsFacts); a.lacksFacts {
 		a.warn("%s", noFacts)
 	}
+	if rights.ReadsAll || slices.ContainsFunc(rights.Lines, showsJobs) {
+		a.warn("%s can read other people's jobs, whose arguments and output may contain secrets; give it only "+
+			"read: facts, as in the lines of: dominion mcp setup %[1]s", a.Operator)
+	}
 	if r != nil && !a.hasRoster {
 		a.warn("%s is not in the roster, so machines that have the roster refuse its calls; to add it, a keeper runs: "+
 			"dominion roster edit", a.Operator)
 	}
 	return nil
+}
+
+// showsJobs reports whether a line has a right to read more than facts.
+func showsJobs(l policy.Written) bool {
+	return l.Keys["read"] != "" && !strings.EqualFold(l.Keys["read"], "facts")
 }
 
 // checkPolicy refuses administrative rights, which no roster guards.

@@ -26,8 +26,9 @@ func evaluateLines(a *Access, policyLines, rosterLines string) error {
 		first := rt.First(roster.DigestOf(nil), "{teams: ops, methods: '*', targets: '*'}", "bot")
 		r = rt.Must(roster.Parse(roster.SetKey(first.Text, "policy", "\n"+rosterLines)))
 	}
-	lines := rt.Must(policy.Parse([]byte(policyLines))).ListLinesOf(policy.Subject{Name: a.Operator})
-	return a.evaluate(document.Rights{Lines: lines, ReadsAll: true, Unlimited: policyLines == ""}, r)
+	p, who := rt.Must(policy.Parse([]byte(policyLines))), policy.Subject{Name: a.Operator}
+	rights := document.Rights{Lines: p.ListLinesOf(who), ReadsAll: p.ViewOf(who) == nil, Unlimited: policyLines == ""}
+	return a.evaluate(rights, r)
 }
 
 func TestLoginThatCouldChangeSomethingAloneIsRefused(t *testing.T) {
@@ -38,6 +39,7 @@ func TestLoginThatCouldChangeSomethingAloneIsRefused(t *testing.T) {
 	for name, tt := range map[string]struct{ operator, policy, roster, want string }{
 		"no policy":                {want: "has no policy"},
 		"all methods":              {policy: line("methods: '*'"), roster: asks, want: "administrative rights"},
+		"an administrator":         {policy: line("methods: '@admin'"), roster: asks, want: "administrative rights"},
 		"an action":                {policy: read + line("methods: 'cert.*'"), want: "cert.reject, cert.revoke, cert.sign"},
 		"an action on one machine": {policy: "- {operators: bot, methods: overlord.maintenance, targets: a}", want: "overlord.maintenance"},
 		"changes without a roster": {policy: unbound, want: "change machines alone"},
@@ -91,7 +93,7 @@ func TestLinesOfSetupAreSafeAndComplete(t *testing.T) {
 
 func TestWideReadingIsAcceptedButNoToolSendsDataOut(t *testing.T) {
 	a := &Access{Operator: "bot"}
-	err := evaluateLines(a, `- {operators: bot, methods: "@read-only,site.show", targets: "*"}
+	err := evaluateLines(a, `- {operators: bot, methods: "@read-only,site.show", read: facts, targets: "*"}
 - {operators: bot, methods: log.tail, targets: "*", when: 'args.path == "/var/log/a"'}`, "")
 	if err != nil || len(a.Warnings) != 1 || !strings.Contains(a.Warnings[0], "network.resolve") {
 		t.Fatalf("got %v with the warnings %q; want one about network.resolve", err, a.Warnings)
@@ -119,12 +121,31 @@ func TestLinesOfSetupGiveTheKeepersNoWarning(t *testing.T) {
 }
 
 func TestPeopleKeepEveryRightInTheFirstPolicy(t *testing.T) {
-	p := rt.Must(policy.Parse([]byte(strings.Replace(FormatPeoplePolicy(), "PEOPLE", "alice", 1))))
+	p := rt.Must(policy.Parse([]byte(strings.Replace(PeoplePolicy, "PEOPLE", "alice", 1))))
 	for _, action := range policy.Actions() {
 		for _, right := range append(action.Rights(), "command.run") {
 			if !p.Allow(policy.Subject{Name: "alice"}, right, policy.Anywhere) {
 				t.Errorf("alice loses %s", right)
 			}
+		}
+	}
+}
+
+func TestRightToReadOthersJobsGetsAWarning(t *testing.T) {
+	for _, keys := range []string{"methods: test.ping", "read: 'facts,jobs'", "read: '*'"} {
+		a := &Access{Operator: "bot"}
+		err := evaluateLines(a, "- {operators: bot, targets: 'web*', "+keys+"}", "")
+		if err != nil || len(a.Warnings) != 1 || !strings.Contains(a.Warnings[0], "other people's jobs") {
+			t.Errorf("%s: got %v with the warnings %q", keys, err, a.Warnings)
+		}
+	}
+}
+
+func TestPeopleKeepReadingBesideTheAssistant(t *testing.T) {
+	for _, line := range []string{PeoplePolicy, ReadersPolicy} {
+		p := rt.Must(policy.Parse([]byte(strings.Replace(line, "PEOPLE", "alice", 1) + usual.FormatReadPolicy())))
+		if !p.ViewOf(policy.Subject{Name: "alice"}).HasAll(policy.Everything) {
+			t.Errorf("alice cannot read everything with %s", line)
 		}
 	}
 }

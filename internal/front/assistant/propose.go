@@ -76,7 +76,12 @@ func (s *Server) propose(ctx context.Context, c *session, in proposeArguments) (
 		return nil, advise(call.Errorf(call.Denied, "%s is in no roster, so nobody could approve its orders, and it can "+
 			"only read; see: dominion mcp setup %[1]s", c.access.Operator), tellPerson)
 	}
+
+	c.mistakes.IsStrict = true // The approver would not see a warning.
 	o, err := c.prepareProposal(ctx, in)
+	if err == nil {
+		err = mistake.Refuse(ctx, c.conn.Fleet)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +235,7 @@ func (c *session) fileRequest(ctx context.Context, o *preparedOrder) (client.Req
 		return waiting.Request, nil
 	}
 	if call.CodeOf(err) == call.Denied && c.access.findUse(o.request.Method) == "read" {
-		err = advise(err, "Use the tool read for this method.")
+		err = advise(err, "Use the tool read for this method. If that refuses the call too, tell the person.")
 	}
 	if call.CodeOf(err) == call.TooMany {
 		err = advise(err, "If too many requests wait, ask the person to approve or reject some; the tool job lists them.")

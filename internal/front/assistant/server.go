@@ -124,10 +124,11 @@ func (s *Server) withSession(ctx context.Context, run func(context.Context, *ses
 	c := &session{conn: conn}
 	note := func(text string) { c.Tell("%s", text) }
 	conn.OnNotice(note)
-	ctx = mistake.WithCollector(ctx, &mistake.Collector{
+	c.mistakes = &mistake.Collector{
 		Warn: func(text string) { note("likely mistake: " + text) }, Note: note,
 		HowToForce: "ask a person to give the order",
-	})
+	}
+	ctx = mistake.WithCollector(ctx, c.mistakes)
 
 	var answer any
 	if c.access, err = CheckAccess(ctx, conn); err == nil {
@@ -146,8 +147,9 @@ func (s *Server) withSession(ctx context.Context, run func(context.Context, *ses
 
 // session is the connection of one tool call. It implements order.Face.
 type session struct {
-	conn   *client.Conn
-	access *Access
+	conn     *client.Conn
+	access   *Access
+	mistakes *mistake.Collector
 
 	mu    sync.Mutex
 	notes []string

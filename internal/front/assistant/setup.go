@@ -6,7 +6,7 @@ import (
 )
 
 // readMethods is @read-only without the methods that can carry data out, stream, or are of no use to an assistant.
-// package.pending has a line of its own, because with refresh it writes the package lists.
+// package.pending has lines of its own, because with refresh it writes the package lists.
 const readMethods = `agent.inventory,agent.version,check.list,cron.list,disk.devices,disk.usage,facts.all,
 	file.checksum,file.list,file.stat,group.list,hardware.devices,hardware.info,log.journal,metric.read,
 	module.list,mount.fstab,mount.list,network.addresses,network.ports,network.routes,package.installed,
@@ -23,13 +23,13 @@ const proposedMethods = `command.run,command.shell,file.append,file.block,file.c
 	service.restart,service.start,service.stop,sysctl.forget,sysctl.set,user.add,user.key_add,
 	user.key_remove,user.lock,user.modify,user.password,user.remove,user.unlock`
 
-// allRights is what every operator may do without a policy.
-const allRights = `"*",audit.redact,cert.*,cluster.key.*,operator.*,token.*,overlord.*,overlord.alerts,
-	overlord.events,overlord.maintenance,overlord.policy,overlord.roster,overlord.schedules`
-
-// FormatPeoplePolicy returns the line with which people keep their rights in a fleet's first policy. The reader puts
-// their names in the place of PEOPLE.
-func FormatPeoplePolicy() string { return formatLine(`operators: "PEOPLE", targets: "*"`, allRights) }
+// Lines for the other operators. The reader puts their names in the place of PEOPLE.
+const (
+	// PeoplePolicy lets people keep all their rights in a fleet's first policy.
+	PeoplePolicy = `- {operators: "PEOPLE", methods: "@admin", read: "*", targets: "*"}` + "\n"
+	// ReadersPolicy lets people keep reading everything when the assistant's line is the first with the key read.
+	ReadersPolicy = `- {operators: "PEOPLE", read: "*", targets: "*"}` + "\n"
+)
 
 // Setup describes a new assistant.
 type Setup struct {
@@ -43,12 +43,15 @@ type Setup struct {
 // team of its own, because sub-overlords that have no policy then refuse its direct connections.
 func (s Setup) FormatReadPolicy() string {
 	team := s.Operator + "-team"
-	return fmt.Sprintf("- {team: %s, members: %q}\n", team, s.Operator) + s.formatReadLines("teams: "+team)
+	return fmt.Sprintf("- {team: %s, members: %q}\n- {teams: %[1]s, targets: %[3]q, read: facts}\n",
+		team, s.Operator, s.Targets) + s.formatReadLines("teams: "+team)
 }
 
-// FormatProposePolicy returns the line of the overlord's policy that counts only while the roster demands approvals.
+// FormatProposePolicy returns the lines of the overlord's policy that count only while the roster demands approvals.
+// The value approvals would never count for package.pending, which the assistant may call alone without refresh.
 func (s Setup) FormatProposePolicy() string {
-	return formatLine(fmt.Sprintf("operators: %q, targets: %q, roster: approvals", s.Operator, s.Targets), proposedMethods)
+	keys := fmt.Sprintf("operators: %q, targets: %q", s.Operator, s.Targets)
+	return formatLine(keys+", roster: approvals", proposedMethods) + formatPending(keys+", roster: required", refreshes)
 }
 
 // FormatRosterPerson returns the entry for the roster's key people.
@@ -58,12 +61,19 @@ func (s Setup) FormatRosterPerson() string { return fmt.Sprintf("%s: %s\n", s.Op
 func (s Setup) FormatRosterPolicy() string {
 	who := fmt.Sprintf("operators: %q", s.Operator)
 	keys := fmt.Sprintf("%s, targets: %q, approvals: 1, approvers: %q", who, s.Targets, s.Approvers)
-	return s.formatReadLines(who) + formatLine(keys, proposedMethods)
+	return s.formatReadLines(who) + formatLine(keys, proposedMethods) + formatPending(keys, refreshes)
 }
 
 func (s Setup) formatReadLines(who string) string {
 	keys := fmt.Sprintf("%s, targets: %q", who, s.Targets)
-	return formatLine(keys, readMethods) + fmt.Sprintf("- {%s, methods: package.pending, when: \"!args.refresh\"}\n", keys)
+	return formatLine(keys, readMethods) + formatPending(keys, "!("+refreshes+")")
+}
+
+const refreshes = "args.refresh"
+
+// formatPending writes a line for package.pending.
+func formatPending(keys, when string) string {
+	return fmt.Sprintf("- {%s, methods: package.pending,\n    when: %q}\n", keys, when)
 }
 
 // formatLine writes the methods as a list on several lines.

@@ -88,6 +88,27 @@ func TestFleetAssistantGetsErrorsWithANextStepAndItsServerKeepsRunning(t *testin
 	s.root.run("mcp").exits(1).tells("root's socket").silent()
 }
 
+func TestFleetAssistantReadsNoJobOfAPersonAndProposesNoLikelyMistake(t *testing.T) {
+	t.Parallel()
+	s := newProposingSite(t)
+	c := s.startServer()
+	job := s.bob.do("run db1 --async -- echo swordfish").word()
+	s.root.sees("job show "+job, "swordfish")
+	if a := c.try("job", fmt.Sprintf(`{"id": %q}`, job)); !a.isError || strings.Contains(a.text, "swordfish") {
+		t.Errorf("the assistant reads bob's job: %s", a.text)
+	}
+
+	const order = `{"target": %q, "reason": "why", "method": "command.run", "args": {"argv": ["true"]}}`
+	c.fails("propose", fmt.Sprintf(order, "*!dbb1"), "likely mistake", "dbb1")
+	c.call("job", `{}`, `"total_rows":0`)
+	c.call("propose", fmt.Sprintf(order, "*!db1"), `"new":true`)
+
+	// Nobody approves this, since it would change the lists of the test's host.
+	const refresh = `"target": "*", "method": "package.pending", "args": {"refresh": true}`
+	c.fails("read", "{"+refresh+"}", "use the tool propose")
+	c.call("propose", `{"reason": "why", `+refresh+"}", `"state":"waiting"`)
+}
+
 func TestFleetEqualProposalsShareARequest(t *testing.T) {
 	t.Parallel()
 	s := newProposingSite(t)

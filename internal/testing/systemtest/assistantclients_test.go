@@ -71,6 +71,11 @@ func TestFleetOfficialClientsUpgradeAnOldPackageAfterAnApproval(t *testing.T) {
 			c.call("history", `{"target": "*", "pattern": "lib"}`, `"value":"2","count":3`)
 			c.call("history", `{"target": "web1", "section": "packages", "changes": true, "since": "1h"}`, asked.Job)
 			c.fails("machines", "{"+old+"}", "no machine matches")
+
+			asked = c.call("propose", `{"target": "web1", "method": "package.pending", "args": {"refresh": true},
+				"reason": "the lists are old"}`, `"state":"waiting"`)
+			s.bob.do("approve --yes " + asked.Request)
+			c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, asked.Request), `"answered":1`)
 		})
 	}
 }

@@ -17,7 +17,7 @@ import (
 	rt "dominion/internal/trust/roster/rostertest"
 )
 
-const peoplesPolicy = "- {operators: 'alice,bob', methods: '*', targets: '*'}\n"
+const peoplesPolicy = "- {operators: 'alice,bob', methods: '*', read: '*', targets: '*'}\n"
 
 // assistantSite is a site with the lines that dominion mcp setup has printed.
 type assistantSite struct {

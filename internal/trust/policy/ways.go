@@ -64,6 +64,9 @@ func (p *Policy) describeOverlap(s, other scope) string {
 		return ""
 	}
 	calls := intersect(s.calls, other.calls)
+	if s.written["when"] == "!("+other.written["when"]+")" { // No call meets both conditions.
+		calls = nil
+	}
 	if s.looks && other.written["methods"] == "*" { // That is the usual and intended exception.
 		calls = slices.DeleteFunc(calls, func(name string) bool { return !s.coversMethod(name) })
 	}

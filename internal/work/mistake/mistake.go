@@ -26,6 +26,8 @@ type Collector struct {
 	Note func(text string)
 	// IsForced lets changes go ahead despite strict_orders.
 	IsForced bool
+	// IsStrict refuses mistakes even without strict_orders.
+	IsStrict bool
 	// HowToForce completes the sentence "If you mean it, ...", as in "add --force".
 	HowToForce string
 
@@ -106,6 +108,10 @@ func Refuse(ctx context.Context, o overlord) error {
 	count := len(c.List())
 	if count == 0 {
 		return nil
+	}
+	if c.IsStrict {
+		return call.Errorf(call.Invalid, "nothing was changed, because of a likely mistake. If you mean it, %s",
+			c.HowToForce)
 	}
 
 	status, err := o.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
