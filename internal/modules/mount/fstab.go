@@ -45,7 +45,7 @@ type Listed struct {
 	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
 	Path    string `json:"path" doc:"mount point; the word none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
-	Options string `json:"options" doc:"options, separated by commas" default:"defaults" min:"1" max:"4000"`
+	Options string `json:"options" doc:"options, separated by commas, with *** for passwords" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
 	Pass    int    `json:"pass" doc:"order of the check at boot: 1 first, 2 afterwards, 0 never" min:"0" max:"9"`
 	Line    int    `json:"line" doc:"its line"`
@@ -131,7 +131,9 @@ func (s machine) list(_ context.Context, _ *module.Env, _ none) (Fstab, error) {
 			break
 		}
 		_, mounted := there[there.resolve(e.Path)]
-		out.Entries = append(out.Entries, Listed{text(e.Source), text(e.Path), text(e.Type), text(e.Options), e.Dump, e.Pass, n, mounted})
+		out.Entries = append(out.Entries, Listed{
+			text(e.Source), text(e.Path), text(e.Type), text(masked(e.Options)), e.Dump, e.Pass, n, mounted,
+		})
 	}
 	return out, nil
 }

@@ -42,6 +42,9 @@ func normalOptions(text string) (string, error) {
 	var words []string
 	for _, word := range splitOptions(text) {
 		word = strings.TrimLeftFunc(word, unicode.IsSpace)
+		if isSecret(word) && masked(word) == word { // Writing a listed entry back would destroy its password.
+			return "", call.Errorf(call.Invalid, "field options: %.60q is masked; give the real password", word)
+		}
 		if isSecret(word) { // a password may hold anything
 			words = append(words, word)
 			continue

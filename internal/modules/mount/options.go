@@ -121,9 +121,10 @@ func isPropagation(word string) bool {
 	return false
 }
 
-// Options that hold a secret. In the value, two commas stand for one.
+// Options that hold a secret. In the value, two commas stand for one. cifs also knows user=NAME%PASSWORD.
 var (
-	secretOption = lazyregexp.New(`\b((?:pass|passwd|password2?|secret)=)(?:,,|[^,\t\n])*`)
+	secretOption = lazyregexp.New(`\b((?:pass|passwd|password2?|secret)=|user(?:name)?=[^,%\s]*%)` +
+		`(?:"[^"\t\n]*")?(?:,,|[^,\t\n])*`)
 	cifsPassword = lazyregexp.New(`,pass(?:word)?=([^,](?:,,|[^,])*)`)
 )
 

@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -33,6 +34,28 @@ func TestPasswords(t *testing.T) {
 		got, err := testMachine(t.TempDir()).add(t.Context(), nil, addIn{Entry{"//a/b", "/x", "cifs", given, 0, 0}, true})
 		if err != nil || strings.Contains(got.Diff, "hidden") || !strings.Contains(got.Diff, "=***") {
 			t.Errorf("add with %q = %+v, %v", given, got, err)
+		}
+	}
+}
+
+func TestListedEntryHasNoPasswordAndCannotBeWrittenBack(t *testing.T) {
+	for options, want := range map[string]string{
+		"user=a,password=x,,y,ro":  "user=a,password=***,ro",
+		`password="x,y",ro`:        "password=***,ro",
+		`pass=x\040y`:              "pass=***",
+		"username=a%x,ro":          "username=a%***,ro",
+		"secret=x==,secretfile=/a": "secret=***,secretfile=/a",
+	} {
+		m := testMachine(t.TempDir())
+		if err := os.WriteFile(m.fstab, []byte("//a/b /x cifs "+options+" 0 0\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got, err := m.list(t.Context(), nil, none{})
+		if err != nil || len(got.Entries) != 1 || got.Entries[0].Options != want {
+			t.Errorf("list with %q = %+v, %v; want %q", options, got, err, want)
+		}
+		if _, err := m.add(t.Context(), nil, addIn{Entry{"//a/b", "/x", "cifs", want, 0, 0}, false}); err == nil {
+			t.Errorf("add has replaced %q with %q", options, want)
 		}
 	}
 }
