@@ -89,13 +89,35 @@ func (l *Login) ByDevice(ctx context.Context, show func(link, code string)) (Tok
 	}
 	// Keycloak demands PKCE here too, if the client has it at all.
 	ctx, verifier := oidc.ClientContext(ctx, l.client), oauth2.GenerateVerifier()
-	grant, err := l.askDeviceCode(ctx, oauth2.S256ChallengeOption(verifier))
+	grant, err := retryWithBasic(&l.config, func() (*oauth2.DeviceAuthResponse, error) {
+		return l.askDeviceCode(ctx, oauth2.S256ChallengeOption(verifier))
+	})
 	if err != nil {
 		return l.takeTokens(ctx, nil, err)
 	}
 	show(cmp.Or(grant.VerificationURIComplete, grant.VerificationURI), grant.UserCode)
-	token, err := l.config.DeviceAccessToken(ctx, grant, oauth2.VerifierOption(verifier))
+	token, err := retryWithBasic(&l.config, func() (*oauth2.Token, error) {
+		return l.config.DeviceAccessToken(ctx, grant, oauth2.VerifierOption(verifier))
+	})
 	return l.takeTokens(ctx, token, err)
+}
+
+// retryWithBasic asks again with the secret in the header, if the provider has refused it in the form. A provider lists
+// all its methods, but may hold each client to the one that was registered, by default Basic. The form comes first so
+// that a client which is registered for it never has a failed attempt. Package oauth2's own detection does not do
+// here: it takes a pending device code for a refusal.
+func retryWithBasic[T any](c *oauth2.Config, ask func() (T, error)) (T, error) {
+	answer, err := ask()
+	if !isClientRefused(err) || c.ClientSecret == "" || c.Endpoint.AuthStyle == oauth2.AuthStyleInHeader {
+		return answer, err
+	}
+	c.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
+	return ask()
+}
+
+func isClientRefused(err error) bool {
+	refusal, ok := errors.AsType[*oauth2.RetrieveError](err)
+	return ok && refusal.ErrorCode == "invalid_client"
 }
 
 // askDeviceCode adds the client's secret, which RFC 8628 demands here too, and package oauth2 leaves out.
@@ -146,8 +168,10 @@ func (l *Login) ByBrowser(ctx context.Context, nonce string, show func(link stri
 		if answer.Has("error") {
 			return l.takeTokens(ctx, nil, errors.New(answer.Get("error")+" "+answer.Get("error_description")))
 		}
-		token, err := l.config.Exchange(oidc.ClientContext(ctx, l.client), answer.Get("code"),
-			oauth2.VerifierOption(verifier))
+		token, err := retryWithBasic(&l.config, func() (*oauth2.Token, error) {
+			return l.config.Exchange(oidc.ClientContext(ctx, l.client), answer.Get("code"),
+				oauth2.VerifierOption(verifier))
+		})
 		return l.takeTokens(ctx, token, err)
 	}
 }
@@ -172,7 +196,7 @@ func handleCallback(state string, answers chan<- url.Values) http.HandlerFunc {
 func (l *Login) takeTokens(ctx context.Context, token *oauth2.Token, err error) (Tokens, error) {
 	if err != nil {
 		advice := ""
-		if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok && refusal.ErrorCode == "invalid_client" {
+		if isClientRefused(err) {
 			advice = "; see client_id and client_secret in overlord.yaml"
 		}
 		return Tokens{}, cmp.Or(context.Cause(ctx),
