@@ -360,6 +360,9 @@ func (c *Client) handle(payload []byte, ip netip.Addr, port uint16) {
 
 // NeededReplies returns the quorum: all of one or two peers, all but one of three or four, and otherwise a
 // majority.
+//
+// So four peers need three replies and six need four, as in Ganeti's code, although the example in its documentation
+// says two and three. With only half, both sides of a split network would have a quorum, and could name two masters.
 func NeededReplies(peers int) int {
 	switch {
 	case peers < 3:

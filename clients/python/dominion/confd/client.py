@@ -201,6 +201,12 @@ class ConfdClient:
 
     @staticmethod
     def _NeededReplies(peer_cnt: int) -> int:
+        """Return the quorum, which is more than half of the peers.
+
+        Four peers need three replies and six need four, as in Ganeti's code, although the example in its
+        documentation says two and three. With only half, both sides of a split network would have a quorum, and
+        could name two masters.
+        """
         return min(peer_cnt, peer_cnt // 2 + 1)
 
     def WaitForReply(self, salt: str, timeout: float = constants.CONFD_CLIENT_EXPIRE_TIMEOUT) -> tuple[bool, int, int]:
