@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
@@ -38,7 +40,11 @@ scripts. It lists the files that it leaves out. Run it as root on the overlord's
 host. The overlord may be running or stopped, on SQLite or on PostgreSQL.
 
 The archive contains the fleet's root key. Protect it as well as the overlord's
-host, or encrypt it with --to-key.
+host, or encrypt it with --to-key. The keys of backup.to_keys in overlord.yaml
+apply only to --daily.
+
+If FILE is -, the archive goes to standard output, and the report to standard
+error. Restore and verify read - from standard input.
 
 --daily is what dominion-backup.timer runs. It writes to /var/backups/dominion
 and keeps seven archives; the key backup in overlord.yaml changes that.
@@ -48,6 +54,8 @@ To restore a backup (disaster recovery), see: dominion help backups`,
   sudo dominion backup /mnt/backup/dominion.tar.gz
   # Encrypt the archive for an ssh key
   sudo dominion backup dominion.tar.gz.age --to-key ~/.ssh/id_ed25519.pub
+  # Back up a pod, into a file that only you can read
+  (umask 077; kubectl exec POD -- dominion backup - >dominion.tar.gz)
   # Check an archive
   sudo dominion backup verify /mnt/backup/dominion.tar.gz`,
 		Args: cli.Args(0, 1, "the archive's file"),
@@ -58,8 +66,12 @@ To restore a backup (disaster recovery), see: dominion help backups`,
 			return cli.Usagef("a backup reads the overlord's files; run this as root on its host")
 		case daily == (len(words) == 1):
 			return cli.Usagef("give either the archive's file or --daily; see: dominion backup --help")
-		case !daily && (words[0] == "" || words[0] == "-"):
-			return cli.Usagef("give the name of a file; an archive cannot go to standard output")
+		case !daily && (words[0] == "" || words[0] == "-" && a.OutTerm):
+			return cli.Usagef("give the name of a file, or - in a pipe; an archive cannot go to a terminal")
+		case !daily && words[0] == "-":
+			opt.File, opt.Output = "standard output", a.OutFile
+			a.Stdout.Reset(a.Stderr)
+			signal.Ignore(syscall.SIGPIPE) // It would leave the scratch files behind, and hide the failure from status.
 		case !daily:
 			opt.File = absolute(words[0])
 		}
@@ -236,14 +248,22 @@ func identityFlag(cmd *cobra.Command, files *[]string) {
 func (a *app) nameArchive(file string, identities []string, bar *ui.Progress) (backup.Archive, error) {
 	ids, err := backup.ReadIdentities(identities, func(key string) ([]byte, error) {
 		if !a.InTerm {
-			return nil, fmt.Errorf("%s has a passphrase; run this on a terminal", key)
+			return nil, fmt.Errorf("%s has a passphrase; run this on a terminal, with the archive in a file", key)
 		}
 		return a.askPassphrase(key)
 	})
 	if err != nil {
 		return backup.Archive{}, cli.Usagef("--identity: %v", err)
 	}
-	return backup.Archive{File: file, Identities: ids, Progress: showProgress(bar)}, nil
+
+	archive := backup.Archive{File: file, Identities: ids, Progress: showProgress(bar)}
+	if file == "-" {
+		if a.InTerm {
+			return archive, cli.Usagef("give the name of a file, or - in a pipe; an archive cannot come from a terminal")
+		}
+		archive.File, archive.Input = "standard input", a.Stdin
+	}
+	return archive, nil
 }
 
 // askPassphrase reads a line without echo. The terminal is raw meanwhile, so that Ctrl-C ends the question.

@@ -45,7 +45,8 @@ func (a *app) restoreCmd() *cobra.Command {
 		Use: "restore FILE", Short: "Bring an overlord back from an archive, and start it",
 		Long: `Restore puts back what dominion backup has saved, and starts the service and the
 daily backup. A new host needs only the Dominion package, and the address at
-which the machines look for their overlord. The overlord keeps its name.
+which the machines look for their overlord. The overlord keeps its name. If FILE
+is -, the archive comes from standard input.
 
 Restore checks the whole archive first. It replaces existing data only if you
 give --replace or --replace-store, and then it moves the old files or tables

@@ -38,7 +38,7 @@ func FindFolders(opt Options) ([]string, error) {
 	}
 
 	folders := []string{filepath.Clean(daily.Dir)}
-	if last, err := backups.ReadHistory(dir); err == nil && last.File != "" {
+	if last, err := backups.ReadHistory(dir); err == nil && filepath.IsAbs(last.File) { // a pipe has no folder
 		folders = append(folders, filepath.Dir(last.File))
 	}
 	return slices.DeleteFunc(slices.Compact(folders), func(folder string) bool {

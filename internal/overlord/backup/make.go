@@ -32,6 +32,7 @@ type Options struct {
 	Config     string          // It overrides the configuration file that the overlord last started with.
 	Store      string          // It overrides the URL that the overlord last started with.
 	File       string          // It is the archive's absolute path. Empty means the next daily one.
+	Output     io.Writer       // Output gets the archive if it is set. File then only names it in messages.
 	Recipients []age.Recipient // With any, the archive is encrypted.
 	Capsules   bool
 	Version    string                           // It is the version of this program.
@@ -47,7 +48,7 @@ type Made struct {
 	Removed []string `json:"removed,omitempty"` // They are the daily archives that had become too old.
 }
 
-// Make writes an archive of a running or stopped overlord, and records the attempt for dominion status. The archive
+// Make writes an archive of a running or stopped overlord, and records the attempt for dominion status. A file
 // appears whole or not at all. If the audit log does not verify, Make returns both the archive and an error.
 func Make(ctx context.Context, opt Options) (*Made, error) {
 	dir, err := openState(opt.State)
@@ -55,7 +56,7 @@ func Make(ctx context.Context, opt Options) (*Made, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	if opt.File != "" { // a mistake in the command is no attempt
+	if opt.File != "" && opt.Output == nil { // a mistake in the command is no attempt
 		if err := checkDestination(opt.File, opt.State); err != nil {
 			return nil, err
 		}
@@ -154,6 +155,10 @@ func (mk *maker) run(ctx context.Context) (_ *Made, err error) {
 			return nil, err
 		}
 	}
+	if len(mk.Recipients) == 0 && len(mk.cfg.Backup.ToKeys) > 0 {
+		mk.Note("warning: this archive is not encrypted, because backup.to_keys applies only to --daily; " +
+			"to encrypt it, add --to-key")
+	}
 	if err := mk.write(ctx); err != nil {
 		return nil, err
 	}
@@ -215,9 +220,13 @@ func (mk *maker) tag() string {
 	return hex.EncodeToString(sum[:4])
 }
 
-// write makes the archive in a scratch folder beside its place, and renames it.
+// write makes the archive in a scratch folder beside its place, and renames it. An archive for Output has its
+// scratch folder in the state directory.
 func (mk *maker) write(ctx context.Context) error {
 	folder := filepath.Dir(mk.File)
+	if mk.Output != nil {
+		folder = mk.State
+	}
 	beside, err := makeScratch(folder, mk.tag())
 	if err != nil {
 		return fmt.Errorf("write to %s: %w", folder, fileop.Cause(err))
@@ -233,25 +242,39 @@ func (mk *maker) write(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the overlord's files: %w", err)
 	}
-	digest := sha256.New()
-	archive := fileop.File{Name: mk.File, Mode: 0o600, DraftPrefix: filepath.Base(beside) + "/archive-"}
-	err = archive.Stream(func(f *os.File) error {
-		w := io.MultiWriter(roomWriter{f, folder}, digest)
+
+	digest, size := sha256.New(), new(byteCounter)
+	pack := func(w io.Writer) error {
+		w = io.MultiWriter(w, digest, size)
 		err := writeArchive(ctx, w, &mk.made.Manifest, append(entries, stored...), mk.Recipients, mk.Progress)
-		if err == nil {
-			mk.made.Size, err = f.Seek(0, io.SeekCurrent)
-		}
 		if err != nil {
 			return fmt.Errorf("write %s: %w", mk.File, err)
 		}
 		return nil
-	})
+	}
+	if mk.Output != nil {
+		err = pack(mk.Output)
+	} else {
+		archive := fileop.File{Name: mk.File, Mode: 0o600, DraftPrefix: filepath.Base(beside) + "/archive-"}
+		err = archive.Stream(func(f *os.File) error { return pack(roomWriter{f, folder}) })
+	}
 	if err != nil {
 		return err
 	}
+
+	mk.made.Size = size.bytes
 	mk.made.File, mk.made.Encrypted = mk.File, len(mk.Recipients) > 0
 	mk.made.SHA256 = hex.EncodeToString(digest.Sum(nil))
 	return nil
+}
+
+// A byteCounter counts the bytes that are written to it.
+type byteCounter struct{ bytes int64 }
+
+// Write implements io.Writer.
+func (c *byteCounter) Write(p []byte) (int, error) {
+	c.bytes += int64(len(p))
+	return len(p), nil
 }
 
 // copyStore takes and verifies a snapshot, and returns its entry and that of its checkpoint.

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -32,6 +33,7 @@ func (s *Summary) count(c snapshot.Contents) {
 // Archive names an archive, and what is needed to read it.
 type Archive struct {
 	File       string
+	Input      io.Reader         // Input has the archive if it is set. File then only names it in messages.
 	Identities []age.Identity    // An encrypted archive needs one that fits.
 	Progress   snapshot.Progress // Required.
 }
@@ -67,12 +69,15 @@ func Verify(ctx context.Context, a Archive, scratch string) (*Summary, error) {
 
 // unpack unpacks and checks the archive. folder gets the manifest, and returns an empty private folder.
 func (a Archive) unpack(ctx context.Context, folder func(*archiveReader) (string, error)) (*unpacked, error) {
-	f, err := os.Open(a.File)
-	if err != nil {
-		return nil, err
+	if a.Input == nil {
+		f, err := os.Open(a.File)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		a.Input = f
 	}
-	defer f.Close()
-	r, err := openArchive(f, a.Identities)
+	r, err := openArchive(a.Input, a.Identities)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", a.File, err)
 	}
