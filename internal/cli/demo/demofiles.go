@@ -37,7 +37,7 @@ const demoSteps = `- run: [uname, -sr]
 
 const demoPython = `from func.overlord.client import Overlord
 
-print(Overlord("*-app1", delegate=True).command.run("uname -s"))
+print(Overlord("*-app01", delegate=True).command.run("uname -s"))
 `
 
 // writeFiles fills the demo's directory. bin gets the names of this program.

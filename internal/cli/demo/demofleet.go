@@ -169,7 +169,8 @@ func (d *demo) startSite(ctx context.Context, site demoSite) error {
 
 	var names []string
 	for i := range site.machines {
-		names = append(names, fmt.Sprintf("%s-app%d", site.name, i+1))
+		// Single digits would fold to app[1-3,4] in a pipe, because [1-4] is a character class in a target.
+		names = append(names, fmt.Sprintf("%s-app%02d", site.name, i+1))
 	}
 	if err := d.spawnMinions(ctx, conn, address, names); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 )
 
 // demoOffline is stopped for the console, so that its pages have a problem to show.
-const demoOffline = "tokyo-app4"
+const demoOffline = "tokyo-app04"
 
 // addScenery gives each page of the console something to show.
 func (d *demo) addScenery(ctx context.Context) error {
@@ -22,8 +22,8 @@ func (d *demo) addScenery(ctx context.Context) error {
 	}
 	commands := [][]string{
 		{"group", "set", "db", "db*", "--dynamic"},
-		{"group", "set", "berlin", "berlin-app[1,2,3,4]"},
-		{"group", "set", "tokyo", "tokyo-app[1,2,3,4]"},
+		{"group", "set", "berlin", "berlin-app[01-04]"},
+		{"group", "set", "tokyo", "tokyo-app[01-04]"},
 		{"group", "set", "canary", "web01"},
 		{"label", "set", "@web", "role=web", "rack=a1"},
 		{"label", "set", demoNewcomer, "role=spare", "rack=b2"},

@@ -60,7 +60,7 @@ func (d *demo) showDelegation(ctx context.Context) error {
 			why:   "2. Delegation: the map leads a call through two levels of sub-overlords.",
 			words: []string{"func-build-map"},
 		},
-		demoCommand{words: []string{"dominion", "map", "route", "potsdam-app1"}},
+		demoCommand{words: []string{"dominion", "map", "route", "potsdam-app01"}},
 		demoCommand{words: []string{"func", "potsdam-app*", "call", "--delegate", "test", "ping"}},
 	)
 }

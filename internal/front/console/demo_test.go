@@ -36,7 +36,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	}
 	b.do(chromedp.Navigate("file://" + dir + "/page.html"))
 	b.await("main", "@berlin", "@tokyo", "1 away", "the demo's rule", "a rollout in three stages", "three steps as")
-	b.await("#problems", "tokyo-app4 since", "Show all")
+	b.await("#problems", "tokyo-app04 since", "Show all")
 	if os.Getenv("UPDATE_MANUAL") != "" {
 		b.do(chromedp.EmulateViewport(1280, 900))
 		b.saveScreenshot("../../../docs/daily/console.png", chromedp.CaptureScreenshot())
@@ -58,10 +58,10 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	steps := strings.TrimSpace(runProgram(t, state, "steps", dir+"/steps.yaml", "web*", "--async", "-q"))
 	for _, p := range [][]string{
 		{"steps", "/jobs/" + steps, "1. command.run uname", "running", "not run", "skipped"},
-		{"machines", "/machines", "26 machines", "tokyo-app4", "away"},
+		{"machines", "/machines", "26 machines", "tokyo-app04", "away"},
 		{"machine", "/machines/web01", "kernel", "rack", "0 to 100.0%", "the demo's rule", "command.run"},
-		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app1", "highest"},
-		{"order", "/order?target=@tokyo", "It reaches 4 machines", "Not connected now: tokyo-app4", "--delegate"},
+		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app01", "highest"},
+		{"order", "/order?target=@tokyo", "It reaches 4 machines", "Not connected now: tokyo-app04", "--delegate"},
 		{"jobs", "/jobs", "test.fail", "incomplete"},
 		{"job", job, "all 3 stages are over", "9 machines", "Linux"},
 		{"output", job + "/output?machine=web02", "Linux"},

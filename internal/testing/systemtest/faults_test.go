@@ -329,7 +329,7 @@ func TestFleetDemo(t *testing.T) {
 	other.binary = "/bin/sh"
 	other.env = append(other.env, "HOME="+temp, "XDG_CONFIG_HOME="+temp)
 	other.run("-ec", hints+"dominion audit verify").exits(0).tellsNothing().
-		prints("sum: 3", "wrote a copy to "+temp, `'potsdam-app1': [0, 'Linux\n', '']`, "peers agreed", "I run Linux")
+		prints("sum: 3", "wrote a copy to "+temp, `'potsdam-app01': [0, 'Linux\n', '']`, "peers agreed", "I run Linux")
 
 	// The README's four commands follow the first two lines.
 	script := strings.Split(strings.TrimSpace(hints), "\n")[:2]
@@ -341,7 +341,7 @@ func TestFleetDemo(t *testing.T) {
 		}
 	}
 	other.run("-ec", strings.Join(script, "\n")).exits(0).tellsNothing().
-		prints(`'web01': [0, 'Linux\n', '']`, "'potsdam-app2': 1", "peers agreed", "I run Linux")
+		prints(`'web01': [0, 'Linux\n', '']`, "'potsdam-app02': 1", "peers agreed", "I run Linux")
 	c.signal(syscall.SIGINT)
 	c.exits(0)
 	nothing("after Ctrl-C")

@@ -197,7 +197,7 @@ func TestFleetDemoIsScrapedAsTheManualSays(t *testing.T) {
 		d.awaitData(query)
 	}
 	for _, query := range []string{
-		`dominion_machine_offline{machine="tokyo-app4", reason="unplanned"}`,
+		`dominion_machine_offline{machine="tokyo-app04", reason="unplanned"}`,
 		`dominion_machine_security_state{machine="web01", state="unknown"}`,
 		`time() - dominion_backup_last_success_timestamp_seconds < 3600`,
 		`dominion_schedule_last_run_machines{schedule="broken", result="failed"} == 1`,
