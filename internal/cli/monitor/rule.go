@@ -123,9 +123,17 @@ func (a *app) changeRules(
 	if isPreview {
 		return a.previewRules(ctx, conn, &served, &doc)
 	}
+	show := func() error {
+		err := a.listRules(ctx, conn, []string{doc.Group})
+		isRemoval := len(doc.Rules) < len(served.Rules)
+		if err != nil || v == nil || isRemoval {
+			return err
+		}
+		return checkRulesAccepted(ctx, conn, v, doc.Group)
+	}
 	if areRulesSet(ctx, conn, &served, &doc) {
 		a.NoteUnchanged(doc.setting())
-		return a.listRules(ctx, conn, []string{doc.Group})
+		return show()
 	}
 
 	if err := a.checkKeptRules(&served, &doc); err != nil {
@@ -161,7 +169,7 @@ func (a *app) changeRules(
 		a.Note("dominion rule: the agents of %s are too old to stop a rule during the hold after a restore; they "+
 			"keep the rule until you run: dominion recover --confirm", old)
 	}
-	return a.listRules(ctx, conn, []string{doc.Group})
+	return show()
 }
 
 func isAboutChanges(r rules.Shared) bool { return r.Outside() != nil }
@@ -179,7 +187,9 @@ the method metric.read returns.
 
 If several rules for a machine have the same name, only one applies. A rule in
 the machine's minion.yaml takes precedence over a rule for a group, and a rule
-for a group takes precedence over a rule for '*'.`,
+for a group takes precedence over a rule for '*'.
+
+The command fails if the roster refuses the rules on every machine of the group.`,
 		Example: `  # Warn of disks that are over 90% full
   dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
   # Raise a critical event after five minutes

@@ -9,7 +9,9 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/admin"
 	"dominion/internal/minion/rules"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
@@ -36,9 +38,11 @@ func findStoppedRules(ctx context.Context, conn *client.Conn, docs []groupRules)
 			continue
 		}
 		if protected == nil {
-			if protected, err = listMachinesWithRoster(ctx, conn); err != nil {
+			states, err := conn.RosterStates(ctx)
+			if err != nil {
 				return nil, err
 			}
+			protected = listMachinesWithRoster(states)
 		}
 		members, err := listMembersAmong(ctx, conn, d.Group, protected)
 		if err != nil {
@@ -53,6 +57,29 @@ func findStoppedRules(ctx context.Context, conn *client.Conn, docs []groupRules)
 	return stopped, nil
 }
 
+// checkRulesAccepted returns an error if a group has machines, and the roster of each refuses the group's stored rules.
+func checkRulesAccepted(ctx context.Context, conn *client.Conn, v *client.Roster, group string) error {
+	docs, err := readRules(ctx, conn)
+	at := slices.IndexFunc(docs, func(d groupRules) bool { return d.Group == group })
+	if at < 0 || judgeRules(ctx, conn, v, docs[at], []string{policy.Anywhere}).Denied == nil {
+		return err
+	}
+	states, err := conn.RosterStates(ctx)
+	if err != nil {
+		return err
+	}
+
+	unprotected := nameset.Sort(admin.ListUnprotected(states))
+	all := nameset.Sort(append(listMachinesWithRoster(states), unprotected...))
+	members, err := listMembersAmong(ctx, conn, group, all)
+	denied := judgeRules(ctx, conn, v, docs[at], nameset.Subtract(members, unprotected)).Denied
+	if len(members) == 0 || len(denied) < len(members) {
+		return err
+	}
+	return fmt.Errorf("the rules for %s are stored, but apply nowhere: the roster refuses them on all their machines",
+		group)
+}
+
 // judgeRules decides as the agents of some sorted machines do.
 func judgeRules(ctx context.Context, conn *client.Conn, v *client.Roster, d groupRules, on []string) *roster.Verdict {
 	return v.Judge(d.Claim, roster.Work{
@@ -65,8 +92,7 @@ func judgeRules(ctx context.Context, conn *client.Conn, v *client.Roster, d grou
 }
 
 // listMachinesWithRoster returns the sorted machines that have a roster, or may have one. It is not nil.
-func listMachinesWithRoster(ctx context.Context, conn *client.Conn) ([]string, error) {
-	states, err := conn.RosterStates(ctx)
+func listMachinesWithRoster(states []client.RosterState) []string {
 	names := []string{}
 	for _, s := range states {
 		if s.Digest != "" || s.Problem != "" || s.IsUnknown {
@@ -75,7 +101,7 @@ func listMachinesWithRoster(ctx context.Context, conn *client.Conn) ([]string, e
 		}
 	}
 	slices.Sort(names)
-	return names, err
+	return names
 }
 
 // listMembersAmong returns those of some sorted machines that are in a group of rules.

@@ -275,21 +275,29 @@ version that this computer has replaced or removed is still refused.`,
 		if err != nil {
 			return err
 		}
-		return a.showSigned(cmd, s)
+		return a.showSigned(ctx, conn, cmd, s)
 	})
 	f.registerSigning(cmd, "unchanged")
 	cmd.Flags().BoolVar(&yes, "yes", false, yesUsage)
 	return cmd
 }
 
-// showSigned shows a new version.
-func (a *app) showSigned(cmd *cobra.Command, s client.Schedule) error {
+// showSigned shows a new version, and fails if all its machines refuse it.
+func (a *app) showSigned(ctx context.Context, conn *client.Conn, cmd *cobra.Command, s client.Schedule) error {
 	if s.PausedBy != "" {
 		hint := a.AddressHints("to resume it: dominion schedule resume " + s.Name)
 		a.Note("%s: %s stays paused; %s", cmd.CommandPath(), s.Name, hint)
 	}
 	s.Runs = nil
-	return a.showSchedule(s)
+	if err := a.showSchedule(s); err != nil {
+		return err
+	}
+
+	isRefused, err := isRefusedEverywhere(ctx, conn, s)
+	if isRefused {
+		return fmt.Errorf("%s is stored, but runs nowhere: the roster or a policy refuses it on all its machines", s.Name)
+	}
+	return err
 }
 
 const yesUsage = "if the fleet has a roster: do not ask for confirmation; a version of the schedule that is known " +

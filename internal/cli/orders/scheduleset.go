@@ -46,7 +46,10 @@ it would change something. In this command, --dry-run is an older name for
 --drift. It is not a preview: the schedule is really set. The preview is --diff.
 
 If you have already signed an equal schedule, and it is in force, the command
-changes nothing. The expiry must be equal too, so give --until a fixed date.`
+changes nothing. The expiry must be equal too, so give --until a fixed date.
+
+The command fails if the roster or a policy refuses the schedule on every
+machine that matches.`
 
 // scheduleFlags are the flags of schedule set.
 type scheduleFlags struct {
@@ -70,7 +73,8 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 		Example: `  # Trim the disks each Sunday between 3:00 and 3:30
   dominion schedule set trim 'db*' --cron '0 3 * * 0' --spread 30m -- fstrim -a
   # Install security updates each night
-  dominion schedule set up '*' --cron @daily package.upgrade security=true
+  dominion schedule set up '*' --cron @daily \
+    package.upgrade security=true refresh=true
   # Raise an event when machines drift from a file of steps
   dominion schedule set drift '*' --every 1h --drift --steps base.yaml`,
 		Args: cli.Args(2, -1, "a name, a target and what to run"),
@@ -225,7 +229,7 @@ func (a *app) setSchedule(
 	if f.dryRun {
 		v.Tell("the schedule is set, and only reports drift; the newer name of --dry-run is --drift")
 	}
-	return a.showSigned(cmd, s)
+	return a.showSigned(ctx, conn, cmd, s)
 }
 
 // describeUpkeep says what to do when the machines of a schedule's groups or condition change.

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/private"
 	"dominion/internal/text/truncate"
@@ -172,7 +173,7 @@ func (v *verifier) allowed(claim roster.Claim, r policy.Request, machine string)
 	}
 	p := v.currentPolicy().WithSchemas(v.versionsOf)
 	if d := p.Check(r, []string{machine}); d.Denied != nil {
-		return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s%s",
+		return call.Errorf(call.Denied, errtext.OwnPolicy+"does not let operator/%s call %s%s",
 			r.Who.Name, d.Method, p.Reason(r.Who, d))
 	}
 	return nil

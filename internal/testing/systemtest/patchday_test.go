@@ -251,3 +251,14 @@ func (f *debianFleet) inventoryFollowsRefresh() {
 	})
 	f.says(f.startCommand("inventory", "m1", "updates", "slow-b")(), "no updates, by package lists from 20", "exit status 0")
 }
+
+func TestFleetScheduleFromTheHelpInstallsANewSecurityUpdate(t *testing.T) {
+	t.Parallel()
+	f := newDebianFleet(t, "bookworm", 1)
+	inBox(f.machines[0], "apt-get update; /srv/publish Debian-Security 2 : slow-a")
+
+	example := regexp.MustCompile(`dominion schedule set up (.*\\\n)*.*`).
+		FindString(f.startCommand("schedule", "set", "--help")())
+	inBox(f.server, "export HOME=/root PATH=/srv:$PATH; "+example+"; dominion schedule run up")
+	f.says(inBox(f.machines[0], "dpkg-query -W slow-a"), "slow-a\t2")
+}

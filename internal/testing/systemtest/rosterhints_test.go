@@ -94,3 +94,30 @@ func TestFleetHintsLeadToTheSubOverlord(t *testing.T) {
 	c = s.alice.do("call low-1 test.ping --at +1h" + flag)
 	s.alice.do(regexp.MustCompile(`dominion ((?:--\S+ \S+ )*job cancel .*)`).FindStringSubmatch(c.err.String())[1])
 }
+
+func TestFleetSettingFailsOnlyIfAllItsMachinesRefuseIt(t *testing.T) {
+	t.Parallel()
+	s := newRosterSite(t, openLine)
+	s.setPolicy("- {operators: '*', methods: '@admin', targets: '*'}")
+	dave, ran := s.login("dave"), s.ledger("ran")
+	dave.run("run", "db1", "--shell", "--", ran.command(0)).tells("personal signature")
+	ran.once(0)
+
+	s.agents["web1"].stop()
+	s.await(1)
+	const schedule, rule = "schedule set trim * --every 300d -- true", "rule set * first --when false"
+	for _, line := range []string{schedule, rule, rule, "rule set * second --when false"} {
+		dave.ends(1, line).tells("nowhere")
+	}
+	dave.do("rule remove * second")
+	dave.do("schedule set later new* --every 300d -- true")
+
+	s.root.do("maintenance set db1 --for 1h")
+	s.alice.do("schedule set maintained db1 --every 300d -- true")
+	s.alice.do("schedule set offline web1 --every 300d -- true")
+
+	s.minion("open1")
+	s.await(2)
+	dave.do(schedule)
+	dave.do(rule)
+}

@@ -98,7 +98,7 @@ func TestFleetOneDeniedStepMeansNone(t *testing.T) {
 	bob.ends(1, "schedule set x m01 --every 10s --steps "+file).tells("may not call test.ping")
 	s.setPolicy("- {operators: bob, methods: [test.ping, command.*], targets: '*'}\n")
 	bob.ends(3, "steps "+file+" m02").tells("denied", "test.ping")
-	bob.do("schedule set x m02 --every 10s --steps "+file).prints("unable", "test.ping")
+	bob.ends(1, "schedule set x m02 --every 10s --steps "+file).prints("unable", "test.ping")
 	ran.once(0)
 	bob.do("steps " + file + " m01")
 	ran.once(1)

@@ -43,6 +43,7 @@ const (
 	BeforeKey       = ", key "                    // since 0.1.0: before the fingerprint in a certificate's record
 	Roster          = "roster"                    // since 0.3.0: a machine refuses an unsigned schedule
 	StoppedByRoster = "stopped by the roster: "   // after 0.3.0: the start of that reason with its fix added
+	OwnPolicy       = "this machine's policy "    // since 0.3.0: the start for a schedule that it refuses
 
 	WouldNotRestart = "the agent would not come back after a restart: " // after 0.3.0: the start of a warning
 )

@@ -26,6 +26,7 @@ func TestWordsStayAsReleased(t *testing.T) {
 		{Vetoed, "a hook refuses it: "},
 		{BeforeKey, ", key "},
 		{Roster, "roster"},
+		{OwnPolicy, "this machine's policy "},
 		{StoppedByRoster, "stopped by the roster: "},
 		{Halted, "the job was stopped twice, so no step follows"},
 		{InMaintenance, "the machine is in maintenance (see: dominion minions --delegate)"},
