@@ -71,14 +71,26 @@ func guides() []page {
 		},
 	}, {
 		path: "docs/start/production.md",
-		before: `db1$ sudo systemd-run -q python3 -m smtpd -n -c DebuggingServer 0.0.0.0:25
+		before: `db1$ sudo systemd-run -q --unit mail python3 -u -m smtpd -n -c DebuggingServer 0.0.0.0:25
 			until (: >/dev/tcp/db1/25) 2>/dev/null; do sleep 0.1; done`,
+		// This wipes the spare host, which the next page needs empty.
+		after: `spare$ sudo rm -r /var/lib/dominion/overlord /etc/systemd/system/dominion-overlord.service.d
+			spare$ sudo rm /etc/dominion/overlord.yaml /etc/dominion/backup.pub dc1-*.age backup-key`,
 		notes: map[string]note{
-			"operators:":      {after: `sudo cp "$WORK"/block /var/lib/dominion/overlord/policy.yaml`},
-			"nginx\n":         {status: 1},
-			"to_keys:":        {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
-			"backup verify":   {varies: auditCounts},
-			"dominion status": {varies: auditCounts},
+			"operators:": {after: `sudo cp "$WORK"/block /var/lib/dominion/overlord/policy.yaml`},
+			"policy check": {status: 3, after: `sudo dominion policy check bob web1 disk.usage
+				test -z "$(sudo dominion config check 2>&1 | grep 'policy line')"
+				laptop$ dominion run web1 -- true && dominion group set trial web1 && dominion group delete trial
+				laptop$ dominion maintenance set web1 --for 1m && dominion maintenance end web1`},
+			"alert test": {after: "db1$ until sudo journalctl -u mail | grep 'This is a test'; do sleep 0.2; done"},
+			"to_keys:":   {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
+			"rsync -rt":  {after: `test "$(head -qn1 backups/* | uniq)" = age-encryption.org/v1`},
+			"--no-start": {
+				before: "sudo apt-get -y install ./dominion_*_amd64.deb",
+				after: `sudo grep @admin /var/lib/dominion/overlord/policy.yaml
+					test "$(systemctl is-active dominion-overlord)" = inactive`,
+				varies: auditCounts,
+			},
 		},
 	}, {
 		path:   "docs/operate/replace-server.md",
