@@ -24,7 +24,7 @@ const requestLook = 500 * time.Millisecond
 var errNoPerson = call.Errorf(call.Denied,
 	"this needs the login of one of the roster's people; see: dominion roster --help")
 
-// Request asks a second person for an order, a schedule, or a right for a time; see docs/security/approvals.md.
+// Request asks a second person for an order, a schedule, or a right for a time; see docs/security/roster.md.
 type Request struct {
 	ID     string `json:"id"`     // It is the beginning of Digest.
 	Digest string `json:"digest"` // It is that of the signed statement, in hex.

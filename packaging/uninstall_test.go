@@ -14,7 +14,7 @@ import (
 func TestUninstallFromAfar(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	const page = "docs/operate/remove.md"
+	const page = "docs/operate/machines.md"
 	n := box.NewNetwork(t, "bookworm")
 	server, plain, packaged := add(t, n, "dc1", deb), add(t, n, "old1"), add(t, n, "old2", deb)
 	line := server.line(setUpServer)

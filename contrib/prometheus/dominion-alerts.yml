@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operate/metrics.md describes them, and the scrape jobs that they expect.
+# Alert rules for Prometheus. docs/reference/metrics.md describes them, and docs/operate/metrics.md their scrape jobs.
 groups:
   - name: dominion
     rules:

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Uninstalls the agent of the install line or of a package. Run it with: dominion script uninstall.sh TARGET
-# systemd does the work a few seconds later, so that the agent can still answer. See docs/operate/remove.md.
+# systemd does the work a few seconds later, so that the agent can still answer. See docs/operate/machines.md.
 if [ -e /var/lib/dominion/overlord/tls.key ]; then
     echo "this host has an overlord" >&2
     exit 1

@@ -108,7 +108,7 @@ type Config struct {
 	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
 	// Absolute path of the directory with your own facts. As with `modules_dir`, only root and the agent's user may
-	// have write access. See docs/daily/own-facts.md.
+	// have write access. See docs/daily/targets.md.
 	// Default: `/etc/dominion/facts.d`. Example: `/opt/facts`.
 	FactsDir string `yaml:"facts_dir"`
 	// Report packages, users and more to the overlord, with their changes. See docs/daily/inventory.md.

@@ -51,7 +51,7 @@ func (p *proposal) checkNoFork(ctx context.Context, v *client.Roster) error {
 		err = roster.CheckNoFork(p.previous.Roster, v.Roster, states)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; if that cannot be done, see docs/security/roster.md before you add --force", err)
+		return fmt.Errorf("%w; if that cannot be done, see docs/reference/security.md before you add --force", err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ var rosterLimits = []string{
 	"cluster facts are not signed: the overlord can make a machine answer queries on a UDP port, " +
 		"unless its minion.yaml has confd: {listen: off}",
 	"the overlord names the provider of your first sign-on on a computer, and the hosts for ssh-config",
-	"a stolen overlord can still read, delay, stop and misreport work; see docs/security/roster-theft.md",
+	"a stolen overlord can still read, delay, stop and misreport work; see docs/security/security.md",
 }
 
 func (a *app) rosterStatusCmd() *cobra.Command {

@@ -191,7 +191,7 @@ func (d *demo) suggestCommands(ctx context.Context) error {
 		"export PYTHONDONTWRITEBYTECODE=1 XDG_CONFIG_HOME=" + shellword.Quote(filepath.Join(d.dir, "config")),
 		"export SERVER=" + d.server + " CANDIDATES=" + d.joinCandidateIPs() + " PORT=" + d.confdPort,
 	}
-	python := "  # example.py needs python3 and the package that docs/daily/python.md describes"
+	python := "  # example.py needs python3 and the package that docs/daily/writing-modules.md describes"
 	if dir := d.findPythonPackage(ctx); dir != "" {
 		python = "  cat example.py && python3 example.py"
 		lines = append(lines, "export PYTHONPATH="+shellword.Quote(dir))

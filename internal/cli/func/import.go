@@ -76,11 +76,11 @@ Access lists: --acl-out writes them for func.acl_dir in minion.yaml, with the
 machines' new CN-HASH. Read them before you use them.
 
 Modules: --modules-out copies your own modules and their configuration files
-into a tree that you install on machines. See docs/migrate/func-modules.md.
+into a tree that you install on machines. See docs/migrate/func.md.
 
 To move a fleet, try --dry-run and then create the token. Use Func to copy the
 program, minion.yaml and the token to the machines, and to start the agents.
-dominion machines shows which have enrolled. See also docs/migrate/func.md.`,
+dominion machines shows which have enrolled. See docs/migrate/from-func.md.`,
 		Example: `  # See what would be imported
   dominion import func /mnt/old --dry-run
   # Move the web servers first

@@ -15,7 +15,7 @@ type row struct {
 
 const (
 	useAnsible = "there are no playbooks or states here; for a list of commands: dominion steps FILE TARGET; " +
-		"for Ansible through Dominion, see docs/daily/ansible.md"
+		"for Ansible through Dominion, see docs/daily/shell.md"
 	addMachine = "for the line that enrols a machine: dominion token create --install; " +
 		"for an installation over ssh: dominion install HOST"
 )
@@ -50,7 +50,7 @@ var topCommands = []row{
 	{"key keys salt-key accept", "for machines that wait: dominion cert pending; to accept one: dominion cert sign NAME"},
 	{"add join enrol enroll register bootstrap onboard", addMachine},
 	{"remove rm delete decommission deregister", "machines remove NAME"},
-	{"uninstall", "for the program, see docs/operate/remove.md, and do that first; " +
+	{"uninstall", "for the program, see docs/operate/machines.md, and do that first; " +
 		"for the machine's membership: dominion machines remove NAME"},
 	{"rename mv", "machines rename OLD NEW"},
 	{"revoke", "cert revoke NAME"},
@@ -119,7 +119,7 @@ var subcommands = map[string][]row{
 	"policy": {
 		{"test try simulate", "policy check OPERATOR TARGET METHOD"},
 		{"set add edit", "for a change, edit policy.yaml in the overlord's state directory; " +
-			"see docs/security/access.md"},
+			"see docs/security/policy.md"},
 	},
 	"request": {{"list ls", "approve"}, {"show", "approve ID --show"}, {"remove delete cancel", "reject ID"}},
 	"setup":   {{"server master", "setup overlord"}, {"agent machine client", "setup minion"}},

@@ -10,7 +10,7 @@ var forms = map[string]string{
 	"group add": "for a list of machines: dominion group add NAME MEMBERS; " +
 		"for a condition: dominion group set NAME TARGET --dynamic --where CONDITION",
 	"operator add": "for the login: dominion operator add NAME; " +
-		"its rights are lines of the policy, see docs/security/access.md",
+		"its rights are lines of the policy, see docs/security/policy.md",
 	"schedule set": "for a command: dominion schedule set NAME TARGET --cron SPEC -- COMMAND; " +
 		"for a local script: dominion schedule set NAME TARGET --cron SPEC --stdin FILE -- sh",
 }

@@ -49,7 +49,7 @@ checks.plugins or checks.commands; see docs/operate/monitoring.md. Then give the
 monitoring server a key that may only run checks:
   dominion operator add nagios --only check.run
 A line in the policy can also limit that key to fixed commands; see
-docs/security/conditions.md.`,
+docs/security/policy.md.`,
 		Example: `  # Check the load
   dominion check web1 check_load -w 4 -c 8
   # Check the disks, with a shorter timeout

@@ -22,7 +22,7 @@ func (ac *Control) CountConn(c net.Conn, certs []*x509.Certificate) bool {
 	return err == nil && v.Identity.Role == pki.Operator && ac.Shares.connect(c, v.Identity.Name)
 }
 
-// The shares of one operator and of one machine. docs/security/security-limits.md has them in a table.
+// The shares of one operator and of one machine. docs/reference/security.md has them in a table.
 const (
 	operatorConns   = 256              // connections, each with serving.MaxStreams requests
 	operatorWorking = 4                // concurrent requests, not counting streams

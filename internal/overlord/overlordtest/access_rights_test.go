@@ -33,7 +33,7 @@ import (
 	"dominion/module"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of rights in docs/security/security.md")
+var update = flag.Bool("update", false, "rewrite the table of rights in docs/reference/security.md")
 
 func rowName(a policy.Action) string { return strings.TrimSpace(a.Name + " " + a.When) }
 
@@ -373,7 +373,8 @@ func rightsTables(t *testing.T) string {
 
 func TestRightsPage(t *testing.T) {
 	t.Parallel()
-	const page, begin, end = "../../../docs/security/security.md", "<!-- make generate writes these tables from package policy -->\n\n", "\n<!-- end of the tables -->"
+	const page = "../../../docs/reference/security.md"
+	const begin, end = "<!-- make generate writes these tables from package policy -->\n\n", "\n<!-- end of the tables -->"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

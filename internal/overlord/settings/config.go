@@ -44,7 +44,7 @@ type Config struct {
 	// start with a different one.
 	// Default: the host name. Example: `dc1.example.org`.
 	Name string `yaml:"name"`
-	// URL of a PostgreSQL database, without a password. See docs/operate/postgresql.md.
+	// URL of a PostgreSQL database, without a password. See docs/operate/standby.md.
 	// Default: the SQLite file `STATE/store.db`. Example: `postgres://dominion@db1/dominion`.
 	Store string `yaml:"store"`
 	// Address on which the overlord listens for machines and operators. With port 0 the kernel chooses a port. The
@@ -67,7 +67,7 @@ type Config struct {
 	// Default: none. Example: `[{names: "web*"}]`.
 	Autosign []AutosignRule `yaml:"autosign"`
 	// Access policy (RBAC): the file that says which operators may call which methods on which machines. If you set
-	// this key, the file must exist. See docs/security/access.md.
+	// this key, the file must exist. See docs/security/policy.md.
 	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/policy.yaml`.
 	Policy string `yaml:"policy"`
 	// Single sign-on by OpenID Connect. See docs/security/sso.md.
@@ -107,7 +107,7 @@ type Config struct {
 	LiveMap bool `yaml:"live_map"`
 	// If true, the command line and the console refuse a change that contains a likely mistake, such as excluding a
 	// name that no machine has. `--force` overrides the refusal. If false, they only warn. `dominion setup` turns this
-	// on for new fleets. See docs/daily/mistakes.md.
+	// on for new fleets. See docs/daily/orders.md.
 	// Default: `false`. Example: `true`.
 	StrictOrders bool `yaml:"strict_orders"`
 
@@ -115,7 +115,7 @@ type Config struct {
 	// docs/daily/targets.md.
 	Groups GroupsConfig `yaml:"groups"`
 	// Hooks are your own programs, which the overlord runs for enrolments, revocations and events. Some of these keys
-	// also apply to alert destinations. See docs/operate/hooks.md.
+	// also apply to alert destinations. See docs/operate/monitoring.md.
 	Hooks HooksConfig `yaml:"hooks"`
 	// When the overlord reports a machine as offline. See docs/operate/monitoring.md.
 	Presence PresenceConfig `yaml:"presence"`
@@ -151,7 +151,7 @@ type Config struct {
 	Terminal minion.Terminal `yaml:"terminal"`
 	// Only for a sub-overlord: how its built-in agent runs Nagios plugins. The keys work as in minion.yaml.
 	Checks minion.Checks `yaml:"checks"`
-	// How long the database keeps jobs and audit records. See docs/operate/retention.md.
+	// How long the database keeps jobs and audit records. See docs/operate/backup.md.
 	Retention RetentionConfig `yaml:"retention"`
 	// The archives of `dominion backup --daily`. See docs/operate/backup.md.
 	Backup BackupConfig `yaml:"backup"`

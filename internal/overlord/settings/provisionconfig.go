@@ -57,7 +57,7 @@ type ProvisionConfig struct {
 	// Default: none. Example: `console=ttyS0`.
 	KernelArgs string `yaml:"kernel_args"`
 	// Address for Perceus's protocol, which has no authentication or encryption: see
-	// docs/security/security-features.md. The overlord writes the address in use to the file `STATE/legacy_address`.
+	// docs/security/security.md. The overlord writes the address in use to the file `STATE/legacy_address`.
 	// Default: none. Example: `10.1.0.1:987`.
 	LegacyListen string `yaml:"legacy_listen"`
 	// Rules that approve a new node automatically when it first contacts the overlord. A node is approved if it matches

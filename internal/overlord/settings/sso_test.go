@@ -45,7 +45,7 @@ func TestLDAPNamesThatAreMisreadAreLikelyMistakes(t *testing.T) {
 }
 
 func TestRecipeOfEachProviderLoadsAndGivesATeam(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/security/sso-providers.md")
+	page, err := os.ReadFile("../../../docs/security/sso.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -214,7 +214,7 @@ func csvKeys() program {
 
 // TestManualListsKeys gives each reader the keys in its table of the manual, and one that no program has.
 func TestManualListsKeys(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/provision/node-import.md")
+	page, err := os.ReadFile("../../../docs/reference/node-import.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// The example of docs/operate/hooks.md does what the page says.
+// The example of docs/operate/monitoring.md does what the page says.
 func TestPage(t *testing.T) {
-	b, err := os.ReadFile("../../../docs/operate/hooks.md")
+	b, err := os.ReadFile("../../../docs/operate/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}

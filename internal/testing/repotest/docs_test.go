@@ -63,9 +63,9 @@ func TestArchitectureNamesTheFolders(t *testing.T) {
 	}
 }
 
-// docs/operate/metrics.md lists exactly the metrics that the overlord has.
+// docs/reference/metrics.md lists exactly the metrics that the overlord has.
 func TestPageListsEveryMetric(t *testing.T) {
-	page, err := os.ReadFile(top + "/docs/operate/metrics.md")
+	page, err := os.ReadFile(top + "/docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestPageListsEveryMetric(t *testing.T) {
 	listed = slices.Compact(slices.Sorted(slices.Values(listed)))
 	slices.Sort(declared)
 	if !slices.Equal(listed, declared) {
-		t.Errorf("docs/operate/metrics.md lists\n%s\nand the overlord has\n%s", listed, declared)
+		t.Errorf("docs/reference/metrics.md lists\n%s\nand the overlord has\n%s", listed, declared)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestRulesAndDashboardUseOnlyMetricsOfTheManual(t *testing.T) {
 		return regexp.MustCompile(`dominion_\w+`).FindAllString(string(text), -1)
 	}
 
-	listed := findMetrics("docs/operate/metrics.md")
+	listed := findMetrics("docs/reference/metrics.md")
 	for _, file := range []string{"contrib/prometheus/dominion-alerts.yml", "contrib/grafana/dominion.json"} {
 		for _, name := range findMetrics(file) {
 			if !slices.Contains(listed, name) {

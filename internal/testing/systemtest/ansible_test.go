@@ -140,7 +140,7 @@ func TestFleetAnsiblePlaybook(t *testing.T) {
 // readMitogenSettings returns the variables of Ansible that the manual sets in ansible.cfg.
 func readMitogenSettings(t *testing.T) (variables string) {
 	t.Helper()
-	page := fileText(t, "../../../docs/daily/ansible.md")
+	page := fileText(t, "../../../docs/daily/shell.md")
 	for _, m := range regexp.MustCompile(`(?m)^(strategy\w*) = (\S+)$`).FindAllStringSubmatch(page, -1) {
 		variables += "ANSIBLE_" + strings.ToUpper(m[1]) + "=" + m[2] + " "
 	}

@@ -121,7 +121,7 @@ func TestFleetWaitingRequest(t *testing.T) {
 	do := func(line string) func(*rosterSite, string) {
 		return func(s *rosterSite, job string) { s.root.do(strings.ReplaceAll(line, "JOB", job)) }
 	}
-	page, _ := os.ReadFile("../../../docs/daily/waiting.md")
+	page, _ := os.ReadFile("../../../docs/reference/waiting.md")
 	for _, tt := range []struct {
 		title, outcome string
 		apply          func(s *rosterSite, job string)
@@ -141,7 +141,7 @@ func TestFleetWaitingRequest(t *testing.T) {
 		}},
 	} {
 		if row := "| " + tt.title + " | " + tt.outcome + " |\n"; !strings.Contains(string(page), row) {
-			t.Errorf("docs/daily/waiting.md lacks %s", row)
+			t.Errorf("docs/reference/waiting.md lacks %s", row)
 		}
 		t.Run(tt.title, func(t *testing.T) {
 			t.Parallel()

@@ -116,7 +116,7 @@ func TestFleetEachAlertRuleFiresOnlyForItsProblem(t *testing.T) {
 		if !slices.ContainsFunc(cases, func(c ruleCase) bool { return c.alert == alert[1] }) {
 			t.Errorf("no case fires %s", alert[1])
 		}
-		if !strings.Contains(fileText(t, metricsPage), "`"+alert[1]+"`") {
+		if !strings.Contains(fileText(t, "../../../docs/reference/metrics.md"), "`"+alert[1]+"`") {
 			t.Errorf("the manual lacks %s", alert[1])
 		}
 	}

@@ -331,7 +331,7 @@ func TestFleetWaitingTableIsWhole(t *testing.T) {
 	for _, w := range works {
 		begun[w.kind] = true
 	}
-	page, err := os.ReadFile("../../../docs/daily/waiting.md")
+	page, err := os.ReadFile("../../../docs/reference/waiting.md")
 	for kinds := range slices.Chunk(judge.Kinds(), 7) { // A page has no room for more.
 		table, rule := "| change |", "|---|"
 		for _, k := range kinds {
@@ -348,7 +348,7 @@ func TestFleetWaitingTableIsWhole(t *testing.T) {
 			table += "\n"
 		}
 		if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
-			t.Errorf("docs/daily/waiting.md (%v) lacks this table:\n%s", err, table)
+			t.Errorf("docs/reference/waiting.md (%v) lacks this table:\n%s", err, table)
 		}
 	}
 }

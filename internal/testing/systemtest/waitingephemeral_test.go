@@ -31,8 +31,9 @@ func TestFleetWaitingTableHasRetiredMachines(t *testing.T) {
 	for _, k := range judge.Kinds() {
 		table += "| " + string(k) + " | " + retiredOutcomes[k] + " |\n"
 	}
-	if page, err := os.ReadFile("../../../docs/daily/waiting.md"); !strings.Contains(string(page), "\n\n"+table+"\n") {
-		t.Errorf("docs/daily/waiting.md (%v) lacks this table:\n%s", err, table)
+	page, err := os.ReadFile("../../../docs/reference/waiting.md")
+	if !strings.Contains(string(page), "\n\n"+table+"\n") {
+		t.Errorf("docs/reference/waiting.md (%v) lacks this table:\n%s", err, table)
 	}
 }
 

@@ -118,9 +118,9 @@ func TestFleetWaitingTableHasEachState(t *testing.T) {
 		table += "\n"
 	}
 
-	page, err := os.ReadFile("../../../docs/daily/waiting.md")
+	page, err := os.ReadFile("../../../docs/reference/waiting.md")
 	if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
-		t.Errorf("docs/daily/waiting.md (%v) lacks this table:\n%s", err, table)
+		t.Errorf("docs/reference/waiting.md (%v) lacks this table:\n%s", err, table)
 	}
 }
 

@@ -2,7 +2,7 @@ package policy
 
 import "slices"
 
-// Action is one row of the table of rights in docs/security/security.md: an administrative action, and the rights
+// Action is one row of the table of rights in docs/reference/security.md: an administrative action, and the rights
 // that all its effects require.
 type Action struct {
 	Name string   // in policies and on the audit log

@@ -55,7 +55,7 @@ def explain(e: BaseException, place: str) -> str:
     """Return why a module cannot be loaded, and the next step."""
     at = f"{place}: " if place else ""
     if isinstance(e, SyntaxError):
-        advice = "convert Python 2 with 2to3 or fissix, see docs/migrate/func-modules.md"
+        advice = "convert Python 2 with 2to3 or fissix, see docs/migrate/func.md"
         return f"{at}this is not Python 3 ({e.msg}); {advice}"
     if isinstance(e, ModuleNotFoundError) and (e.name or "").removeprefix(f"{loader.PACKAGE}.") in BUILT_IN:
         return f"{at}Func's own module {e.name} is part of the agent, and cannot be imported; use sub_process.Popen"

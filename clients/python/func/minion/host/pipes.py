@@ -26,7 +26,7 @@ def warn_of_bytes(module: object, files: dict[str, str]) -> str:
         for line, what in _find_binary_pipes(ast.parse(Path(path).read_bytes())):
             return (
                 f"line {line} of {Path(path).name} {what}, whose pipes carry bytes; "
-                f"use sub_process.Popen for text, or set {CHOICE}, see docs/migrate/func-modules.md"
+                f"use sub_process.Popen for text, or set {CHOICE}, see docs/migrate/func.md"
             )
     return ""
 
