@@ -50,9 +50,14 @@ func guides() []page {
 			},
 			"reboot.now if": {reboots: "web1 web2", varies: stages + `|seconds: [\d.]+`},
 			"--canary":      {varies: stages},
+			"notes.txt": {
+				before: "dominion call '*' agent.inventory",
+				after:  `sh "$WORK"/block && cat installed.csv`,
+				says:   "web1,packages,intel-microcode,3.1-1,3.1-2",
+			},
 		},
 	}, {
-		path: "docs/daily/what-changed.md",
+		path: "docs/daily/inventory.md",
 		on:   "laptop",
 		before: `web1$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh libwebp-tools 1.2-1 1.2-2
 			web2$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh libwebp-tools 1.2-1 1.2-2
@@ -62,12 +67,6 @@ func guides() []page {
 		notes: map[string]note{
 			"useradd":           {before: "laptop$ dominion call web1 agent.inventory"}, // A reader is slower than the agent.
 			"dominion machines": {status: 4},
-		},
-	}, {
-		path: "docs/daily/patch-report.md",
-		on:   "laptop",
-		notes: map[string]note{
-			"notes.txt": {after: `sh "$WORK"/block && cat installed.csv`, says: "web1,packages,libwebp-tools,1.2-1,1.2-2"},
 		},
 	}, {
 		path: "docs/start/production.md",
@@ -86,25 +85,26 @@ func guides() []page {
 			"to_keys:":   {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
 			"rsync -rt":  {after: `test "$(head -qn1 backups/* | uniq)" = age-encryption.org/v1`},
 			"--no-start": {
-				before: "sudo apt-get -y install ./dominion_*_amd64.deb",
-				after: `sudo grep @admin /var/lib/dominion/overlord/policy.yaml
-					test "$(systemctl is-active dominion-overlord)" = inactive`,
+				before: "sudo apt-get -y install ./" + deb,
+				after:  checkRestore,
 				varies: auditCounts,
 			},
 		},
 	}, {
-		path:   "docs/operate/replace-server.md",
+		path:   "docs/operate/backup.md",
+		only:   "Replace a dead server",
 		before: "laptop$ dominion call web1 service.restart nginx", // The backup lacks this order.
 		on:     "spare",
 		notes: map[string]note{
-			"apt":        {first: func(_ *testing.T, r *reader) { r.boxes["dc1"].Kill() }},
-			"--identity": {varies: auditCounts},
+			"apt":                     {first: func(_ *testing.T, r *reader) { r.boxes["dc1"].Kill() }},
+			"restore dominion.tar.gz": {by: "TestRestoreOnEmptyHost"},
+			"--identity":              {says: "The overlord dc1 runs"},
 			"dominion recover\n": {
 				first:  moveServer,
 				before: "until sudo dominion status | grep -q '3 connected'; do sleep 0.2; done",
 				varies: auditCounts,
 			},
-			"--confirm": {varies: auditCounts},
+			"--confirm": {says: " revoked: for minion *"},
 			"--fleet":   {varies: auditCounts},
 		},
 	}, {

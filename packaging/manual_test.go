@@ -18,12 +18,13 @@ import (
 
 // A step is a command of a page, or the text of a fenced block.
 type step struct {
-	host   string // from a prompt such as db1$
-	text   string
-	fenced bool
-	block  int    // It counts the blocks of the page.
-	ends   bool   // It is the last command of a block that the page shows the output of.
-	shows  string // It is that output.
+	host    string // from a prompt such as db1$
+	text    string
+	fenced  bool
+	section string // the last heading of the second level before it
+	block   int    // It counts the blocks of the page.
+	ends    bool   // It is the last command of a block that the page shows the output of.
+	shows   string // It is that output.
 }
 
 // These are the groups of the expression block.
@@ -74,12 +75,16 @@ func blockWith(t *testing.T, page, text string) string {
 
 func stepsOf(t *testing.T, page string) (steps []step) {
 	t.Helper()
+	text := readPage(t, page)
+	places := block.FindAllStringIndex(text, -1)
 	for i, b := range blocksOf(t, page) {
+		sections := strings.Split(text[:places[i][0]], "\n## ")
+		section, _, _ := strings.Cut(sections[len(sections)-1], "\n")
 		if b[groupFile] != "" && b[groupLanguage] != "text" {
-			steps = append(steps, step{text: b[groupFile], fenced: true, block: i})
+			steps = append(steps, step{text: b[groupFile], fenced: true, block: i, section: section})
 		}
 		for _, s := range commandsOf(b[groupCommands]) {
-			s.block = i
+			s.block, s.section = i, section
 			steps = append(steps, s)
 		}
 		if b[groupOutputFence] != "" {
@@ -109,6 +114,8 @@ func commandsOf(script string) (steps []step) {
 // A page lists what its reader does besides typing. A command without a note must end with exit status 0.
 type page struct {
 	path   string
+	only   string          // the one section to follow here, if it needs another fleet than the rest
+	except string          // the section that another entry follows
 	on     string          // the reader's host, if it is not dc1
 	before string          // commands that prepare the page
 	after  string          // commands that tidy up for the next pages
@@ -116,10 +123,15 @@ type page struct {
 	notes  map[string]note // by a text that only one step of the page has
 }
 
+// skips reports whether a step is in a section that this entry leaves to another.
+func (p page) skips(s step) bool {
+	return s.section == p.except || (p.only != "" && s.section != p.only)
+}
+
 // steps returns the steps of the page, and the notes by the index of their step.
 func (p page) steps(t *testing.T) ([]step, map[int]note) {
 	t.Helper()
-	steps, notes := stepsOf(t, p.path), map[int]note{}
+	steps, notes := slices.DeleteFunc(stepsOf(t, p.path), p.skips), map[int]note{}
 	for text, n := range p.notes {
 		has := func(s step) bool { return strings.Contains(s.text+"\n", text) }
 		i := slices.IndexFunc(steps, has)
@@ -261,8 +273,12 @@ func TestStoryFitsEveryPage(t *testing.T) {
 		p.steps(t)
 	}
 	for _, path := range pagetest.Written(t, "../docs") {
-		if path = path[len("../"):]; !slices.ContainsFunc(pages, func(p page) bool { return p.path == path }) && stepsOf(t, path) != nil {
-			t.Errorf("the story lacks %s", path)
+		path = path[len("../"):]
+		for _, s := range stepsOf(t, path) {
+			if !slices.ContainsFunc(pages, func(p page) bool { return p.path == path && !p.skips(s) }) {
+				t.Errorf("the story lacks the section %q of %s", s.section, path)
+				break
+			}
 		}
 	}
 }

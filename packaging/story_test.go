@@ -11,9 +11,12 @@ const (
 	// A reader takes a moment after a restart.
 	settle          = "dc1$ until dominion ping '*' --timeout 1s >/dev/null 2>&1; do sleep 0.2; done\n"
 	awaitCandidates = "until [ $(dominion cluster show | grep -c current) = 3 ]; do sleep 0.1; done\n"
-	usePolicy       = "cp block /var/lib/dominion/overlord/policy.yaml; dominion reload\n"
-	checkPolicy     = "cp block /tmp/policy.yaml; dominion config check /tmp/policy.yaml"
-	checkOverlord   = "cp block /tmp/overlord.yaml; dominion config check /tmp/overlord.yaml"
+	// printStarter prints the starter policy, to which the other guides add their lines.
+	printStarter  = `grep '^- {operators' "$SOURCE"/docs/start/production.md`
+	installPolicy = " >/var/lib/dominion/overlord/policy.yaml; dominion reload\n"
+	usePolicy     = printStarter + " | cat - block" + installPolicy
+	checkPolicy   = "cp block /tmp/policy.yaml; dominion config check /tmp/policy.yaml"
+	checkOverlord = "cp block /tmp/overlord.yaml; dominion config check /tmp/overlord.yaml"
 	// web9 is an agent without a token.
 	startWeb9 = `db1$ systemd-run -q --unit web9 dominion minion --config /dev/null --state /srv/web9 --name web9 --overlord dc1 --pin "$(cat pin)"
 		dc1$ until dominion cert pending | grep -q web9; do sleep 0.1; done
@@ -42,6 +45,7 @@ func firstDay() []page {
 			"sudo func '*'":  {says: "[ ok ... ] web2"},
 			"map -o -v":      {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},
 			"fc.Overlord":    {says: "{'web1': 1, 'web2': 1}", after: "rm /var/lib/dominion/overlord/map*"},
+			"uname -s\n":     {by: "TestFleetDemo"},
 			"command run":    {by: "TestFleetDemo"},
 			"potsdam":        {by: "TestFleetDemo"},
 			"confd query":    {by: "TestFleetDemo"},
@@ -55,8 +59,7 @@ func firstDay() []page {
 		path:  "docs/daily/console.md",
 		notes: map[string]note{"console": {dialogue: []string{"ssh -N -L", ctrlC}}},
 	}, {
-		path: "docs/daily/everyday.md",
-		on:   "laptop",
+		path: "docs/start/install.md",
 		before: `web1$ systemctl -q enable --now ssh nginx
 			web2$ systemctl -q enable --now ssh nginx
 			db1$ pg_conftool set listen_addresses '*'; echo 'hostssl all all all scram-sha-256' >>$(echo /etc/postgresql/*/main/pg_hba.conf)
@@ -64,18 +67,8 @@ func firstDay() []page {
 				-keyout /etc/ssl/private/ssl-cert-snakeoil.key -out db.crt; cp db.crt /etc/ssl/certs/ssl-cert-snakeoil.pem; systemctl start ssh postgresql
 			new$ apt install ./` + deb + `; dominion setup overlord
 			dc1$ dominion install db1 --user admin; (umask 077; dominion operator add alice >alice.token)
-			tar -C /usr/local --strip-components=1 -xf ` + tarball + `; PIN=$(cat pin)
-			dominion login --overlord dc1.example.org --pin "$PIN" --token-file alice.token alice`,
-		notes: map[string]note{
-			"--diff": {before: "dc1$ dominion run '*' -- touch /etc/nginx/conf.d/site.conf; dominion run web2 -- touch /etc/nginx/conf.d/test.conf"},
-			"log.journal": {
-				before:   "web1$ systemd-run -q --unit reloads sh -c 'while sleep 0.3; do systemctl reload nginx; done'",
-				dialogue: []string{"signal process", ctrlC}, status: 130, after: "web1$ systemctl stop reloads",
-			},
-			"reboot.now": {reboots: "web2"},
-		},
-	}, {
-		path:  "docs/start/install.md",
+			laptop$ tar -C /usr/local --strip-components=1 -xf ` + tarball + `; PIN=$(cat pin)
+			laptop$ dominion login --overlord dc1.example.org --pin "$PIN" --token-file alice.token alice`,
 		after: "dominion machines remove clone",
 		notes: map[string]note{
 			"apt install":        {on: "dc2"},
@@ -97,10 +90,12 @@ func firstDay() []page {
 			"make packages": {by: "make test-system"},
 		},
 	}, {
-		path: "docs/operate/upgrade.md",
+		path:  "docs/operate/upgrade.md",
+		after: "dominion move 192.0.2.1",
 		notes: map[string]note{
 			"dominion status": {before: settle},
 			"--canary":        {says: "changed: true"},
+			"move":            {varies: `problem: .* fallback`},
 		},
 	}, {
 		path: "docs/reference/configuration.md",
@@ -116,49 +111,51 @@ func dailyWork() []page {
 		path:   "docs/daily/targets.md",
 		before: isStrict,
 		notes: map[string]note{
-			"sinfo":       {after: "install -D block /etc/dominion/groups.d/batch; printf '#!/bin/sh\\n[ $2 = -N ] && echo db1 || echo idle\\n' | install /dev/fd/0 /usr/bin/sinfo"},
-			"--sources":   {says: "batch/idle"},
-			"ping @batch": {says: "db1"},
+			"sinfo":          {after: "install -D block /etc/dominion/groups.d/batch; printf '#!/bin/sh\\n[ $2 = -N ] && echo db1 || echo idle\\n' | install /dev/fd/0 /usr/bin/sinfo"},
+			"--sources":      {says: "batch/idle"},
+			"ping @batch":    {says: "db1"},
+			"group set prod": {says: "web[1,2]", after: "dominion group delete prod"},
 		},
-	}, {
-		path:  "docs/daily/labels.md",
-		notes: map[string]note{"group set prod": {says: "web[1,2]", after: "dominion group delete prod"}},
 	}, {
 		path:  "docs/daily/maintenance.md",
 		notes: map[string]note{"maintenance list": {says: "new disk"}},
 	}, {
-		path: "docs/operate/ephemeral.md",
+		path: "docs/operate/machines.md",
 		notes: map[string]note{
 			"--ephemeral 15m":    {varies: `reach .* by TCP`},
 			"group set frontend": {after: "dominion group delete frontend"},
 			"--succeeds":         {by: "TestPoolIsWarnedOfItsToken"},
+			"--dry-run":          {by: "TestScripts"},
+			"asks you to type":   {by: "TestScripts"},
+			"--offline-for":      {by: "TestScripts"},
+			"dominion script":    {by: "TestUninstallFromAfar"},
+			"--reason":           {by: "TestUninstallFromAfar"},
+			"rename": {after: `web2$ dominion setup minion --name shop2
+				dominion machines rename shop2 web2
+				web2$ dominion setup minion --name web2`},
 		},
-	}, {
-		path:  "docs/operate/rename.md",
-		after: "web2$ dominion setup minion --name shop2\ndc1$ dominion machines rename shop2 web2\nweb2$ dominion setup minion --name web2",
-	}, {
-		path:  "docs/operate/move.md",
-		notes: map[string]note{"move": {varies: `problem: .* fallback`}},
-		after: "dominion move 192.0.2.1",
 	}, {
 		path: "docs/daily/orders.md",
 		on:   "laptop",
 		// On db1, nginx fails.
 		before: "db1$ systemctl -q mask nginx",
 		notes: map[string]note{
-			"cleanup.py":  {says: "cleaned --days 30"},
-			"job watch":   {status: 3},
-			"job results": {status: 3},
-			"job show":    {varies: auditCounts},
-			"job rerun":   {says: "db1"},
-			"--grep":      {says: "reboot.now"},
-			"audit list":  {says: "service.restart"},
-		},
-	}, {
-		path: "docs/daily/long-work.md",
-		notes: map[string]note{
-			"job results": {before: `until dominion job results "$JOB" 2>&1 | grep -q '  step 1'; do sleep 0.1; done`, status: 3},
-			"job cancel":  {says: "cancelled"},
+			"cleanup.py": {says: "cleaned --days 30"},
+			"job watch":  {status: 3},
+			"-o jsonl":   {status: 3},
+			"job show":   {varies: auditCounts},
+			"job rerun":  {says: "db1"},
+			"--grep":     {says: "reboot.now"},
+			"audit list": {says: "service.restart"},
+			"--diff":     {before: "dc1$ dominion run '*' -- touch /etc/nginx/conf.d/site.conf; dominion run web2 -- touch /etc/nginx/conf.d/test.conf"},
+			"log.journal": {
+				before:   "web1$ systemd-run -q --unit reloads sh -c 'while sleep 0.3; do systemctl reload nginx; done'",
+				dialogue: []string{"signal process", ctrlC}, status: 130, after: "web1$ systemctl stop reloads",
+			},
+			"reboot.now": {reboots: "web2"},
+			"last lines": {before: `until dominion job results "$JOB" 2>&1 | grep -q '  step 1'; do sleep 0.1; done`, status: 3},
+			"job cancel": {says: "cancelled"},
+			"app.secret": {before: "echo swordfish >secret", after: checkSecret},
 		},
 	}, {
 		path:   "docs/daily/rollouts.md",
@@ -190,12 +187,13 @@ func dailyWork() []page {
 		before: "echo '- call: test.ping' >base.yaml",
 		notes: map[string]note{
 			"set drift":    {says: "drift, active"},
-			"id: marker":   {after: "cp block baseline.yaml; echo true >baseline.sh"},
-			"set baseline": {says: "baseline, active", after: "dominion schedule remove baseline"},
+			"id: marker":   {after: "cp block baseline.yaml; echo 'echo ran >>/srv/baseline.log' >baseline.sh"},
+			"set baseline": {before: "dominion maintenance set web2 --for 1h", says: "baseline, active", after: checkBaseline},
+			"set updates":  {before: publishUpdate, says: "updates, active", after: checkUpdate},
 		},
 		after: "dominion schedule remove trim; dominion schedule remove drift",
 	}, {
-		path:  "docs/security/audit-explain.md",
+		path:  "docs/reference/security.md",
 		notes: map[string]note{"audit explain": {by: "TestFleetOperatorExplainsARevertedMachine"}},
 	}, {
 		path:   "docs/daily/files.md",
@@ -213,61 +211,51 @@ func dailyWork() []page {
 		on:     "laptop",
 		before: "web1$ git init -q --bare /root/repo.git",
 		notes: map[string]note{
-			"--user postgres": {dialogue: leave},
-			"-- top":          {dialogue: []string{"PID", "q"}},
-			"forward":         {dialogue: []string{"15432", ctrlC}, status: 130},
-			"connect":         {says: "nginx"},
-			"ssh-config":      {after: "echo 'Include dominion.conf' >~/.ssh/config"},
-			"ssh web1":        {dialogue: leave},
-			"--record":        {dialogue: leave},
-			"job list":        {after: "JOB=$(dominion job list --method terminal.open --limit 1 -o jsonl | jq -r .job)"},
-			"--speed":         {says: "logout"}, // The reader's terminal has no echo, so the typed exit is not shown.
-			"openssl pkey":    {on: "web1", says: "sha256:"},
-		},
-	}, {
-		path: "docs/daily/ansible.md",
-		on:   "laptop",
-		notes: map[string]note{
+			"--user postgres":  {dialogue: leave},
+			"-- top":           {dialogue: []string{"PID", "q"}},
+			"forward":          {dialogue: []string{"15432", ctrlC}, status: 130},
+			"connect":          {says: "nginx"},
+			"ssh-config":       {after: "echo 'Include dominion.conf' >~/.ssh/config"},
+			"ssh web1":         {dialogue: leave},
+			"--record":         {dialogue: leave},
+			"job list":         {after: "JOB=$(dominion job list --method terminal.open --limit 1 -o jsonl | jq -r .job)"},
+			"--speed":          {says: "logout"}, // The reader's terminal has no echo, so the typed exit is not shown.
+			"openssl pkey":     {on: "web1", says: "sha256:"},
 			"plugin:":          {after: "cp block fleet.dominion.yml; install -D -t ~/.ansible/plugins/inventory contrib/ansible/dominion.py"},
 			"ansible-playbook": {says: "ok=1"},
-			"job list":         {says: "tunnel.connect"},
 			"mitogen_linear":   {by: "TestFleetAnsiblePlaybook"},
 		},
 	}, {
-		path: "docs/operate/tls-expiry.md",
+		path: "docs/operate/monitoring.md",
 		before: `cp contrib/checks/check_certificate .
 			openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=shop.example.org -days 14 -keyout shop.key -out shop.pem
 			dominion copy shop.pem 'web*:/etc/ssl/'`,
-		after: "dominion call 'web*' file.block /etc/dominion/minion.yaml name=tls absent=true\n" + restartWebAgents +
-			"while dominion events --open | grep -q tls-shop; do sleep 0.2; done",
-		notes: map[string]note{
-			"tls-shop": {after: "cp block tls.yaml"},
-			"--open": {
-				before: "until dominion events --open | grep -q tls-shop; do sleep 0.2; done",
-				says:   "(CN=shop.example.org)",
-			},
-		},
-	}, {
-		path:  "docs/operate/monitoring.md",
-		after: "rm -r /etc/dominion/hooks.d/event; dominion machines remove web3",
+		after: "rm -r /etc/dominion/hooks.d/{event,sign}",
 		notes: map[string]note{
 			"dominion watch":  {dialogue: []string{"web2", ctrlC}, status: 130},
 			"events --follow": {before: "dominion rule set web always --when true", dialogue: []string{"always", ctrlC}, status: 130},
 			"web1 check_load": {says: "OK"},
 			"checks:":         {after: "(echo 'overlords: dc1'; cat block) >checks.yaml; dominion config check --kind minion checks.yaml"},
-			"events:":         {after: "cat minion.yaml block >rules.yaml; mv rules.yaml minion.yaml; dominion config check minion.yaml"},
-			"--new-identity": {on: "clone", before: `dc1$ dominion token create --name web3 --to token
-				tar -C /usr/local --strip-components=1 -xf ` + tarball + `; printf 'overlords: dc1\npin: %s\n' "$(cat pin)" >/etc/dominion/minion.yaml
-				web2$ tar -C /var/lib/dominion -cf clone.tar minion || [ $? = 1 ] # a file may change meanwhile
-				tar -C /var/lib/dominion -xf clone.tar`, after: "systemctl stop dominion-minion; rm token"},
-			"--fleet":   {on: "laptop"},
-			"ExecStart": {after: "cp block /etc/systemd/system/dominion-audit.service"},
+			"name: busy":      {after: "cat minion.yaml block >rules.yaml; mv rules.yaml minion.yaml; dominion config check minion.yaml"},
+			"--fleet":         {on: "laptop"},
+			"ExecStart":       {after: "cp block /etc/systemd/system/dominion-audit.service"},
 			"journalctl": {
 				before: "until journalctl -t dominion-audit -o cat | grep leaf_hash >/dev/null; do sleep 0.2; done",
 				says:   "leaf_hash",
 				after:  "systemctl -q disable --now dominion-audit",
 			},
 			">> audit.jsonl": {before: "(until [ -s audit.jsonl ]; do sleep 0.1; done; echo written) & disown", dialogue: []string{"written", ctrlC}, status: 130},
+			"tls-shop":       {after: "cp block tls.yaml"},
+			"service.restart": {after: `until dominion events --open | grep -q tls-shop; do sleep 0.2; done
+				dominion events --open | grep -F '(CN=shop.example.org)'
+				dominion call 'web*' file.block /etc/dominion/minion.yaml name=tls absent=true
+				` + restartWebAgents + "while dominion events --open | grep -q tls-shop; do sleep 0.2; done"},
+			"grep -qxF": {
+				before: startWeb9 + "mkdir /srv/inventory; echo web1 >/srv/inventory/machines",
+				after:  "install -D block /etc/dominion/hooks.d/sign/pre/10-inventory",
+			},
+			"cert sign": {status: 1, says: "exit 1: web9 is not in the inventory"},
+			"vetoed":    {says: "web9"},
 		},
 	}, {
 		path: "docs/operate/metrics.md",
@@ -286,15 +274,6 @@ func dailyWork() []page {
 			"promtool query":        {by: "TestFleetDemoIsScrapedAsTheManualSays"},
 		},
 	}, {
-		path:   "docs/operate/hooks.md",
-		before: startWeb9 + "mkdir /srv/inventory; echo web1 >/srv/inventory/machines",
-		after:  "rm -r /etc/dominion/hooks.d/sign",
-		notes: map[string]note{
-			"grep -qxF":  {after: "install -D block /etc/dominion/hooks.d/sign/pre/10-inventory"},
-			"cert sign":  {status: 1, says: "exit 1: web9 is not in the inventory"},
-			"audit list": {says: "web9"},
-		},
-	}, {
 		path: "docs/reference/api.md",
 		notes: map[string]note{
 			`"web*"`:  {varies: `"timeMs":"\d+"`},
@@ -307,6 +286,7 @@ func dailyWork() []page {
 		path: "docs/modules/README.md",
 	}, {
 		path:   "docs/daily/writing-modules.md",
+		except: "Python",
 		before: "dominion call @web file.append /etc/dominion/minion.yaml $'modules_push: true\\n'\n" + restartWebAgents,
 		notes: map[string]note{
 			"describe)": {on: "web1", after: `cp block uptime; install -D -t /etc/dominion/modules.d uptime
@@ -329,13 +309,20 @@ func olderSystems() []page {
 			"--dry-run": {before: "mkdir -p /mnt/old; cp -r func-site/. /mnt/old", says: "would be imported"},
 		},
 	}, {
-		path: "docs/migrate/func.md",
+		path:   "docs/migrate/func.md",
+		before: "mkdir -p " + oldModules + " /mnt/old/etc/func/modules",
+		after:  "web1$ rm -r /etc/dominion/modules.d/rack.py /etc/func/modules",
 		notes: map[string]note{
 			"acl_dir:": {after: "dominion call @web file.mkdir /etc/func; dominion call @web file.mkdir /etc/func/minion-acl.d\n" +
 				"dominion call @web file.append /etc/dominion/minion.yaml content=@block\n" + restartWebAgents},
 			"operator/alice": {after: "echo 'operator/alice = file.checksum' >>block; dominion copy block @web:/etc/func/minion-acl.d/site.acl"},
 			"subject_hash":   {on: "db1", says: "db1-"},
 			"ServerProxy":    {on: "laptop", after: "python3 block", says: "3"},
+			"apt install":    {on: "web1"},
+			"class Rack":     {after: "cp block rack.py; cp rack.py " + oldModules},
+			"room = B2":      {after: "cp block Rack.conf; cp block /mnt/old/etc/func/modules/Rack.conf"},
+			"func web1":      {before: "until dominion modules rack.where &>/dev/null; do sleep 0.1; done", says: "B2"},
+			"--modules-out":  {says: "Rack.conf"},
 		},
 	}, {
 		path: "examples/func/README.md",
@@ -348,24 +335,14 @@ func olderSystems() []page {
 			"confd serve":  {before: "install -D -t /var/lib/ganeti config.data hmac.key", dialogue: []string{"1814", ctrlC}},
 		},
 	}, {
-		path:   "docs/daily/python.md",
+		path:   "docs/daily/writing-modules.md",
+		only:   "Python",
 		before: awaitCandidates + "dominion map build; dominion cluster key show >hmac.key; export PIP_BREAK_SYSTEM_PACKAGES=1 PIP_NO_INDEX=1",
 		notes: map[string]note{
 			"dominion.Client": {after: "python3 block", says: "web2 "},
 			"is_error":        {after: "python3 block", says: "load average"},
 			"asyncio":         {after: "python3 block", says: "web1"},
 			"WaitForReply":    {after: "python3 block", says: "web1"},
-		},
-	}, {
-		path:   "docs/migrate/func-modules.md",
-		before: "mkdir -p " + oldModules + " /mnt/old/etc/func/modules",
-		after:  "web1$ rm -r /etc/dominion/modules.d/rack.py /etc/func/modules",
-		notes: map[string]note{
-			"apt install":   {on: "web1"},
-			"class Rack":    {after: "cp block rack.py; cp rack.py " + oldModules},
-			"room = B2":     {after: "cp block Rack.conf; cp block /mnt/old/etc/func/modules/Rack.conf"},
-			"func web1":     {before: "until dominion modules rack.where &>/dev/null; do sleep 0.1; done", says: "B2"},
-			"--modules-out": {says: "Rack.conf"},
 		},
 	}}
 }
@@ -383,22 +360,16 @@ func networkBoot() []page {
 		notes: map[string]note{
 			"node status": {says: "n0000"},
 			"node watch":  {dialogue: []string{"Ctrl-C", ctrlC}, status: 130},
+			"bmc_password": {
+				// ipmi_sim does not list its ciphers, and ipmitool would wait for that list.
+				before: `systemd-run -q -p WorkingDirectory="$WORK/bmc" ipmi_sim -n -c lan.conf -f commands -s .
+					printf '#!/bin/sh\nexec /usr/bin/ipmitool -C 3 "$@"\n' | install /dev/fd/0 /usr/local/bin/ipmitool
+					until grep -q ':026F ' /proc/net/udp; do sleep 0.1; done`,
+				dialogue: []string{"assword", "PASSWORD\n"},
+			},
+			"power cycle": {dialogue: []string{"to continue", "1\n"}, after: "grep power:0 bmc/power"},
+			"dhcp-config": {after: "mkdir -p /srv/tftp; systemctl restart dnsmasq"},
 		},
-	}, {
-		path: "docs/provision/power.md",
-		// ipmi_sim does not list its ciphers, and ipmitool would wait for that list.
-		before: `systemd-run -q -p WorkingDirectory="$WORK/bmc" ipmi_sim -n -c lan.conf -f commands -s .
-			printf '#!/bin/sh\nexec /usr/bin/ipmitool -C 3 "$@"\n' | install /dev/fd/0 /usr/local/bin/ipmitool
-			until grep -q ':026F ' /proc/net/udp; do sleep 0.1; done`,
-		notes: map[string]note{
-			"bmc_password": {dialogue: []string{"assword", "PASSWORD\n"}},
-			"power cycle":  {dialogue: []string{"to continue", "1\n"}, after: "grep power:0 bmc/power"},
-		},
-	}, {
-		path: "docs/provision/node-import.md",
-	}, {
-		path:  "docs/provision/dhcp.md",
-		after: "mkdir -p /srv/tftp; systemctl restart dnsmasq",
 	}, {
 		path: "docs/provision/nodescript.md",
 		notes: map[string]note{
@@ -406,8 +377,6 @@ func networkBoot() []page {
 			"20-trap": {by: "TestDocs in internal/provision/nodescript"},
 			"30-good": {by: "TestDocs in internal/provision/nodescript"},
 		},
-	}, {
-		path: "docs/provision/vnfs.md",
 	}, {
 		path:   "docs/migrate/perceus.md",
 		before: "mkdir -p /mnt/old/var/lib/perceus/{nodescripts/init/all,vnfs,database}; rm -r /var/lib/dominion/overlord/perceus/nodescripts/*",
@@ -422,20 +391,17 @@ func networkBoot() []page {
 const bundleHasLog = `tar -xzOf support.tar.gz dominion-bundle/overlord.log | grep -c '"msg":'; rm -f support.tar.gz`
 
 func largerFleets() []page {
+	const noCluster = "no test; the page says that Kubernetes was not tested"
 	return []page{{
-		path: "docs/operate/troubleshooting.md",
+		path:  "docs/operate/troubleshooting.md",
+		after: "dominion machines remove web3\n" + settle,
 		notes: map[string]note{
 			"journalctl": {on: "web1"},
 			"--bundle":   {says: "wrote support.tar.gz", after: bundleHasLog},
-		},
-	}, {
-		path: "docs/operate/remove.md",
-		notes: map[string]note{
-			"--dry-run":        {by: "TestScripts"},
-			"asks you to type": {by: "TestScripts"},
-			"--offline-for":    {by: "TestScripts"},
-			"dominion script":  {by: "TestUninstallFromAfar"},
-			"--reason":         {by: "TestUninstallFromAfar"},
+			"--new-identity": {on: "clone", before: `dc1$ dominion token create --name web3 --to token
+				tar -C /usr/local --strip-components=1 -xf ` + tarball + `; printf 'overlords: dc1\npin: %s\n' "$(cat pin)" >/etc/dominion/minion.yaml
+				web2$ tar -C /var/lib/dominion -cf clone.tar minion || [ $? = 1 ] # a file may change meanwhile
+				tar -C /var/lib/dominion -xf clone.tar`, after: "systemctl stop dominion-minion; rm token"},
 		},
 	}, {
 		path: "docs/operate/alerts.md",
@@ -468,6 +434,13 @@ func largerFleets() []page {
 			"backup --daily":   {by: "TestFleetImageRunsAFleet"},
 			"dominion restore": {by: "TestFleetImageRunsAFleet"},
 			"StatefulSet":      {by: "TestFleetOverlordStartsOnAVolumeWithFSGroup"},
+			"create configmap": {by: noCluster},
+			"kubectl exec":     {by: noCluster},
+			"kind: Pod":        {by: noCluster},
+			"--replicas 0":     {by: noCluster},
+			"kubectl apply":    {by: noCluster},
+			"kubectl attach":   {by: noCluster},
+			"jsonpath":         {by: noCluster},
 		},
 	}, {
 		path:   "docs/operate/sub-overlords.md",
@@ -483,24 +456,22 @@ func largerFleets() []page {
 		after:  "db1$ systemctl stop web9\nrm token",
 		notes: map[string]note{
 			"--to token":      {after: "rm token"},
-			"operators:":      {after: "cp block /var/lib/dominion/overlord/policy.yaml; dominion config check; rm /var/lib/dominion/overlord/policy.yaml"},
 			"cert revoke":     {says: "would revoke"},
 			"machines remove": {says: "removed web9"},
+			"--key":           {by: "TestFleetKeyStaysInSoftHSM"},
 		},
 	}, {
-		path: "docs/security/conditions.md",
+		path: "docs/security/policy.md",
+		before: `(umask 077; dominion operator add dave >token)
+			laptop$ XDG_CONFIG_HOME=$(mktemp -d) dominion login --overlord dc1 --pin "$PIN" --token-file token dave
+			rm token`,
+		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
 		notes: map[string]note{
+			"auditor": {after: usePolicy}, "policy check": {status: 3},
 			"php-fpm": {after: checkPolicy}, "getDayOfWeek": {after: checkPolicy},
 			"nagios": {after: usePolicy + `try="dominion policy check nagios.only.check.run web1 check.run"
 				$try check_load args=-w args=400 args=-c args=800; if $try negate args=/bin/sh; then false; fi`},
 		},
-	}, {
-		path: "docs/security/teams.md", // access.md has removed alice
-		before: `(umask 077; dominion operator add alice >token)
-			laptop$ XDG_CONFIG_HOME=$(mktemp -d) dominion login --overlord dc1 --pin "$PIN" --token-file token alice
-			rm token`,
-		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
-		notes: map[string]note{"auditor": {after: usePolicy}, "policy check": {status: 3}},
 	}, {
 		path:   "docs/operate/settings-from-git.md",
 		before: "ci1$ PIN=$(cat pin)",
@@ -509,62 +480,59 @@ func largerFleets() []page {
 			rm token policy.yaml netbox.csv settings.sh /var/lib/dominion/overlord/policy.yaml
 			dominion reload --without-policy`,
 		notes: map[string]note{
-			"operators: deploy": {after: "cp block policy.yaml"},
+			"operators: deploy": {after: printStarter + " | cat - block >policy.yaml"},
 			"Name,Status":       {after: "cp block netbox.csv"},
 			"set -eu":           {after: "cp block settings.sh"},
 		},
 	}, {
 		path: "docs/security/sso.md",
 		notes: map[string]note{
-			"client_id": {after: checkOverlord}, "runners": {after: checkOverlord},
-			"login --sso": {by: "TestFleetSignOnInBrowserAndByDeviceCode"},
-		},
-	}, {
-		path: "docs/security/sso-providers.md",
-		notes: map[string]note{
+			"runners":         {after: checkOverlord},
+			"login --sso":     {by: "TestFleetSignOnInBrowserAndByDeviceCode"},
 			"microsoftonline": {after: checkOverlord}, "accounts.google": {after: checkOverlord},
 			"example.okta": {after: checkOverlord}, "realms/staff": {after: checkOverlord},
 			"application/o": {after: checkOverlord},
 		},
 	}, {
-		path:  "docs/security/logins.md",
-		notes: map[string]note{"--key": {by: "TestFleetKeyStaysInSoftHSM"}},
-	}, {
-		path:   "docs/operate/backup.md", // a new session shows an agent the newest checkpoint
+		path:   "docs/operate/backup.md",
+		except: "Replace a dead server",
 		before: "mkdir /backup; ssh-keygen -q -t ed25519 -N '' -f backup-key",
-		after:  `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
 		notes: map[string]note{
 			"backup /backup/dominion.tar.gz\n": {varies: auditCounts + `|\d+ machines`},
 			"--identity":                       {says: "; encrypted"},
 			"to_keys:": {after: `cp backup-key.pub /etc/dominion/backup.pub; cat block >>/etc/dominion/overlord.yaml
 				systemctl start dominion-backup; dominion backup verify /mnt/backup/dominion/* --identity backup-key`, says: "/etc/dominion/backup.pub"},
-			"apt install":               {by: "TestRestoreOnEmptyHost"},
-			"restore dominion.tar.gz\n": {by: "TestRestoreOnEmptyHost"},
-			"--replace":                 {says: "old files", after: settle + "dominion recover --confirm"},
-			"systemctl stop":            {before: "dominion run '*' -- true; dominion audit verify\n" + restartWebAgents + "dominion run @web -- true"},
-			"enable --now dominion-o":   {after: settle + "dominion recover --confirm"},
-		},
-	}, {
-		path: "docs/operate/retention.md",
-		notes: map[string]note{
+			"--replace":  {says: "old files", after: settle + "dominion recover --confirm"},
 			"retention:": {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
 		},
 	}, {
-		path:   "docs/operate/postgresql.md",
+		path:  "docs/reference/operations.md",
+		after: `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
+		notes: map[string]note{
+			// A new session shows an agent the newest checkpoint.
+			"systemctl stop":          {before: "dominion run '*' -- true; dominion audit verify\n" + restartWebAgents + "dominion run @web -- true"},
+			"enable --now dominion-o": {after: settle + "dominion recover --confirm"},
+		},
+	}, {
+		path:   "docs/operate/standby.md",
 		before: "cp db.crt /etc/db.crt",
 		notes: map[string]note{
 			"createuser": {dialogue: []string{"role:", "PASSWORD\n", "again:", "PASSWORD\n"}},
 			"pg_restore": {
-				before: "systemctl stop dominion-overlord\ndb1$ sudo -u postgres psql -c 'drop database dominion' -c 'create database dominion owner dominion encoding utf8 template template0'",
-				after:  "systemctl start dominion-overlord\n" + settle + "dominion audit verify",
+				before: "dc2$ systemctl stop dominion-overlord\nsystemctl stop dominion-overlord\n" +
+					"db1$ sudo -u postgres psql -c 'drop database dominion' -c 'create database dominion owner dominion encoding utf8 template template0'",
+				after: "systemctl start dominion-overlord\n" + settle +
+					"dominion audit verify\ndc2$ systemctl start dominion-overlord",
+			},
+			"token create": {
+				before: "echo \"URL='$URL'\" >url; cp ~/.pgpass pgpass\ndc2$ . ./url; PIN=$(cat pin); cp db.crt /etc; cp pgpass ~/.pgpass",
+			},
+			"--join": {
+				after: `dc1$ dominion operator add carol >token
+					laptop$ dominion login --overlord dc2,dc1 --pin "$PIN" --token-file token carol; dominion run -t web1 -- true
+					rm token`,
 			},
 		},
-	}, {
-		path:   "docs/operate/standby.md",
-		before: "echo \"URL='$URL'\" >url; cp ~/.pgpass pgpass\ndc2$ . ./url; PIN=$(cat pin); cp db.crt /etc; cp pgpass ~/.pgpass",
-		after: `dominion operator add carol >token
-			laptop$ dominion login --overlord dc2,dc1 --pin "$PIN" --token-file token carol; dominion run -t web1 -- true
-			rm token`,
 	}, {
 		path: "docs/security/security.md",
 		notes: map[string]note{
@@ -591,25 +559,17 @@ func rosterPages() []page {
 			dominion login --context a --overlord new --pin "$(cat pin)" --token-file a.token alice
 			dominion login --context b --overlord new --pin "$(cat pin)" --token-file b.token bob
 			for key in a b s; do ssh-keygen -q -t ed25519 -N '' -f $key; done
-			` + asAlice,
+			new$ ` + printStarter + ` | sed '/bob/d; s/alice/alice,bob/'` + installPolicy + asAlice,
 		notes: map[string]note{
 			"roster sign": {before: asBob, dialogue: yes}, "roster status": {varies: digest + `|\d+\s+more`},
 			"-Y verify": {says: "Good"},
-		},
-	}, {
-		path: "docs/security/approvals.md",
-		on:   "laptop",
-		notes: map[string]note{
 			"emergency": {after: `dominion roster show | sed '/^teams:/,$d' | cat - block | dominion roster edit --file -
 				` + asAlice + `dominion roster sign --yes $(dominion roster show --draft -o json | jq -r .digest)`},
 			"--show":           {before: asBob + "ID=$(dominion approve -o jsonl | jq -r .id)", varies: digest},
 			"$ID\"\n":          {dialogue: yes, says: "approved by bob"},
 			"roster: required": {after: "cp block policy.yaml; chmod 600 policy.yaml; dominion config check policy.yaml"},
+			"policy check":     {status: 3, varies: `line \d+`},
 		},
-	}, {
-		path:  "docs/security/roster-work.md",
-		on:    "laptop",
-		notes: map[string]note{"policy check": {status: 3, varies: `line \d+`}},
 	}, {
 		path:   "docs/daily/assistant.md",
 		on:     "laptop",

@@ -331,7 +331,7 @@ func TestFleetDemo(t *testing.T) {
 	other.run("-ec", hints+"dominion audit verify").exits(0).tellsNothing().
 		prints("sum: 3", "wrote a copy to "+temp, `'potsdam-app01': [0, 'Linux\n', '']`, "peers agreed", "I run Linux")
 
-	// The README's four commands follow the first two lines.
+	// The README's commands follow the first two lines.
 	script := strings.Split(strings.TrimSpace(hints), "\n")[:2]
 	_, parts, _ := strings.Cut(fileText(t, filepath.Join(program.Source(t), "README.md")), "\n## The four parts")
 	parts, _, _ = strings.Cut(parts, "\n## ")
@@ -341,7 +341,7 @@ func TestFleetDemo(t *testing.T) {
 		}
 	}
 	other.run("-ec", strings.Join(script, "\n")).exits(0).tellsNothing().
-		prints(`'web01': [0, 'Linux\n', '']`, "'potsdam-app02': 1", "peers agreed", "I run Linux")
+		prints(" (3): Linux", `'web01': [0, 'Linux\n', '']`, "'potsdam-app02': 1", "peers agreed", "I run Linux")
 	c.signal(syscall.SIGINT)
 	c.exits(0)
 	nothing("after Ctrl-C")
