@@ -206,7 +206,12 @@ func TestFleetImageRunsAFleet(t *testing.T) {
 	s.await(1)
 	im.exec("recover", "--confirm").exits(0)
 	alice.run("run", "web1", "--", "true").exits(0)
+
+	// An archive leaves and enters a pod through a pipe.
+	inContainer := "BUILDAH_ISOLATION=chroot " + im.buildah.binary + " " + strings.Join(im.listRunWords("dominion"), " ")
+	s.shell(inContainer + " backup - >piped.tar.gz && tar -tzf piped.tar.gz state/ca/root.key")
 	stop()
+	s.shell("cat piped.tar.gz | " + inContainer + " restore - --replace && test -d state/overlord/replaced-*")
 }
 
 // wantRootUnchanged checks that the container's user has written only to the volumes.
