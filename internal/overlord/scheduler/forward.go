@@ -26,7 +26,7 @@ func (k *Keeper) makeReceipt(p *plan) schedules.Receipt {
 	all := slices.Collect(maps.Keys(p.via))
 	r := schedules.Receipt{
 		Machines: fold(all), Resting: fold(filter(all, p.isResting)), MayRun: p.collectMayRun(),
-		Unconfirmed: fold(k.peers.listUnconfirmed(p)), Outdated: fold(p.findOutdated()),
+		Unconfirmed: fold(k.listUnconfirmed(p)), Outdated: fold(p.findOutdated()),
 		Renames: p.listRenames(),
 	}
 	for _, e := range p.entries {
@@ -37,13 +37,23 @@ func (k *Keeper) makeReceipt(p *plan) schedules.Receipt {
 	return r
 }
 
+// listUnconfirmed names all machines while a stop is not stored, since a restart would bring the schedule back.
+func (k *Keeper) listUnconfirmed(p *plan) []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.unaudited) > 0 {
+		return slices.Collect(maps.Keys(p.via))
+	}
+	return k.peers.listUnconfirmed(p)
+}
+
 // isParentStale reports whether the parent's last receipt no longer holds.
 func (k *Keeper) isParentStale() bool {
 	switch p, told := k.readPlan(), k.toldParent.Load(); {
 	case told == nil:
 		return false
 	case told.number == p.number:
-		return !maps.Equal(p.collectMayRun(), told.MayRun) || fold(k.peers.listUnconfirmed(p)) != told.Unconfirmed
+		return !maps.Equal(p.collectMayRun(), told.MayRun) || fold(k.listUnconfirmed(p)) != told.Unconfirmed
 	case reflect.DeepEqual(k.makeReceipt(p), told.Receipt):
 		k.toldParent.CompareAndSwap(told, &toldReceipt{told.Receipt, p.number})
 		return false

@@ -54,7 +54,7 @@ func (x *exchange) takeHoldings(answer schedules.Holdings) {
 
 	k.greeted[x.session] = greeting{}
 	k.peers.noteAsked(x.peer.Name)
-	x.inquiry, x.offer = nil, k.makeSessionOffer(k.readPlan(), x.session)
+	x.inquiry, x.offer = nil, k.makeSessionOffer(k.readOfferedPlan(), x.session)
 }
 
 // allowFetch is called only by the sender.

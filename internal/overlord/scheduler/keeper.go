@@ -42,7 +42,8 @@ type Keeper struct {
 	peers  *peers
 	ledger *ledger
 
-	mayOffer   atomic.Bool // mayOffer is false until the schedules are reviewed after a start.
+	mayOffer   atomic.Bool           // mayOffer is false until the schedules are reviewed after a start.
+	arriving   atomic.Pointer[entry] // arriving is the version that is being stored, or nil.
 	notices    atomic.Pointer[[]*apipb.Notice]
 	toldParent atomic.Pointer[toldReceipt]   // toldParent is nil until the parent has made this process an offer.
 	greeted    map[*session.Session]greeting // greeted belongs to the sender.
@@ -74,7 +75,7 @@ func New(co *core.Core, parts Parts) *Keeper {
 	k := &Keeper{Core: co, Parts: parts, judge: judge.New(parts.Access), peers: newPeers(co)}
 	k.writing, k.greeted = semaphore.NewWeighted(1), make(map[*session.Session]greeting)
 	k.plan.Store(new(plan))
-	k.ledger, k.sender = newLedger(co, parts, &k.plan, k.save), k.newSender()
+	k.ledger, k.sender = newLedger(k), k.newSender()
 	return k
 }
 

@@ -30,6 +30,7 @@ type ledger struct {
 	metrics atomic.Pointer[map[string]*measured] // metrics is by the name of the schedule.
 
 	// Keeper.writing guards the following fields, and is held to replace a book.
+	written   *written
 	problems  map[problemKey]string // problems has the value of each open event.
 	deferred  map[string]failure    // deferred is tree.Deferred.
 	deferrals int                   // deferrals counts the changes of deferred.
@@ -40,9 +41,10 @@ type ledger struct {
 	unfinished map[problemKey]*unfinishedRun
 }
 
-func newLedger(co *core.Core, parts Parts, p *atomic.Pointer[plan], save func(context.Context) error) *ledger {
+func newLedger(k *Keeper) *ledger {
 	return &ledger{
-		Core: co, Parts: parts, plan: p, save: save, deferred: make(map[string]failure), reported: make(usedTable),
+		Core: k.Core, Parts: k.Parts, plan: &k.plan, save: k.save, written: &k.written,
+		deferred: make(map[string]failure), reported: make(usedTable),
 		begun: make(map[problemKey]begunRun), unfinished: make(map[problemKey]*unfinishedRun),
 	}
 }

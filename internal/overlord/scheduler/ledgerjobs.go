@@ -75,7 +75,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 	if err := l.raiseEvents(ctx, e, news); err != nil {
 		return err
 	}
-	text := e.encodeState(next)
+	text := encode(storedState{l.written.rows[id].state, *next}) // A newer state is stored only with its record.
 	if err := l.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		return errors.Join(e.addJob(ctx, tx, r.Slot, results), tx.DeleteRuns(ctx, reported),
 			tx.SetScheduleState(ctx, e.ID, text))

@@ -51,7 +51,7 @@ func (k *Keeper) findPlanNumber() any {
 // readOfferedPlan is readPlan for one session. A new plan for each receipt would cost the square of the fleet, so it
 // makes one only for a hold, which this session's HELLO may have begun.
 func (k *Keeper) readOfferedPlan() *plan {
-	if p := k.plan.Load(); p.Restore == k.Storage.Restore() {
+	if p := k.plan.Load(); p.Restore.Held() == k.Storage.Held() {
 		return p
 	}
 	return k.readPlan()

@@ -17,7 +17,7 @@ import (
 const (
 	belowTime = time.Second // A sub-overlord waits so long for its machines, and reports the others later.
 	// The parent sends no stop while it waits for an answer, so the answer waits for the store only so long.
-	saveTime, adoptTime = time.Second, 10 * time.Second
+	saveTime, adoptTime = 2 * time.Second, 10 * time.Second
 )
 
 // Inherit answers session.schedules on a sub-overlord.

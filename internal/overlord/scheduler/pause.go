@@ -20,12 +20,13 @@ import (
 func (k *Keeper) PauseSchedule(
 	ctx context.Context, r *connect.Request[apipb.PauseScheduleRequest],
 ) (*connect.Response[apipb.Schedule], error) {
-	if _, err := k.findControlled(ctx, r.Msg.Name); err != nil {
+	seen, err := k.findControlled(ctx, r.Msg.Name)
+	if err != nil {
 		return nil, err
 	}
 
 	c, reason := caller.From(ctx), truncate.Line(mask.Text(r.Msg.Reason), call.MaxComment)
-	return k.applyStop(ctx, r.Msg.Name, func(d *draft, e *entry) {
+	return k.applyStop(ctx, r.Msg.Name, seen, func(d *draft, e *entry) {
 		next := pause{By: c.Name, At: time.Now(), Reason: reason}
 		switch {
 		case e.Pause == nil, k.Storage.Held(): // A pause of the backup may have been lifted since.

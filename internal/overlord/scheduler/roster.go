@@ -28,11 +28,10 @@ func findRemoval(e *entry) time.Time {
 	return e.Since
 }
 
-// IsSetWith reports whether some version of a schedule has the evidence of a request.
+// IsSetWith reports whether some version of a schedule has the evidence of a request, even one that is being stored.
 func (k *Keeper) IsSetWith(request string) bool {
-	return slices.ContainsFunc(k.readPlan().entries, func(e *entry) bool {
-		return e.Claim.Evidence != nil && e.Claim.ID() == request
-	})
+	hasIt := func(e *entry) bool { return e != nil && e.Claim.Evidence != nil && e.Claim.ID() == request }
+	return hasIt(k.arriving.Load()) || slices.ContainsFunc(k.plan.Load().entries, hasIt)
 }
 
 // checkReplacement refuses a schedule that the roster would stop on machines that run its present version.

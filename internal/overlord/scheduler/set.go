@@ -49,6 +49,8 @@ func (k *Keeper) addVersion(ctx context.Context, signed *entry, removed time.Tim
 		return err
 	}
 
+	k.arriving.Store(signed)
+	defer k.arriving.Store(nil)
 	return k.grant(ctx, func(d *draft) error {
 		old := d.findEntry(signed.Name)
 		if old != nil && old.State == stopped && !old.Since.Equal(removed) {

@@ -17,19 +17,23 @@ import (
 func (k *Keeper) StopSchedule(
 	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
 ) (*connect.Response[apipb.Schedule], error) {
-	if _, _, err := k.findOwned(ctx, r.Msg.Name); err != nil {
+	_, seen, err := k.findOwned(ctx, r.Msg.Name)
+	if err != nil {
 		return nil, err
 	}
-	return k.applyStop(ctx, r.Msg.Name, func(d *draft, e *entry) { d.endEntry(e, stopped, caller.From(ctx).Actor()) })
+	return k.applyStop(ctx, r.Msg.Name, seen, func(d *draft, e *entry) {
+		d.endEntry(e, stopped, caller.From(ctx).Actor())
+	})
 }
 
-// applyStop puts a stop in force, and tells the machines while it is being stored.
+// applyStop puts a stop in force, and tells the machines while it is being stored. The caller was admitted for seen.
 func (k *Keeper) applyStop(
-	ctx context.Context, name string, stop func(*draft, *entry),
-) (*connect.Response[apipb.Schedule], error) {
+	ctx context.Context, name string, seen *entry, stop func(*draft, *entry),
+) (_ *connect.Response[apipb.Schedule], err error) {
 	k.change(func(d *draft) {
 		e := d.findEntry(name)
-		if e == nil {
+		if e == nil || e.Operator() != seen.Operator() {
+			err = errJustChanged(name)
 			return
 		}
 		if k.Storage.Held() { // A version from after the backup may have any target.
@@ -37,6 +41,9 @@ func (k *Keeper) applyStop(
 		}
 		stop(d, e)
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	awaitStored := k.saveStops()
 	out, err := k.awaitSchedule(ctx, name)

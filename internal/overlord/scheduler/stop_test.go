@@ -133,8 +133,10 @@ func TestSubPassesAStopOnWhileItsStoreHangs(t *testing.T) {
 		e, release := s.find("ping"), s.hangStore()
 		inherit := func(offer schedules.Offer) {
 			offer.Now, offer.Machines = time.Now(), "m1,m2"
-			_, err := s.Inherit(t.Context(), []byte(encode(offer)))
-			s.must(err)
+			receipt, err := s.Inherit(t.Context(), []byte(encode(offer)))
+			if err != nil || receipt.Unconfirmed != "m[1,2]" {
+				t.Errorf("Inherit = %+v, %v; want nothing confirmed that is not stored", receipt, err)
+			}
 			s.wantState(withdrawn)
 		}
 
@@ -146,6 +148,9 @@ func TestSubPassesAStopOnWhileItsStoreHangs(t *testing.T) {
 
 		release() // The write of the document finishes after the second stop.
 		time.Sleep(time.Minute)
+		if !s.isParentStale() {
+			t.Error("the parent does not hear that the stop is stored")
+		}
 		s.wantState(withdrawn)
 		s.restart()
 		s.wantState(withdrawn)

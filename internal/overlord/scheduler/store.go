@@ -137,7 +137,7 @@ func (k *Keeper) write(ctx context.Context, edit func(*draft) error) error {
 	if err := edit(d); err != nil {
 		return err
 	}
-	if len(unaudited) > 0 { // They tell of stops.
+	if len(unaudited) > 0 && d.records == nil { // They tell of stops, whose urgency no grant may borrow.
 		ctx = store.Urgent(ctx)
 	}
 
@@ -179,7 +179,7 @@ func writeDifference(ctx context.Context, tx *store.Tx, entries []*entry, last, 
 		case old.book == nil, old.hasSteps != row.hasSteps:
 			err = errors.Join(err, tx.PutSchedule(ctx, e.encodeRow()))
 		case !reflect.DeepEqual(old, row):
-			err = errors.Join(err, tx.SetScheduleState(ctx, e.ID, e.encodeState(row.book)))
+			err = errors.Join(err, tx.SetScheduleState(ctx, e.ID, e.encodeState()))
 		}
 	}
 	for id := range last.rows {
@@ -206,10 +206,10 @@ func (k *Keeper) saveAtShutdown(ctx context.Context) {
 }
 
 func (e *entry) encodeRow() store.Schedule {
-	return store.Schedule{ID: e.ID, Document: []byte(encode(e.signed)), State: e.encodeState(e.book.Load())}
+	return store.Schedule{ID: e.ID, Document: []byte(encode(e.signed)), State: e.encodeState()}
 }
 
-func (e *entry) encodeState(b *book) string { return encode(storedState{e.state, *b}) }
+func (e *entry) encodeState() string { return encode(storedState{e.state, *e.book.Load()}) }
 
 func encode(v any) string {
 	text, _ := json.Marshal(v) // The values hold only texts, numbers and times that JSON has brought.
