@@ -166,6 +166,22 @@ func TestOfflineMachineSkipsSlotOfItsMaintenance(t *testing.T) {
 	})
 }
 
+func TestPlannedMaintenanceSkipsSlotsWhileTheOverlordsAreDown(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		f := startScheduledFleet(s)
+		ran := f.setSchedule("patch", "ran")
+		f.root.do("map build")
+		f.root.do("maintenance set m01,low-1 --delegate --at +4m --for 3m") // It covers the second slot.
+		f.Down()
+		f.low.Down()
+
+		for _, runs := range []int{2, 2, 4} {
+			f.passToSlot()
+			f.wantScheduledRuns(ran, runs)
+		}
+	})
+}
+
 func TestRestoreStopsAndReturnsLaterSchedules(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		f := startScheduledFleet(s)
