@@ -91,6 +91,7 @@ func TestFleetAssistantGetsErrorsWithANextStepAndItsServerKeepsRunning(t *testin
 func TestFleetAssistantReadsNoJobOfAPersonAndProposesNoLikelyMistake(t *testing.T) {
 	t.Parallel()
 	s := newProposingSite(t)
+	s.setPolicy("- {operators: bob, methods: '*', targets: '*'}\n" + s.setup.ReadPolicy + s.setup.ProposePolicy)
 	c := s.startServer()
 	job := s.bob.do("run db1 --async -- echo swordfish").word()
 	s.root.sees("job show "+job, "swordfish")
