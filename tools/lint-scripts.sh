@@ -1,12 +1,10 @@
 #!/bin/sh
-# lint-scripts.sh: checks the Python code, the console's JavaScript, and the shell scripts that users run.
-# Debian 12 has no ruff, so micromamba fetches it from conda-forge.
+# lint-scripts.sh: checks the Python code, the console's JavaScript, the shell scripts that users run, and the workflow.
+# Debian 12 has neither ruff nor actionlint, so micromamba fetches them from conda-forge.
 set -eu
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dominion
-PATH=$PATH:$cache/ruff/bin
-if ! command -v ruff >/dev/null && command -v micromamba >/dev/null; then
-	micromamba create -y -q -p "$cache/ruff" -c conda-forge ruff=0.16.9
-fi
+PATH=$PATH:$(tools/conda-tool.sh ruff 0.16.9)
+PATH=$PATH:$(tools/conda-tool.sh actionlint 1.7.12)
 
 # check TOOL ARGUMENTS
 check() {
@@ -14,9 +12,11 @@ check() {
 }
 check shellcheck packaging/*.sh internal/deploy/install/install.sh tools/progress.sh tools/fresh-root.sh \
 	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/testrun.sh \
+	tools/conda-tool.sh tools/setup-partners.sh \
 	tools/setup-web.sh tools/small-host.sh contrib/container/stage.sh contrib/uninstall/uninstall.sh \
 	examples/nodescripts/init/all/* examples/nodescripts/install/* examples/nodescripts/optional/* \
 	internal/provision/boot/testdata/*.sh contrib/checks/check_certificate "$0"
+check actionlint .github/workflows/*.yml
 web=$(tools/setup-web.sh)
 [ -z "$web" ] || PATH=$web/.bin:$PATH
 check tsc --allowJs --checkJs --noEmit --strict --target es2023 --types '' internal/front/console/static/*.js
