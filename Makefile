@@ -72,6 +72,16 @@ $(ARCHS:%=bin/linux-%): bin/linux-%:
 $(ARCHS:%=bin/darwin-%): bin/darwin-%:
 	GOOS=darwin GOARCH=$* $(BUILD) -buildvcs=false -o $@/ ./cmd/dominion
 
+## release: the packages as signed apt and dnf repositories (KEY, URL, MAINTAINER: see docs/develop/release.md)
+.PHONY: release
+release:
+	@packaging/release.sh --check
+	@$(MAKE) --no-print-directory packages
+	@packaging/release.sh '$(DIST)' '$(DIST)/release-$(VERSION)'
+
+# What users get is built and checked with exactly the Go that go.mod names. Go fetches it from the module proxy.
+release night-checks vulncheck: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
+
 ## install, uninstall: the program with units, man pages and completion, below DESTDIR and PREFIX
 PREFIX = /usr/local
 .PHONY: install uninstall
@@ -155,7 +165,7 @@ screenshots: setup bin/dominion
 
 # internal/testing/repotest/runner/plan.go divides the tests among these parts.
 NIGHT_TESTS = libraries commands overlord modules fleets thief transfers time patching upgrades random waiting \
-  topologies contract ephemeral boot reimage distributions packages manual
+  topologies contract ephemeral boot reimage distributions packages manual partners
 NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 
 ## night: all tests at full size, in parts of at most 25 minutes; make night-PART runs one, make night-parts lists them
@@ -167,9 +177,18 @@ night-parts:
 
 $(NIGHT_TESTS:%=night-%): export DOMINION_NIGHT = 1
 $(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS) $(RELEASED)
-	@$(RUN)
+	@$(RUN_WITH) $(RUN)
 night-boot night-reimage night-patching night-distributions night-manual: setup-boot
 night-distributions night-packages night-manual: test-packages
+
+# PostgreSQL's user must be able to read this folder, so it is not in root's cache.
+PARTNERS = /var/cache/dominion-partners
+night-partners: setup-partners
+night-partners: RUN_WITH = PATH='$(PARTNERS)/bin':"$$PATH" DOMINION_PARTNERS='$(PARTNERS)' \
+  DOMINION_POSTGRES_BIN='$(PARTNERS)/postgresql/bin'
+.PHONY: setup-partners
+setup-partners: check-root
+	@tools/setup-partners.sh '$(PARTNERS)'
 
 night-checks: vulncheck
 	@export GOOS=darwin && $(GO) vet $$(GO='$(GO)' tools/portable.sh)
@@ -230,7 +249,7 @@ bench-distance: check-root setup build $(RELEASED)
 bench-scale: check-root setup build
 	@$(BENCH) -prefix TestScale -page docs/reference/performance-scale.md $(call tagged,bench)
 
-## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint
+## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint, actionlint
 .PHONY: lint
 lint:
 	@tools/setup.sh linters

@@ -274,6 +274,9 @@ func TestStoryFitsEveryPage(t *testing.T) {
 	}
 	for _, path := range pagetest.Written(t, "../docs") {
 		path = path[len("../"):]
+		if path == "docs/develop/release.md" { // release_test.go follows it.
+			continue
+		}
 		for _, s := range stepsOf(t, path) {
 			if !slices.ContainsFunc(pages, func(p page) bool { return p.path == path && !p.skips(s) }) {
 				t.Errorf("the story lacks the section %q of %s", s.section, path)

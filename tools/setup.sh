@@ -103,6 +103,7 @@ command -v virsh >/dev/null 2>&1 || need="$need libvirt-clients"
 /usr/bin/python3 -I -c "import build, setuptools, wheel" >/dev/null 2>&1 || need="$need python3-build python3-setuptools python3-wheel"
 command -v debootstrap >/dev/null 2>&1 || need="$need debootstrap debian-archive-keyring"
 [ -z "${DOMINION_NIGHT:-}" ] || command -v lintian >/dev/null 2>&1 || need="$need lintian"
+[ -z "${DOMINION_NIGHT:-}" ] || command -v apt-ftparchive >/dev/null 2>&1 || need="$need apt-utils"
 [ -z "${DOMINION_NIGHT:-}" ] || command -v buildah >/dev/null 2>&1 || need="$need buildah"
 [ -z "${DOMINION_NIGHT:-}" ] || command -v qemu-aarch64 >/dev/null 2>&1 || need="$need qemu-user"
 install

@@ -3,8 +3,6 @@
 package store_test
 
 import (
-	"os"
-	osexec "os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +11,6 @@ import (
 	"dominion/internal/store/pgtest"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/store/storetest"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"
 )
 
@@ -98,32 +95,4 @@ func TestPostgresLongWay(t *testing.T) {
 	if _, err := snapshot.Copy(t.Context(), path, server.Database(), opt, func(int64, int64, string) {}); err != nil {
 		t.Error(err)
 	}
-}
-
-// At night size, this package's PostgreSQL tests run again with the newest version of conda-forge.
-func TestNewestServer(t *testing.T) {
-	night.Only(t)
-	if _, err := osexec.LookPath("micromamba"); err != nil {
-		t.Skip("SKIPPED TestNewestServer: micromamba is not installed")
-	}
-	dir, err := os.MkdirTemp("", "pgnewest") //nolint:usetesting // the server's user cannot enter t.TempDir
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	run := func(name string, args ...string) string {
-		cmd := osexec.CommandContext(t.Context(), name, args...)
-		cmd.Env = append(os.Environ(), pgtest.BinVariable+"="+dir+"/env/bin", "DOMINION_TEST_SHARED="+dir, "DOMINION_NIGHT=")
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s: %v\n%s", name, err, out)
-		}
-		return string(out)
-	}
-	run("micromamba", "create", "--yes", "--quiet", "--prefix", dir+"/env", "--override-channels", "--channel", "conda-forge", "postgresql")
-	t.Log(run(dir+"/env/bin/postgres", "--version"))
-	run(os.Args[0], "-test.run=^Test(Postgres|Standby|Copy)", "-test.parallel=4")
 }

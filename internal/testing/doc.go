@@ -22,11 +22,13 @@
 //
 // make night runs both tiers and then its parts. make night-parts lists them, and make night-boot runs one. A part
 // may take 25 minutes; internal/testing/repotest/runner/plan.go divides the tests. The night uses the race detector
-// for nearly all unit tests. It adds Debian 13, dnf5, the rpm, lintian, the packages for arm64 and macOS, and with
-// micromamba the newest PostgreSQL. make night-distributions has SELinux, fapolicyd, needrestart, the container image
+// for nearly all unit tests. It adds Debian 13, dnf5, the rpm, lintian, the packages for arm64 and macOS, and the
+// signed repositories. make night-distributions has SELinux, fapolicyd, needrestart, the container image
 // and an arm64 agent. The night works on disk, a tenth of which must be free, or overlords cache no large files.
 //
-//   - make night-checks: govulncheck, which also fails an outdated Go; portable tests must compile for macOS
+//   - make night-checks: govulncheck with the Go that go.mod names; portable tests must compile for macOS
+//   - make night-partners: repeats tests with conda-forge's newest PostgreSQL, Python, ansible-core and OpenSSH, and
+//     validates the Kubernetes manifests; it needs micromamba, and installs into /var/cache/dominion-partners
 //   - make night-promises: enforces the times that tests promise; run the first two tiers before it
 //   - make night-fuzz: a seventh of the fuzz tests for 15 minutes, by the weekday or FUZZDAY=0 to 6
 //
@@ -37,7 +39,7 @@
 // and CI run everything.
 //
 // Go fetches the toolchain that go.mod names; GOTOOLCHAIN=local keeps yours, and make warns if that is older. Raise
-// that line when a release of Go fixes a vulnerability.
+// that line when a release of Go fixes a vulnerability. make release and make night-checks always use that toolchain.
 //
 // # Timeouts
 //

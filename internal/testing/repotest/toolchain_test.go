@@ -56,3 +56,37 @@ func TestClockIsBuiltOutsideModuleCache(t *testing.T) {
 		t.Errorf("the copy is not whole: %v", err)
 	}
 }
+
+func TestOnlyReleaseAndChecksDemandTheGoOfGoMod(t *testing.T) {
+	c := newCheckout(t)
+	c.write("go.mod", "module m\n\ntoolchain go1.99.1\n")
+	for _, script := range []string{
+		"tools/check-go.sh", "tools/licences.sh", "tools/portable.sh", "tools/testrun.sh", "tools/vulncheck.sh",
+		"packaging/packages.sh", "packaging/release.sh", "bin/go",
+	} {
+		c.write(script, "#!/bin/sh\n[ \"$1\" = env ] || echo $GOTOOLCHAIN >>used\n")
+	}
+	for target, want := range map[string]string{
+		"build": "local", "test": "local", "release": "go1.99.1", "night-checks": "go1.99.1", "vulncheck": "go1.99.1",
+	} {
+		got := c.mustRun("rm -f used; GOTOOLCHAIN=local make GO=bin/go " + target + " >&2 && sort -u used")
+		if got != want+"\n" {
+			t.Errorf("make %s uses the toolchains %q; want %s", target, got, want)
+		}
+	}
+}
+
+func TestReleaseNeedsMaintainerAndCommittedSource(t *testing.T) {
+	script, err := os.ReadFile(top + "/packaging/release.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := newCheckout(t)
+	c.write("packaging/release.sh", string(script))
+	for maintainer, want := range map[string]string{"": "MAINTAINER=", "somebody": "not committed"} {
+		out, err := c.run("make release KEY=key URL=http://localhost MAINTAINER=" + maintainer + " 2>&1")
+		if err == nil || !strings.Contains(out, want) {
+			t.Errorf("make release by %q: %v; want a failure with %q\n%s", maintainer, err, want, out)
+		}
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/night"
+	"dominion/internal/testing/fleettest/partner"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -134,7 +135,11 @@ func TestFleetAnsibleRunsNoTemplateInAName(t *testing.T) {
 func TestFleetAnsiblePlaybook(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	comparePlaybook(t, 2, "mitogen", "tunnel", "plain")
+	ways := []string{"mitogen", "tunnel", "plain"}
+	if partner.Dir() != "" {
+		ways = ways[1:] // Debian's Mitogen supports only the Ansible of its time.
+	}
+	comparePlaybook(t, 2, ways...)
 }
 
 // readMitogenSettings returns the variables of Ansible that the manual sets in ansible.cfg.

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/internal/testing/fleettest/night"
+	"dominion/internal/testing/fleettest/partner"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -25,7 +26,7 @@ func TestFleetFuncErrorsAreValues(t *testing.T) {
 	s.root.do("reload")
 	s.python(modules) // It skips the test on a machine without Python.
 	alice := s.login("alice")
-	alice.binary = "/usr/bin/python3"
+	alice.binary = partner.Python()
 	alice.env = append(alice.env, "DOMINION_PROGRAM="+s.binary, "PYTHONPATH="+modules, "PYTHONDONTWRITEBYTECODE=1")
 	c := alice.run("-S", modules+"/tests/errors_as_values.py", night.Or("some", "all"))
 	const want = `['REMOTE_ERROR', 'func.minion.codes.AccessToMethodDenied'] b'a'

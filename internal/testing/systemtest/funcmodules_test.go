@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/internal/testing/fleettest/freeport"
+	"dominion/internal/testing/fleettest/partner"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/venv"
 )
@@ -98,7 +99,7 @@ func TestFleetSiteFuncModules(t *testing.T) {
 	const inBackground = `id = s.__getattr__("async").greeting.say("Bob")
 while s.jobs.job_status(id)[0] == 0: __import__("time").sleep(0.05)
 print(s.jobs.job_status(id), s.jobs.get_progress(id))`
-	out, err := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", funcPython+funcModulesScript+inBackground,
+	out, err := exec.CommandContext(t.Context(), partner.Python(), "-c", funcPython+funcModulesScript+inBackground,
 		address, "low-1", filepath.Join(top.login("alice").home, ".config/dominion/alice")).CombinedOutput()
 	if diff := cmp.Diff(funcModulesOutput+"[1, 'Ahoy Bob'] [1, 1]\n", string(out)); diff != "" || err != nil {
 		t.Errorf("XML-RPC: %v (-want +got):\n%s", err, diff)

@@ -11,14 +11,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"dominion/internal/testing/fleettest/partner"
 	"dominion/internal/testing/fleettest/program"
 )
 
-// python returns a user whose program is Debian's Python, with modules from a folder.
+// python returns a user whose program is Python, with modules from a folder.
 func (s *site) python(modules string) *user {
 	s.t.Helper()
 	u := s.user("python", "DOMINION_STATE="+s.state, "DOMINION_PROGRAM="+s.binary, "PYTHONPATH="+modules, "PYTHONDONTWRITEBYTECODE=1", "PYTHONUTF8=1")
-	u.binary = "/usr/bin/python3"
+	u.binary = partner.Python()
 	for _, path := range []string{u.binary, modules} {
 		if _, err := os.Stat(path); err != nil {
 			s.t.Skipf("SKIPPED: %v", err)
@@ -68,12 +69,14 @@ func TestFleetPythonConfd(t *testing.T) {
 	_, token := top.token("sub.token", "--role", "overlord", "--name", "sub")
 	sub, flags := top.below("sub", "--token-file", token)
 	q := quorumOf(sub, 3, flags...)
+	ganeti := q.python("/usr/share/ganeti/default")
+	ganeti.binary = "/usr/bin/python3" // Ganeti needs Debian's libraries.
 	for _, script := range glob(t, modules+"/tests/ganeti_*.py", 5) {
-		prints := func(modules, script string) string {
-			return q.python(modules).run(script, q.file, strconv.Itoa(q.port), q.addresses(q.names...)).exits(0).prints("m01").out.String()
+		prints := func(python *user, script string) string {
+			return python.run(script, q.file, strconv.Itoa(q.port), q.addresses(q.names...)).exits(0).prints("m01").out.String()
 		}
 		ours := q.write("ours.py", strings.ReplaceAll(fileText(t, script), "from ganeti", "from dominion"))
-		if diff := cmp.Diff(prints("/usr/share/ganeti/default", script), prints(modules, ours)); diff != "" {
+		if diff := cmp.Diff(prints(ganeti, script), prints(q.python(modules), ours)); diff != "" {
 			t.Errorf("%s (-Ganeti +ours):\n%s", filepath.Base(script), diff)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 
 	"dominion/client"
 	"dominion/internal/testing/fleettest/freeport"
+	"dominion/internal/testing/fleettest/partner"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -276,14 +277,15 @@ func needPrograms(t *testing.T, programs ...string) {
 func (s *site) sshd() (login string) {
 	t := s.t
 	t.Helper()
-	needPrograms(t, "/usr/sbin/sshd", "ssh", "ssh-keygen", "unshare")
+	needPrograms(t, partner.SSHD(), "ssh", "ssh-keygen", "unshare")
 	address := freeport.Address(t, "tcp")
 	_, port, _ := net.SplitHostPort(address)
 	s.root.shell().run("-c", "for k in host user; do ssh-keygen -q -t ed25519 -N '' -f $k.key; done").exits(0)
 	config := s.write("sshd_config", fmt.Sprintf("ListenAddress %s\nHostKey %[2]s/host.key\nAuthorizedKeysFile %[2]s/user.key.pub\nStrictModes no\nPidFile none\n"+
 		"PasswordAuthentication no\nMaxStartups 100\nSetEnv HOME=%s\nSubsystem sftp internal-sftp\n", address, s.dir, s.user("sshd").home))
 	s.process("sshd", "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c",
-		`mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/log && mkdir /run/sshd && exec /usr/sbin/sshd -D -e -f "$0"`, config).awaitSaid("Server listening")
+		`mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/log && mkdir /run/sshd && exec "$0" -D -e -f "$1"`,
+		partner.SSHD(), config).awaitSaid("Server listening")
 	return fmt.Sprintf("Host *\n Port %s\n IdentityFile %[2]s/user.key\n IdentitiesOnly yes\n UserKnownHostsFile %[2]s/known_hosts\n BatchMode yes\n", port, s.dir)
 }
 

@@ -7,15 +7,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"dominion/internal/testing/fleettest/partner"
 )
 
-// Create makes an empty virtual environment in a directory of modules. It skips the test without Debian's Python.
+// Create makes an empty virtual environment in a directory of modules. It skips the test without Python.
 func Create(t testing.TB, modules string) {
 	t.Helper()
-	if _, err := os.Stat("/usr/bin/python3"); err != nil {
+	if _, err := os.Stat(partner.Python()); err != nil {
 		t.Skipf("SKIPPED: %v", err)
 	}
-	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", "umask 022; /usr/bin/python3 -m venv --without-pip .venv")
+	const script = `umask 022; "$0" -m venv --without-pip .venv`
+	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", script, partner.Python())
 	cmd.Dir = modules
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("make a virtual environment: %v\n%s", err, out)

@@ -46,6 +46,7 @@ var nightParts = []struct {
 	name    string
 	matches func(string) bool
 }{
+	{"partners", matchAny(`/systemtest/partners_`)},
 	{"manual", matchAny(`^packaging/manual_`)},
 	{"distributions", matchAny(`^packaging/(selinux|neighbours)_`, `/systemtest/(emulated|image)_`)},
 	{"packages", matchAny(`^packaging/`)},
@@ -67,6 +68,24 @@ var nightParts = []struct {
 	{"commands", matchAny(`^cmd/`, `^client/`, `^internal/(cli|front/console)/`)},
 	{"libraries", matchAny(``)},
 }
+
+const partnersTarget = "night-partners"
+
+// partnerTests match the tests of other parts that partnersTarget repeats with the newest programs. Tests inside a
+// box, and those that need Debian's libraries for Python, would not use these programs.
+var partnerTests = []string{
+	// PostgreSQL
+	`^internal/store/.* Test(Postgres|Standby|Copy)`, `^internal/overlord/backup/backup_system`, `/systemtest/postgres_`,
+	// Python
+	` TestFleetPython`, `/systemtest/func(errors|modules)?_`, `^internal/func/(funcd|xmlrpc)/python`,
+	`^internal/modules/site/python_`,
+	// Ansible
+	`/systemtest/ansible_`, `ReadsAsAnsibleDoes$`,
+	// OpenSSH
+	` TestFleetTunnels$`, ` TestFleetSSH`, `/streams_system.* TestSSHConfig`, `AgainstSSHKeygen$`, `WithOpenSSH$`,
+}
+
+var usesPartner = matchAny(partnerTests...)
 
 // findNightPart returns the make target that runs a test at night, or "-".
 func findNightPart(t test) string {
@@ -102,6 +121,9 @@ func (j job) title() string {
 // chooseBinary returns the binary in which a make target runs a test, and whether it runs the test at all.
 func chooseBinary(target string, t test) (binary, bool) {
 	b := binary{dir: t.dir(), race: !isExemptFromRace(t.String())}
+	if target == partnersTarget && usesPartner(t.String()) {
+		return binary{dir: t.dir()}, findNightPart(t) != "-" // The test's own part has the race detector.
+	}
 	if target != string(systemTier) {
 		return b, findNightPart(t) == target
 	}

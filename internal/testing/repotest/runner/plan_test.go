@@ -70,14 +70,25 @@ func TestMakeFindsEveryTaggedTest(t *testing.T) {
 
 	byDay, atNight := countRuns(t, tests, "test-system"), countRuns(t, tests, parts...)
 	for _, x := range tests {
+		wantAtNight := 1
+		if usesPartner(x.String()) {
+			wantAtNight = 2
+		}
 		switch {
 		case x.tier == soakTier && !strings.HasPrefix(x.name, "TestSoak"):
 			t.Errorf("make soak does not run %s; begin its name with TestSoak", x)
 		case x.tier == soakTier, x.tier == benchTier:
-		case atNight[x] != 1:
+		case atNight[x] != wantAtNight:
 			t.Errorf("make night runs %s %d times", x, atNight[x])
 		case x.tier == systemTier && byDay[x] != 1:
 			t.Errorf("make test-system runs %s %d times", x, byDay[x])
+		}
+	}
+
+	for _, expression := range partnerTests {
+		matches := matchAny(expression)
+		if !slices.ContainsFunc(tests, func(x test) bool { return matches(x.String()) }) {
+			t.Errorf("%s finds no test for %q", partnersTarget, expression)
 		}
 	}
 
