@@ -45,7 +45,7 @@ write_sboms() {
 	for archive in *.tar.gz; do
 		name=${archive%.tar.gz}
 		SYFT_CHECK_FOR_APP_UPDATE=false syft scan "file:$archive" --source-name "$name" \
-			--override-default-catalogers go-module-binary-cataloger -o spdx-json >"$name.spdx.json"
+			--override-default-catalogers go-module-binary-cataloger,file -o spdx-json >"$name.spdx.json"
 	done
 }
 

@@ -166,8 +166,9 @@ func TestRepositoryInstallsAndUpgradesOnlyWhatWasSigned(t *testing.T) {
 	for _, m := range fresh {
 		m.run(server.line("sudo dominion token create --install"))
 	}
-	server.run("sudo dominion run apt1,dnf1,old1 --shell -- 'echo ran on $(hostname)'; sudo dominion audit verify --fleet",
+	server.run("sudo dominion run apt1,dnf1,old1 --shell -- 'echo ran on $(hostname)'",
 		"ran on apt1", "ran on dnf1", "ran on old1")
+	server.run("sudo dominion audit verify --fleet")
 }
 
 func TestFailedReleaseLeavesNoFolder(t *testing.T) {
