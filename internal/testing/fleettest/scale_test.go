@@ -88,7 +88,7 @@ func (r *scaleRig) measureWork() {
 
 	// The lists come first. On a slow host, an order can starve the simulated machines until their sessions break.
 	measureCommand("`status`", "status"+r.flags, fmt.Sprintf("%d connected", r.machines+len(r.tree.Top.Below)), 3)
-	r.measureConsole()
+	r.useConsole(r.measureConsole)
 	measureCommand("`machines`", "machines"+r.flags, fmt.Sprintf("m%04d", r.machines), 3)
 
 	measureCommand("order", order+" -- uname", "6.1.0", 3)
@@ -166,8 +166,8 @@ func (r *scaleRig) report(name string, took, top, subs time.Duration, commandMem
 	}
 }
 
-// measureConsole times the first page of a console that has just started, without a browser.
-func (r *scaleRig) measureConsole() {
+// useConsole runs a console for as long as use takes. The browser is signed in, and home is the first page.
+func (r *scaleRig) useConsole(use func(browser *http.Client, home string, pid int)) {
 	cmd := r.command("console --read-only --no-browser")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -192,12 +192,17 @@ func (r *scaleRig) measureConsole() {
 		},
 	}}
 	fetchPage(r.t, browser, link.String())
+	use(browser, "http://"+link.Host+"/", cmd.Process.Pid)
+}
+
+// measureConsole times the first page of a console that has just started, without a browser.
+func (r *scaleRig) measureConsole(browser *http.Client, home string, pid int) {
 	r.measure("the console's first page", 1, func() int64 {
 		want := fmt.Sprint(r.machines + len(r.tree.Top.Below))
-		page := fetchPage(r.t, browser, "http://"+link.Host+"/")
+		page := fetchPage(r.t, browser, home)
 		if !strings.Contains(strings.ReplaceAll(page, ",", ""), want) {
 			r.t.Errorf("the page does not count %s machines: %.4000s", want, page)
 		}
-		return fleettest.RSS(r.t, cmd.Process.Pid)
+		return fleettest.RSS(r.t, pid)
 	})
 }

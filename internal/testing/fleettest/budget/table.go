@@ -19,6 +19,7 @@ const (
 	Transfers    Table = "transfers"
 	Console      Table = "console"
 	Provisioning Table = "provisioning"
+	Groups       Table = "groups"
 	RoundTrips   Table = "round-trips"
 	Traffic      Table = "traffic"
 	LargeFleet   Table = "large-fleet"

@@ -36,6 +36,7 @@ var layouts = []layout{
 	{budget.Console, "The console and the command line", valueColumns},
 	{budget.Provisioning, "Provisioning and confd", valueColumns},
 	{budget.LargeFleet, "19,000 machines at one overlord", "work | time | the overlord's CPU | its memory"},
+	{budget.Groups, "The overlord of 19,000 machines with 20 dynamic groups", valueColumns},
 	{
 		budget.LargeTree, "95,000 machines below five sub-overlords",
 		"work | time | the top's CPU | its memory | CPU of the five | largest of them",
