@@ -15,7 +15,8 @@ import (
 )
 
 // A machine that has seen a checkpoint can prove a restore to an earlier state, even one of the whole host. After each
-// change (see storage.Changes) a few witnesses get one before the command returns, and all machines soon after.
+// change (see storage.Changes) a few witnesses get one before the command returns. All machines get one soon after,
+// but after a change of labels or groups only in the regular round.
 
 const (
 	wantedWitnesses = 8
@@ -103,7 +104,7 @@ func (sv *Service) showChangesToAll(ctx context.Context) {
 	var shown uint64
 	for pause := time.Second; await.Sleep(ctx, pause) == nil; {
 		pause = time.Second
-		if count := sv.Storage.Changes.Count(); count != shown && !sv.Storage.Held() {
+		if count := sv.Storage.Changes.ForAll.Load(); count != shown && !sv.Storage.Held() {
 			shown = count
 			sv.Presence.ShowCheckpoints()
 

@@ -64,7 +64,7 @@ func TestManyChangesCostMostMachinesOneCheckpoint(t *testing.T) {
 		}
 		o.Background.Go(func() { o.WitnessChanges(o.Life) })
 		for range 20 {
-			o.change("operator/alice", "labels.set")
+			o.change("operator/alice", "schedule.pause")
 		}
 		settle()
 
@@ -76,6 +76,32 @@ func TestManyChangesCostMostMachinesOneCheckpoint(t *testing.T) {
 			t.Errorf("machines by their number of calls: %v; want 4 with one checkpoint, and the rest with 21", byCalls)
 		}
 	})
+}
+
+func TestLabelsAndGroupsReachOnlyTheWitnesses(t *testing.T) {
+	for _, machines := range []int{12, 24} {
+		t.Run(fmt.Sprint(machines), func(t *testing.T) {
+			withSite(t, func(t *testing.T, o *site) {
+				var agents []*agent
+				for i := range machines {
+					agents = append(agents, o.connect(o.enrol(fmt.Sprint("minion/web", i))))
+				}
+				o.Background.Go(func() { o.WitnessChanges(o.Life) })
+				for _, action := range []string{"labels.set", "groups.set", "groups.delete"} {
+					o.change("operator/alice", action)
+				}
+				settle()
+
+				asked := 0
+				for _, a := range agents {
+					asked += min(1, a.calls[session.MethodCheckpoint])
+				}
+				if asked != wantedWitnesses {
+					t.Errorf("%d machines got a checkpoint; want %d", asked, wantedWitnesses)
+				}
+			})
+		})
+	}
 }
 
 func TestSilentWitnessDelaysOnlyOneCommand(t *testing.T) {

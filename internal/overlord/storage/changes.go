@@ -61,6 +61,9 @@ type Changes struct {
 	count atomic.Uint64
 	added chan struct{} // added has room for one signal.
 
+	// ForAll counts the changes that every machine must see soon. For labels and groups the witnesses suffice.
+	ForAll atomic.Uint64
+
 	mu    sync.Mutex
 	notes []session.SealedChange
 }
@@ -110,6 +113,9 @@ func (c *Changes) addRecord(a store.Appended) {
 		c.notes = session.LimitChanges(c.notes)
 	}
 	c.count.Add(1)
+	if !strings.HasPrefix(r.Action, "labels.") && !strings.HasPrefix(r.Action, "groups.") {
+		c.ForAll.Add(1)
+	}
 	await.Notify(c.added)
 }
 
