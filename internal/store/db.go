@@ -95,7 +95,11 @@ type DB struct {
 	problems problems
 	head     audit.Checkpoint // newest committed
 	headNote []byte
-	groups   map[string]struct{} // see ChangedGroups
+
+	// ChangedGroups has the groups that committed writes have changed or deleted.
+	ChangedGroups ChangeLog
+	// ChangedMachines has the machines whose facts or packages they have changed. The cache of labels adds its own.
+	ChangedMachines ChangeLog
 
 	sealKey seal.Key // of the arguments of open jobs
 

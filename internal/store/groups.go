@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"dominion/internal/store/scan"
 )
@@ -33,28 +31,6 @@ func (tx *Tx) PutGroup(ctx context.Context, g Group) error {
 func (tx *Tx) DeleteGroup(ctx context.Context, name string) error {
 	tx.groups = append(tx.groups, name)
 	return tx.changed(ctx, "group "+name, "DELETE FROM machine_groups WHERE name = $1", name)
-}
-
-// ChangedGroups returns the names of the groups that committed writes have changed or deleted since the
-// last call. It serves one cache.
-func (db *DB) ChangedGroups() []string {
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	names := slices.Collect(maps.Keys(db.groups))
-	db.groups = nil
-	return names
-}
-
-// noteGroups adds names to the result of ChangedGroups.
-func (db *DB) noteGroups(names []string) {
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	for _, name := range names {
-		if db.groups == nil {
-			db.groups = make(map[string]struct{})
-		}
-		db.groups[name] = struct{}{}
-	}
 }
 
 // Group returns one group.

@@ -124,13 +124,14 @@ func (r *Reader) InventoryBase(ctx context.Context, digest string) (inventory.It
 	return inventory.Items(b), err
 }
 
-// PutInventory creates or replaces a machine's row.
+// PutInventory creates or replaces a machine's row. Most reports change no package, so NoteMachine is up to the caller.
 func (tx *Tx) PutInventory(ctx context.Context, i Inventory) error {
 	return tx.upsert(ctx, "inventories", "machine", inventoryColumns(&i))
 }
 
 // StopInventory notes that a machine's agent keeps no inventory.
 func (tx *Tx) StopInventory(ctx context.Context, machine string) error {
+	tx.NoteMachine(machine)
 	return tx.exec(ctx, "UPDATE inventories SET stopped = 1 WHERE machine = $1 AND stopped = 0", machine)
 }
 
@@ -162,6 +163,7 @@ var inventoryTables = [...]string{"inventories", "inventory_sections", "inventor
 
 // DeleteInventory removes a machine's inventory and its history.
 func (tx *Tx) DeleteInventory(ctx context.Context, machine string) error {
+	tx.NoteMachine(machine)
 	sections, err := tx.InventorySectionsOf(ctx, machine)
 	for _, table := range inventoryTables {
 		err = errors.Join(err, tx.exec(ctx, "DELETE FROM "+table+" WHERE machine = $1", machine))
@@ -174,6 +176,7 @@ func (tx *Tx) DeleteInventory(ctx context.Context, machine string) error {
 
 // RenameInventory gives a machine's inventory to another name, in place of any that this name has.
 func (tx *Tx) RenameInventory(ctx context.Context, from, to string) error {
+	tx.NoteMachine(from)
 	err := tx.DeleteInventory(ctx, to)
 	for _, table := range inventoryTables {
 		err = errors.Join(err, tx.exec(ctx, "UPDATE "+table+" SET machine = $1 WHERE machine = $2", to, from))

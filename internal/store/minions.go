@@ -34,8 +34,12 @@ func scanMinion(s scan.Row) (Minion, error) {
 	return m, err
 }
 
+// NoteMachine adds a machine to DB.ChangedMachines after the commit.
+func (tx *Tx) NoteMachine(name string) { tx.machines = append(tx.machines, name) }
+
 // PutMinion creates or replaces a machine's row.
 func (tx *Tx) PutMinion(ctx context.Context, m Minion) error {
+	tx.NoteMachine(m.Name)
 	return tx.exec(ctx, "INSERT INTO minions ("+minionColumns+", facts) VALUES ("+column.Params(11)+`) ON CONFLICT (name) DO UPDATE SET
 		fingerprint = excluded.fingerprint, first_seen_ms = excluded.first_seen_ms, last_seen_ms = excluded.last_seen_ms,
 		agent_version = excluded.agent_version, address = excluded.address, dial_address = excluded.dial_address,
@@ -51,6 +55,7 @@ func (tx *Tx) SeeMinion(ctx context.Context, name string, seen time.Time, agentV
 
 // PutFacts stores a known machine's facts, JSON, with their SHA-256.
 func (tx *Tx) PutFacts(ctx context.Context, name string, gathered time.Time, digest, facts []byte) error {
+	tx.NoteMachine(name)
 	return tx.changed(ctx, "machine "+name, "UPDATE minions SET facts_ms = $1, facts_digest = $2, facts = $3 WHERE name = $4", column.Millis(gathered), column.NotNull(digest), facts, name)
 }
 
@@ -61,6 +66,7 @@ func (tx *Tx) SetDialAddress(ctx context.Context, name, address string) error {
 
 // DeleteMinion removes a machine. An unknown one is no error.
 func (tx *Tx) DeleteMinion(ctx context.Context, name string) error {
+	tx.NoteMachine(name)
 	return tx.exec(ctx, "DELETE FROM minions WHERE name = $1", name)
 }
 
@@ -92,13 +98,18 @@ func selectMinions(facts bool) string {
 	return "SELECT " + minionColumns + ", NULL FROM minions"
 }
 
-// Facts yields all machines with their facts, unordered. Facts is nil for a machine that sent none.
-func (r *Reader) Facts(ctx context.Context) iter.Seq2[MachineFacts, error] {
+// Facts yields machines with their facts, unordered: those of a few names, or else all. Facts is nil for a machine that
+// sent none.
+func (r *Reader) Facts(ctx context.Context, names ...string) iter.Seq2[MachineFacts, error] {
+	query, args := "SELECT name, facts FROM minions", []any(nil)
+	if len(names) > 0 && len(names) <= scan.MaxAmong {
+		query, args = scan.AppendIn(query+" WHERE name", names)
+	}
 	return scan.Each(ctx, r.q, func(s scan.Row) (MachineFacts, error) {
 		var m MachineFacts
 		err := s.Scan(&m.Name, &m.Facts)
 		return m, err
-	}, "SELECT name, facts FROM minions")
+	}, query, args...)
 }
 
 // MachineFacts is a machine with its facts, JSON.

@@ -261,7 +261,8 @@ func (w *writer) finish(ctx context.Context, ops []*op, tx *Tx, note []byte, err
 	w.clearWriteProblem()
 	w.tree, w.epoch, w.nextJob = tx.tree, tx.epoch, tx.nextJob
 	w.outputBytes += tx.outputBytes
-	w.db.noteGroups(tx.groups)
+	w.db.ChangedGroups.Add(tx.groups...)
+	w.db.ChangedMachines.Add(tx.machines...)
 	if note != nil {
 		w.db.publish(audit.Checkpoint{LogID: w.db.LogID(), Epoch: tx.epoch, Size: tx.tree.Size(), Root: tx.tree.Root()}, note)
 	}
@@ -458,6 +459,7 @@ type Tx struct {
 
 	outputBytes int64    // change of the kept outputs
 	groups      []string // names of the machine groups that changed
+	machines    []string // machines is for DB.ChangedMachines.
 
 	appended []Appended // appended is for Options.OnRecord.
 

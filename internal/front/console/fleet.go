@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 	"sync"
@@ -61,8 +60,7 @@ type machineList struct {
 	labels  []string        // These are the fields of the labels in use.
 	counted document.Status // It has the keys about machines, for the whole tree.
 	factsAt time.Time
-	members map[*byte]map[string]json.RawMessage // The key is the first byte of a machine's facts.
-	err     error                                // It says why the list is old.
+	err     error // It says why the list is old.
 
 	// The list is usually an outline. Pages then ask for the rows that they show.
 	lacksRows, lacksFacts bool
@@ -193,7 +191,6 @@ func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
 
 	l.shown, l.replaced = new(rowCache), make(chan struct{})
 	l.index()
-	l.splitFacts(old)
 	return l
 }
 

@@ -72,10 +72,7 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 		d.Problem = describeError(err)
 	}
 	if d.Where != "" {
-		v.every = slowPages
-	}
-	if d.Where != "" && l.Tree == nil && len(l.Machines) <= maxJudged {
-		r.fleet.wantField(l, "facts.os") // The overlord evaluates conditions until all facts are here.
+		v.every = max(slowPages, l.pause())
 	}
 	fields := d.chooseColumns(l)
 	d.Command = c.commandLine(d.commandWords(fields, l.Tree != nil)...)
@@ -115,15 +112,13 @@ func readSearch(text string) (expr, condition string) {
 	return "*" + strings.Join(strings.Fields(text), "*,*") + "*", ""
 }
 
-// searchMachines returns the machines that fit the address. It asks the overlord for groups that the list lacks.
+// searchMachines returns the machines that fit the address. The overlord evaluates conditions, and groups that the list
+// lacks.
 func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machinesPage) ([]machinelist.Machine, error) {
 	d.Target, d.Where = readSearch(d.Query.Get("q"))
 	names, err := l.match(d.Target, l.names)
-	if d.Where != "" {
+	if d.Where != "" || errors.Is(err, target.ErrGroup) {
 		mistake.Report(ctx, where.FindTextOrderings(d.Where)...)
-		names, err = l.judge(ctx, d.Where)
-	}
-	if errors.Is(err, target.ErrGroup) {
 		names, err = c.resolveInTree(ctx, l, d.Target, d.Where)
 	}
 	var found []machinelist.Machine

@@ -1,7 +1,6 @@
 package where_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
@@ -29,11 +28,10 @@ func TestEveryWayToJudgeAgreesOnLabels(t *testing.T) {
 		if uses, all := e.Labels(); fmt.Sprint(fit, uses, all) != want {
 			t.Errorf("%s: machines, labels and all are %v %v %t; want %s", text, fit, uses, all, want)
 		}
-		sieve := e.NewSieve()
 		for _, name := range names {
-			m := where.Machine{Name: name, Labels: labels[name], Members: map[string]json.RawMessage{}}
-			if got, err := sieve.Matches(t.Context(), m); err != nil || got != slices.Contains(fit, name) {
-				t.Errorf("%s: the sieve says %t, %v of %s", text, got, err, name)
+			m := where.Machine{Name: name, Labels: labels[name]}
+			if got, _, err := e.Judge(t.Context(), m); err != nil || got != slices.Contains(fit, name) {
+				t.Errorf("%s: Judge says %t, %v of %s", text, got, err, name)
 			}
 		}
 	}

@@ -23,15 +23,18 @@ func TestSieveAgreesWithJudge(t *testing.T) {
 		sieve, random, matched := e.NewSieve(), rand.New(rand.NewPCG(1, 2)), 0
 		const machines = 500
 		for i := range machines {
-			m := where.Machine{Name: fmt.Sprint("m", i), Members: make(map[string]json.RawMessage)}
+			m := where.Machine{Name: fmt.Sprint("m", i), Elsewhere: random.IntN(5) == 0}
+			members := make(map[string]json.RawMessage)
 			m.Groups = [][]string{nil, {"web"}, {"w", "eb"}, {"db", "web"}}[random.IntN(4)]
 			for _, fact := range []string{"a", "b", "os"} {
 				if value := []string{"", "1", "11", "null", `"x"`}[random.IntN(5)]; value != "" {
-					m.Members[fact] = json.RawMessage(value)
+					members[fact] = json.RawMessage(value)
 				}
 			}
-			want, _, _ := e.Judge(t.Context(), m)
-			if got, err := sieve.Matches(t.Context(), m); got != want || err != nil {
+			m.Facts, _ = json.Marshal(members)
+			want, lacks, _ := e.Judge(t.Context(), m)
+			got, err := sieve.Judge(t.Context(), m)
+			if got.Matches != want || (got.Lacks == nil) != (lacks == nil) || err != nil {
 				t.Fatalf("%s for %+v: %v, %v; want %v", condition, m, got, err, want)
 			}
 			if want {

@@ -2,7 +2,6 @@ package where
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -248,8 +247,6 @@ type Machine struct {
 	Groups []string
 	Labels map[string]string
 	Facts  []byte // a JSON object; empty: it never sent any
-	// Members may hold the members of Facts. A caller that judges a machine again and again saves most of the time so.
-	Members map[string]json.RawMessage
 	// Packages is nil if they are not known.
 	Packages *Packages
 	// Elsewhere says that another overlord has the facts, so that not even has() can be decided.
@@ -259,10 +256,8 @@ type Machine struct {
 // Judge reports whether a machine matches. lacks is set if the condition cannot be decided, for example
 // because a fact is missing; the machine then does not match. err is set only if ctx has ended.
 func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err error) {
-	var facts map[string]any
-	if m.Members != nil {
-		facts = e.facts.values(m.Members)
-	} else if facts, err = e.facts.decode(m.Facts); err != nil {
+	facts, err := e.facts.decode(m.Facts)
+	if err != nil {
 		return false, fmt.Errorf("its facts cannot be read: %w", err), nil
 	}
 	e.site.dropMistyped(facts)

@@ -234,13 +234,8 @@ func (s *Service) membersOf(ctx context.Context, b *batch, group string, names [
 	if cached {
 		return members
 	}
-	var err error
 	live := s.Storage.LiveGroup(group)
-	if live != nil {
-		members, err = s.targets.LiveMembers(ctx, live, names)
-	} else {
-		members, err = s.targets.Members(ctx, group)
-	}
+	members, _, err := s.targets.FindMembers(ctx, group, names)
 	if members = append([]string{}, members...); err != nil {
 		s.Log.Warn("a group cannot be read, so its destinations get all alerts", "group", group, "error", err)
 		members = nil

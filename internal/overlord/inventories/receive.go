@@ -63,8 +63,7 @@ func (k *Keeper) Receive(
 	if in.sections[inventory.Security].isChanged() || in.sections[inventory.Lists].isChanged() {
 		k.security.isChanged.Store(true)
 	}
-	repackaged = in.sections[inventory.Packages].loaded || in.sections[inventory.Sources].loaded
-	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, repackaged, nil
+	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, in.isRepackaged(), nil
 }
 
 // intake is the transaction of one report.
@@ -74,6 +73,7 @@ type intake struct {
 	report   *inventory.Report
 	nowMs    int64
 	row      store.Inventory
+	stored   store.Inventory // stored is the row before the report.
 	sections map[string]*openSection
 	lacks    []string
 
@@ -96,6 +96,7 @@ func (in *intake) load(ctx context.Context, machine string) error {
 		return err
 	}
 	in.row = append(rows, store.Inventory{Machine: machine})[0]
+	in.stored = in.row
 	hasGap := in.row.Feed != in.report.Feed || in.row.Next < in.report.Oldest || in.row.Stopped
 	if in.row.Feed != in.report.Feed {
 		in.row.Feed, in.row.Next = in.report.Feed, 0
@@ -162,7 +163,16 @@ func (in *intake) takeReport(ctx context.Context) error {
 	if complete {
 		in.row.SeenMs, in.row.Stopped = in.nowMs, false
 	}
+	if in.isRepackaged() {
+		in.tx.NoteMachine(in.row.Machine)
+	}
 	return in.tx.PutInventory(ctx, in.row)
+}
+
+// isRepackaged reports whether the machine's packages may have changed, or have become known or unknown.
+func (in *intake) isRepackaged() bool {
+	isNew := in.stored.SeenMs == 0 || in.stored.Stopped || in.stored.Scheme != in.row.Scheme
+	return isNew || in.sections[inventory.Packages].isChanged() || in.sections[inventory.Sources].isChanged()
 }
 
 func (in *intake) takeDifference(ctx context.Context, s *openSection, d inventory.Difference) (err error) {

@@ -48,7 +48,7 @@ func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsR
 		case errors.Is(err, groupsource.ErrNoGroup):
 			continue
 		case err != nil:
-			return session.GroupsResult{}, call.Errorf(call.Failed, "%v", err)
+			return session.GroupsResult{}, err
 		}
 		folded := target.Fold(members)
 		if size += len(name) + len(folded) + 16; size > session.MaxGroupsAnswer/2 {
@@ -171,7 +171,7 @@ type groupsFinder struct {
 	below  map[string][]string   // members that sub-overlords know, by group
 	mute   map[string]bool       // sub-overlords that did not answer
 
-	sourced  map[string][]string // members from this overlord's sources and live groups, by group
+	sourced  map[string][]string // this overlord's members, by group
 	asked    bool                // the query included a condition
 	verdicts map[string]verdicts // on the condition, by the overlord's path
 
@@ -183,7 +183,7 @@ type groupsFinder struct {
 	undecided   targets.Undecided
 }
 
-// newGroupsFinder returns a finder for a map. Until gather runs, it knows only the local groups.
+// newGroupsFinder returns a finder for a map. Until gather runs, it knows no group.
 func (rt *Router) newGroupsFinder(ix *delegation.Index) *groupsFinder {
 	return &groupsFinder{
 		rt: rt, ix: ix, usable: func(hop string) bool { return rt.Fleet.Session(hop) != nil },
@@ -313,9 +313,6 @@ func (g *groupsFinder) group(name string) ([]string, bool) { return g.view.Group
 
 func (g *groupsFinder) wholeGroup(name string) ([]string, bool) {
 	own, here := g.sourced[name]
-	if !here {
-		own, here = g.rt.Storage.Group(name)
-	}
 	below, there := g.below[name]
 	return slices.Concat(own, below), here || there
 }

@@ -97,19 +97,12 @@ func (g *groupsFinder) decidesAlone(cond *condition, machine string) bool {
 	return !cond.TrustsMachine() && !slices.ContainsFunc(uses, func(u where.LabelUse) bool { return own[u.Key] == "" })
 }
 
-// membersAmong returns the members of a group. A live one is tried on the own machines, and on some below.
-func (rt *Router) membersAmong(ctx context.Context, group string, below []string) ([]string, error) {
-	if live := rt.Storage.LiveGroup(group); live != nil {
-		among := slices.Compact(slices.Sorted(slices.Values(slices.Concat(rt.Fleet.Names(), below))))
-		return rt.targets.LiveMembers(ctx, live, among)
-	}
-	return rt.targets.Members(ctx, group)
-}
-
 // membersBelow returns the members of a group for the parent. A group by labels also has machines further down.
 func (rt *Router) membersBelow(ctx context.Context, group string) ([]string, error) {
+	among := rt.Fleet.Names()
 	if live := rt.Storage.LiveGroup(group); live != nil && live.ByLabels() {
-		return rt.membersAmong(ctx, group, rt.Directory.Last().OmitRetired(rt.Storage.Labels.Machines()))
+		among = slices.Concat(among, rt.Directory.Last().OmitRetired(rt.Storage.Labels.Machines()))
 	}
-	return rt.targets.Members(ctx, group)
+	members, _, err := rt.targets.FindMembers(ctx, group, among)
+	return members, err
 }

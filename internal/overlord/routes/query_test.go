@@ -121,7 +121,7 @@ func TestJudgeMany(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := o.targets.Judge(t.Context(), e, names, map[string][]string{"all": names[1:]})
+	v, err := o.targets.Judge(t.Context(), e, names, map[string][]string{"all": names[1:]}, nil)
 	fit, unjudged := v.Fit, v.Unjudged
 	if err != nil || len(unjudged) != 0 || !slices.Equal(fit, names[1:]) {
 		t.Errorf("judge = %d, %d, %v; want %d", len(fit), len(unjudged), err, len(names)-1)

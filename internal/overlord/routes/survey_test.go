@@ -256,7 +256,7 @@ func TestFaultOfTheStoreIsNoShortList(t *testing.T) {
 	if got, err := page(); err != nil || got.Detailed || len(got.Machines) != 2 {
 		t.Errorf("a page without the machines' rows: %+v, %v; want names and states", got, err)
 	}
-	s.faults.FailAll("targets.(*Resolver).EvaluateGroup")
+	s.faults.FailAll("targets.(*Resolver).evaluateGroup")
 	fails(errOf(page()), errOf(s.list(nil)), errOf(s.byMap("@debian", "")), problem(`"debian" in groups`))
 	s.faults.FailAll("routes.(*groupsFinder).question")
 	fails(errOf(s.byMap("*", `"debian" in groups`)))

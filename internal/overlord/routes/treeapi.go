@@ -118,11 +118,6 @@ func (a TreeAPI) Minions(
 	if err != nil {
 		return nil, err
 	}
-	if r.Msg.Groups {
-		if err := a.addOwnGroups(ctx, s, s.ix.Names()); err != nil {
-			return nil, err
-		}
-	}
 	names, err := target.Unfold(found.Names)
 	if err != nil {
 		return nil, err
@@ -133,6 +128,11 @@ func (a TreeAPI) Minions(
 	}
 	names = append(names, conflicts...)
 	slices.Sort(names)
+	if r.Msg.Groups {
+		if err := a.addOwnGroups(ctx, s, names); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.fetchDetails(ctx, names); err != nil {
 		return nil, err
 	}
@@ -153,13 +153,7 @@ func (a TreeAPI) Minions(
 // addOwnGroups adds this overlord's groups to its report. They may have members at every level.
 func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) error {
 	all, err := a.targets.AllGroups(ctx, among)
-	own := make(map[string][]string)
-	for group, members := range all {
-		for _, name := range members {
-			own[name] = append(own[name], group)
-		}
-	}
-	s.reports[""].groups = own
+	s.reports[""].groups = targets.InvertGroups(all)
 	return err
 }
 

@@ -43,7 +43,7 @@ func (rt *Router) matchBelow(ctx context.Context, in *session.GroupsArgs) *sessi
 		in.Where = "" // Without the labels, the overlords below would judge wrongly.
 		return &session.MatchResult{Problem: err.Error()}
 	}
-	v, err := rt.targets.JudgeForParent(ctx, cond, rt.Fleet.Names(), members, above)
+	v, err := rt.targets.Judge(ctx, cond, rt.Fleet.Names(), members, above)
 	if err != nil {
 		return &session.MatchResult{Problem: err.Error()}
 	}
@@ -109,12 +109,12 @@ func (g *groupsFinder) question(ctx context.Context, names []string, cond *condi
 	size := 0
 	for text, ref := range cond.refs {
 		args.Names = append(args.Names, ref)
-		own, err := g.rt.membersAmong(ctx, ref, g.ix.Names())
+		own, _, err := g.rt.targets.FindMembers(ctx, ref, slices.Concat(g.rt.Fleet.Names(), g.ix.Names()))
 		switch {
 		case errors.Is(err, groupsource.ErrNoGroup):
 			continue // a sub-overlord may know the group
 		case err != nil:
-			return args, call.Errorf(call.Failed, "%v", err)
+			return args, err
 		}
 		args.Members[text] = target.Fold(own)
 		if size += len(args.Members[text]); size > maxMembers {
@@ -210,7 +210,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 	}
 	unjudged = slices.Concat(unjudged, routing.Conflicts)
 	slices.Sort(own)
-	here, err := g.rt.targets.Judge(ctx, cond.Expr, own, members)
+	here, err := g.rt.targets.Judge(ctx, cond.Expr, own, members, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -222,30 +222,16 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 	return slices.Compact(fit), slices.Compact(unjudged), nil
 }
 
-// sourcesOf resolves those of the named groups that are live or come from this overlord's sources. A
-// missing group is no error, because another overlord may have it.
+// sourcesOf finds this overlord's members of the named groups. A missing group is no error, because another overlord
+// may have it.
 func (g *groupsFinder) sourcesOf(ctx context.Context, names []string) error {
+	g.undecided = make(targets.Undecided)
 	for _, name := range names {
-		if live := g.rt.Storage.LiveGroup(name); live != nil {
-			members, undecided, err := g.rt.targets.EvaluateGroup(ctx, live, g.ix.Names())
-			if err != nil {
-				return err
-			}
-			if g.undecided == nil {
-				g.undecided = make(targets.Undecided)
-			}
+		members, undecided, err := g.rt.targets.FindMembers(ctx, name, g.ix.Names())
+		if err == nil {
 			g.sourced[name], g.undecided[name] = members, undecided
-		}
-		if _, _, ok := target.Source(name); !ok {
-			continue
-		}
-		members, err := g.rt.targets.Members(ctx, name)
-		switch {
-		case errors.Is(err, groupsource.ErrNoGroup):
-		case err != nil:
-			return call.Errorf(call.Failed, "%v", err)
-		default:
-			g.sourced[name] = members
+		} else if !errors.Is(err, groupsource.ErrNoGroup) {
+			return err
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 	"dominion/target"
 )
 
@@ -14,6 +15,7 @@ import (
 type GroupCache struct {
 	reading sync.Mutex // serializes LoadGroups, so that the last one stores the newest groups
 	whole   bool       // the cache lacks only the store's ChangedGroups; guarded by reading
+	loaded  int        // loaded is the version of ChangedGroups at the last reading.
 
 	mu      sync.RWMutex
 	fixed   map[string][]string
@@ -75,8 +77,9 @@ func (k *Storage) LoadGroups(ctx context.Context) error {
 	c := &k.Groups
 	c.reading.Lock()
 	defer c.reading.Unlock()
-	changed := k.DB.ChangedGroups()
-	all := !c.whole || len(changed) > maxChangedGroups
+	changed, version, isComplete := k.DB.ChangedGroups.ListSince(c.loaded)
+	changed, c.loaded = nameset.Sort(changed), version
+	all := !c.whole || !isComplete || len(changed) > maxChangedGroups
 	if !all && len(changed) == 0 { // another call has read them
 		return nil
 	}
@@ -124,8 +127,9 @@ func expandGroups(rows []store.Group) (fixed map[string][]string, live map[strin
 		if r.Live == "" {
 			fixed[r.Name], err = target.Unfold(r.Members)
 		} else {
-			live[r.Name] = &LiveGroup{Group: r, labels: compileOnLabels(r.Where)}
-			live[r.Name].Expr, err = target.Parse(r.Live)
+			var expr *target.Expr
+			expr, err = target.Parse(r.Live)
+			live[r.Name] = NewLiveGroup(r, expr)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("group %s: %w", r.Name, err)

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/machine/where"
-	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
@@ -44,14 +41,6 @@ func ErrNoGroup(name string) error {
 	return call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
 }
 
-// LiveGroup is a group whose members are found at each use.
-type LiveGroup struct {
-	store.Group
-	Expr *target.Expr
-
-	labels *where.Expr // It is the condition of a cached group, if ByLabels.
-}
-
 // ErrLive returns the error for an attempt to edit the members of a live group.
 func ErrLive(g store.Group) error {
 	flags := "--dynamic"
@@ -60,23 +49,6 @@ func ErrLive(g store.Group) error {
 	}
 	const text = "group %s is dynamic (%s); change its target in: dominion group set %[1]s %[3]s %s"
 	return call.Errorf(call.Invalid, text, g.Name, g.Live, shellword.Quote(g.Live), flags)
-}
-
-// ByLabels reports whether the group's condition reads labels and no facts, so that only operators choose its members.
-func (g *LiveGroup) ByLabels() bool { return g.labels != nil }
-
-// IsByLabels is ByLabels for the condition of a group that is not stored.
-func IsByLabels(condition string) bool { return compileOnLabels(condition) != nil }
-
-// compileOnLabels returns nil for a condition that reads facts, or no label.
-func compileOnLabels(condition string) *where.Expr {
-	if !strings.Contains(condition, "labels") {
-		return nil
-	}
-	if e, err := where.New(facts.Schema()).Compile(condition); err == nil && e.ReadsLabels() && !e.TrustsMachine() {
-		return e
-	}
-	return nil
 }
 
 // TrustedMembers returns the machines of among that are in a live group. It returns false for a group that depends on
@@ -90,7 +62,7 @@ func (k *Storage) TrustedMembers(name string, among []string) (members []string,
 	if err != nil || g.Where == "" {
 		return res.Names, err == nil
 	}
-	return g.labels.SelectByLabels(res.Names, k.Labels.Of), true
+	return g.Condition.SelectByLabels(res.Names, k.Labels.Of), true
 }
 
 // metaListed holds the listed members of each group: those that belong to it for another reason than being nodes with

@@ -101,12 +101,13 @@ func (k *Storage) LoadLabels(ctx context.Context, changed ...string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if changed == nil {
+		changed = slices.AppendSeq(slices.Collect(maps.Keys(sets)), maps.Keys(c.sets))
 		c.sets, c.counts = make(map[string]label.Set, len(sets)), make(map[string]map[string]int)
-		changed = slices.Collect(maps.Keys(sets))
 	}
 	for _, machine := range changed {
 		c.putLocked(machine, sets[machine])
 	}
+	k.DB.ChangedMachines.Add(changed...)
 	return nil
 }
 

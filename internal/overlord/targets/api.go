@@ -72,12 +72,11 @@ func (tr *Resolver) oneGroup(ctx context.Context, name string) (_ *apipb.Group, 
 }
 
 func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
-	members = tr.Directory.Last().OmitRetired(members)
-	out := &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
 	if g := tr.Storage.LiveGroup(name); g != nil {
-		out.Live, out.Where = g.Live, g.Where
+		return &apipb.Group{Name: name, Members: g.Fold(members), Count: uint64(len(members)), Live: g.Live, Where: g.Where}
 	}
-	return out
+	members = tr.Directory.Last().OmitRetired(members)
+	return &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
 }
 
 // SetGroup implements FleetServiceHandler.
@@ -91,10 +90,8 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	out := &apipb.SetGroupResponse{Unknown: target.Fold(req.unknown), Unchanged: tr.isGroupSet(ctx, req)}
 	var members []string
 	switch {
-	case out.Unchanged && req.live != nil:
-		members, err = tr.LiveMembers(ctx, req.live, tr.listReached())
 	case out.Unchanged:
-		members, _ = tr.Storage.Group(req.Name)
+		members, _, err = tr.FindMembers(ctx, req.Name, tr.listReached())
 	case req.live != nil:
 		members, err = tr.setLiveGroup(ctx, caller.From(ctx), req.live)
 	default:
@@ -108,8 +105,8 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	}
 
 	out.Group = tr.groupPB(req.Name, members)
-	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Where != "" {
-		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Where)
+	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Condition != nil {
+		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Condition)
 	}
 	out.Hints = append(out.Hints, req.hints...)
 	return connect.NewResponse(out), nil
@@ -161,7 +158,7 @@ func (tr *Resolver) admitAmong(
 	}
 	switch {
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
-		req.live = &storage.LiveGroup{Group: store.Group{Name: name, Live: m.Members, Where: m.Where}, Expr: e}
+		req.live = storage.NewLiveGroup(store.Group{Name: name, Live: m.Members, Where: m.Where}, e)
 	case m.Live || m.Where != "":
 		return req, call.Errorf(call.Invalid, "a condition needs --dynamic, and a dynamic group is set as a whole")
 	}

@@ -191,7 +191,11 @@ func TestMembersOfEveryKindOfGroup(t *testing.T) {
 func TestFaultOfTheStoreReachesTheCaller(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	sweep := func(try func() error) { t.Helper(); s.faults.Sweep(t, "targets.(*Resolver)", try) }
+	sweep := func(try func() error) {
+		t.Helper()
+		coretest.AddMachine(t, s.Core, "web2", `{"memory_gb":16}`) // The kept members need the store again.
+		s.faults.Sweep(t, "targets.(*Resolver)", try)
+	}
 	for _, name := range []string{"", "big"} {
 		sweep(func() error { _, err := s.list(&apipb.GroupsRequest{Name: name}); return err })
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,14 +28,8 @@ type Verdicts struct {
 }
 
 // Judge evaluates a condition for names, which is sorted. members holds the groups that the condition names.
+// above has the labels from the overlords above, which win over those that were set here.
 func (tr *Resolver) Judge(
-	ctx context.Context, cond *where.Expr, names []string, members map[string][]string,
-) (Verdicts, error) {
-	return tr.JudgeForParent(ctx, cond, names, members, nil)
-}
-
-// JudgeForParent is Judge with the labels from the overlords above, which win over those that were set here.
-func (tr *Resolver) JudgeForParent(
 	ctx context.Context, cond *where.Expr, names []string, members map[string][]string, above map[string]label.Set,
 ) (Verdicts, error) {
 	const late = "--where: checking %d machines took longer than %s; use a simpler condition, or name fewer machines"
@@ -53,22 +48,23 @@ func (tr *Resolver) JudgeForParent(
 	for _, n := range names {
 		left[n] = true
 	}
+	sieve := cond.NewSieve()
 	take := func(m where.Machine) error {
 		delete(left, m.Name)
 		m.Groups, m.Packages = groups[m.Name], packages[m.Name]
 		m.Labels = label.Merge(tr.Storage.Labels.Of(m.Name), above[m.Name])
-		ok, lacks, err := cond.Judge(ctx, m)
-		if lacks != nil {
+		verdict, err := sieve.Judge(ctx, m)
+		if verdict.Lacks != nil {
 			v.Unjudged = append(v.Unjudged, m.Name)
-		} else if ok {
+		} else if verdict.Matches {
 			v.Fit = append(v.Fit, m.Name)
 		}
-		for _, doubt := range cond.FindDoubts(ctx, m, ok, lacks) {
+		for _, doubt := range verdict.Doubts {
 			v.Doubts.Add(doubt, m.Name)
 		}
 		return err
 	}
-	for m, err := range tr.readFacts(ctx, cond) {
+	for m, err := range tr.readFacts(ctx, cond, names) {
 		if err != nil {
 			return Verdicts{}, await.OrCause(ctx, fmt.Errorf("read the facts: %w", err))
 		}
@@ -80,7 +76,10 @@ func (tr *Resolver) JudgeForParent(
 		}
 	}
 	own := tr.Fleet.Names()
-	for name := range left { // These have no stored facts.
+	for _, name := range names {
+		if !left[name] { // It has stored facts.
+			continue
+		}
 		_, isOwn := slices.BinarySearch(own, name)
 		if err := take(where.Machine{Name: name, Elsewhere: !isOwn}); err != nil {
 			return Verdicts{}, err
@@ -122,42 +121,38 @@ func (tr *Resolver) readPackages(
 	return out, nil
 }
 
-// readFacts yields the stored facts, or none if the condition needs none.
-func (tr *Resolver) readFacts(ctx context.Context, cond *where.Expr) iter.Seq2[store.MachineFacts, error] {
-	if !cond.ReadsFacts() {
+// readFacts yields at least the stored facts of some machines, or none if the condition needs none.
+func (tr *Resolver) readFacts(
+	ctx context.Context, cond *where.Expr, names []string,
+) iter.Seq2[store.MachineFacts, error] {
+	if !cond.ReadsFacts() || len(names) == 0 {
 		return func(func(store.MachineFacts, error) bool) {}
 	}
-	return tr.Storage.DB.Facts(ctx)
+	return tr.Storage.DB.Facts(ctx, names...)
 }
 
 // groupsByMachine returns each machine's groups, limited to those that the condition uses.
 func (tr *Resolver) groupsByMachine(
 	ctx context.Context, cond *where.Expr, names []string, members map[string][]string,
 ) (map[string][]string, error) {
-	out := make(map[string][]string)
-	add := func(group string, members []string) {
-		for _, m := range members {
-			if _, ok := slices.BinarySearch(names, m); ok {
-				out[m] = append(out[m], group)
-			}
-		}
-	}
 	if _, all := cond.Groups(); all {
 		groups, err := tr.AllGroups(ctx, names)
 		if err != nil {
 			return nil, err
 		}
-		for name, own := range groups {
-			if _, is := members[name]; !is {
-				add(name, own)
-			}
+		maps.Copy(groups, members)
+		members = groups
+	}
+	return InvertGroups(members), nil
+}
+
+// InvertGroups returns the sorted groups of each member.
+func InvertGroups(members map[string][]string) map[string][]string {
+	out := make(map[string][]string)
+	for _, group := range slices.Sorted(maps.Keys(members)) {
+		for _, name := range members[group] {
+			out[name] = append(out[name], group)
 		}
 	}
-	for text, of := range members {
-		add(text, of)
-	}
-	for _, g := range out {
-		slices.Sort(g)
-	}
-	return out, nil
+	return out
 }

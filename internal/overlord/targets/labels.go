@@ -70,12 +70,8 @@ func (tr *Resolver) describeUnknown(u where.LabelUse) (text string, hasNear bool
 }
 
 // hintAtLabels is CheckLabels for a group, which may be made before its machines have their labels.
-func (tr *Resolver) hintAtLabels(ctx context.Context, condition string) []string {
-	var advice where.Advice
-	cond, err := tr.Conditions.Compile(condition)
-	if err == nil {
-		advice, err = tr.CheckLabels(ctx, cond, nil)
-	}
+func (tr *Resolver) hintAtLabels(ctx context.Context, cond *where.Expr) []string {
+	advice, err := tr.CheckLabels(ctx, cond, nil)
 	if err != nil {
 		return []string{call.DetailOf(err)}
 	}

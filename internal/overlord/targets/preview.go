@@ -40,10 +40,10 @@ func (p GroupPreview) PreviewSetGroup(
 		if plan.After, err = p.tryLiveGroup(ctx, req.live); err != nil {
 			return nil, err
 		}
-		outcome.ByLabels = storage.IsByLabels(next.Where)
+		outcome.ByLabels = req.live.ByLabels()
 	}
 	if next.Where != "" {
-		outcome.Hints = tr.hintAtLabels(ctx, next.Where)
+		outcome.Hints = tr.hintAtLabels(ctx, req.live.Condition)
 	}
 	outcome.Hints = append(outcome.Hints, req.hints...)
 	if view.HasAll(policy.Names) {
@@ -82,7 +82,8 @@ func (p GroupPreview) listVisibleMembers(ctx context.Context, g *storage.LiveGro
 	if g.Where != "" {
 		needed = policy.Facts
 	}
-	return p.Resolver.LiveMembers(ctx, g, caller.ViewOf(ctx).Select(needed, p.Resolver.listReached()))
+	members, _, err := p.Resolver.judgeGroup(ctx, g, caller.ViewOf(ctx).Select(needed, p.Resolver.listReached()))
+	return members, err
 }
 
 // PreviewDeleteGroup implements PreviewServiceHandler.

@@ -189,7 +189,7 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 		}
 		_, all := cond.Groups()
 		out.UsedGroups = out.UsedGroups || all || len(members) > 0
-		v, err := tr.Judge(ctx, cond, res.Names, members)
+		v, err := tr.Judge(ctx, cond, res.Names, members, nil)
 		if err != nil {
 			return Selection{}, err
 		}
@@ -208,52 +208,38 @@ func CheckFactsReadable(ctx context.Context, machines []string) error {
 	return nil
 }
 
-// Groups holds an overlord's fixed groups, and the live and source groups that Lookup resolved.
+// Groups holds the groups that Lookup has found.
 type Groups struct {
-	own     func(name string) ([]string, bool)
-	sourced map[string][]string
-	view    *policy.View
-
+	members   map[string][]string
 	undecided Undecided
+	view      *policy.View
 }
 
 // Get returns the members of a group, and whether the group exists, as the caller of Lookup may know them.
 func (g Groups) Get(name string) ([]string, bool) { return g.view.Groups(g.getWhole)(name) }
 
 func (g Groups) getWhole(name string) ([]string, bool) {
-	if members, ok := g.sourced[name]; ok {
-		return members, true
-	}
-	return g.own(name)
+	members, ok := g.members[name]
+	return members, ok
 }
 
-// Lookup resolves those of the named groups that are live or come from a source.
+// Lookup finds the members of the named groups. A missing group is an error only if it is that of a source.
 func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
 	return tr.lookupAmong(ctx, names, tr.Fleet.Names())
 }
 
 func (tr *Resolver) lookupAmong(ctx context.Context, names, machines []string) (Groups, error) {
-	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string), view: caller.ViewOf(ctx)}
-	out.undecided = make(Undecided)
+	out := Groups{members: make(map[string][]string), undecided: make(Undecided), view: caller.ViewOf(ctx)}
 	for _, name := range names {
-		if g := tr.Storage.LiveGroup(name); g != nil {
-			var err error
-			if out.sourced[name], out.undecided[name], err = tr.EvaluateGroup(ctx, g, machines); err != nil {
-				return out, err
-			}
-		}
-		source, group, ok := target.Source(name)
-		if !ok {
-			continue
-		}
-		members, err := tr.sources.Members(ctx, source, group)
-		switch {
-		case errors.Is(err, groupsource.ErrNoGroup):
+		members, undecided, err := tr.FindMembers(ctx, name, machines)
+		switch _, _, isSourced := target.Source(name); {
+		case err == nil:
+			out.members[name], out.undecided[name] = members, undecided
+		case !errors.Is(err, groupsource.ErrNoGroup):
+			return out, err
+		case isSourced:
 			return out, call.Errorf(call.Invalid, "%v; groups of sources: dominion group list --sources", err)
-		case err != nil:
-			return out, call.Errorf(call.Failed, "%v", err)
 		}
-		out.sourced[name] = members
 	}
 	return out, nil
 }
@@ -293,18 +279,31 @@ func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[strin
 	return out, nil
 }
 
-// Members returns the members of a local or source group. For an unknown group the error wraps
-// groupsource.ErrNoGroup.
+// Members is FindMembers among this overlord's own machines.
 func (tr *Resolver) Members(ctx context.Context, ref string) ([]string, error) {
+	members, _, err := tr.FindMembers(ctx, ref, tr.Fleet.Names())
+	return members, err
+}
+
+// FindMembers returns the members of a group of any kind, which the caller must not change. among and undecided apply
+// only to a live group; see evaluateGroup. For an unknown group the error wraps groupsource.ErrNoGroup.
+func (tr *Resolver) FindMembers(
+	ctx context.Context, ref string, among []string,
+) (members, undecided []string, err error) {
 	if source, group, ok := target.Source(ref); ok {
-		return tr.sources.Members(ctx, source, group)
+		members, err = tr.sources.Members(ctx, source, group)
+		if err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
+			err = call.Errorf(call.Failed, "%v", err)
+		}
+		return members, nil, err
 	}
 	if g := tr.Storage.LiveGroup(ref); g != nil {
-		return tr.LiveMembers(ctx, g, tr.Fleet.Names())
+		return tr.evaluateGroup(ctx, g, among)
 	}
+
 	members, ok := tr.Storage.Group(ref)
 	if !ok {
-		return nil, groupsource.ErrNoGroup
+		err = groupsource.ErrNoGroup
 	}
-	return members, nil
+	return members, nil, err
 }

@@ -15,20 +15,26 @@ const MaxAmong = 512
 func Among[T any](ctx context.Context, q Querier, scan func(Row) (T, error), query string, keys []string) ([]T, error) {
 	var all []T
 	for some := range slices.Chunk(keys, MaxAmong) {
-		length := 1
-		for length < len(some) {
-			length *= 8
-		}
-
-		args, places := make([]any, length), make([]string, length)
-		for i := range args {
-			args[i], places[i] = some[i%len(some)], "$"+strconv.Itoa(i+1)
-		}
-		found, err := All(ctx, q, scan, query+" IN ("+strings.Join(places, ",")+")", args...)
+		whole, args := AppendIn(query, some)
+		found, err := All(ctx, q, scan, whole, args...)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, found...)
 	}
 	return all, nil
+}
+
+// AppendIn completes a query, as Among does, for 1 to MaxAmong keys, and returns it with its arguments.
+func AppendIn(query string, keys []string) (string, []any) {
+	length := 1
+	for length < len(keys) {
+		length *= 8
+	}
+
+	args, places := make([]any, length), make([]string, length)
+	for i := range args {
+		args[i], places[i] = keys[i%len(keys)], "$"+strconv.Itoa(i+1)
+	}
+	return query + " IN (" + strings.Join(places, ",") + ")", args
 }
