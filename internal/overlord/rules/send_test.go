@@ -118,6 +118,7 @@ func TestRulesAreKeptWhileTheMembersAreUnknown(t *testing.T) {
 	web := s.connect("minion/web1", session.FeatureRules)
 	s.setLiveGroup("named", "*", `name == "web1" || facts.os == "a"`)
 	s.set(s.alice, "named", "up")
+	must(t, s.Storage.PutFacts(t.Context(), "web1", []byte("{}"))) // The kept members need the store again.
 	s.faults.Sweep(t, "rules.(*Keeper).prepareMessages", func() error { return s.sender.Await(t.Context()) })
 	s.wantSent("after the faults", web, "named")
 	s.faults.FailAll("rules.(*Keeper).prepareMessages")

@@ -16,75 +16,59 @@ import (
 	"dominion/internal/testing/fleettest/budget"
 )
 
-// groupsRig measures the CPU that work costs an overlord beyond that of its heartbeats.
-type groupsRig struct {
-	*scaleRig
-	idleShare float64 // idleShare is the part of a core that the overlord uses without any work.
-}
-
 func TestScaleDynamicGroups(t *testing.T) {
-	r := &groupsRig{scaleRig: startScaleRig(t)}
-	window := budget.Size(30*time.Second, time.Second)
-	r.idleShare = float64(r.measureCPU(func() { time.Sleep(window) })) / float64(window)
-	budget.Groups.Number(t, "percent of a core when idle; the other rows are without it", 100*r.idleShare, budget.NoGoal)
-
+	r := startScaleRig(t)
 	for i := range 20 {
 		r.run(fmt.Sprintf("group set g%d * --dynamic --where facts.memory_gb>%d", i, 4*i), "")
 	}
-	r.awaitQuiet()
+	measure := func(words, want string) func() time.Duration {
+		return func() time.Duration { return r.measureCPU(func() { r.run(words, want) }) }
+	}
 
-	label := r.measureCPU(func() {
-		r.run("label set m0001 env=a", "")
-		r.awaitQuiet()
-	})
-	budget.Groups.Time(t, "CPU of one `label set`, with all that follows it", label, time.Second)
-
-	const goal = 50 * time.Millisecond
-	budget.Groups.Time(t, "CPU of the next `group list`", r.measureCPU(func() { r.run("group list", "g19") }), goal)
-	budget.Groups.Time(t, "CPU of `machines show`", r.measureCommand("machines show m0001", "g0"), goal)
-	budget.Groups.Time(t, "CPU of `group list`", r.measureCommand("group list", "g19"), goal)
-	const condition = " --where facts.memory_gb>0"
-	one := r.measureCommand("run m0001"+condition+" -- uname", "Linux")
+	const goal, condition = 50 * time.Millisecond, " --where facts.memory_gb>0"
+	budget.Groups.Time(t, "CPU of `machines show`", budget.Repeat(5, measure("machines show m0001", "g0")), goal)
+	budget.Groups.Time(t, "CPU of `group list`", budget.Repeat(5, measure("group list", "g19")), goal)
+	one := budget.Repeat(5, measure("run m0001"+condition+" -- uname", "Linux"))
 	budget.Groups.Time(t, "CPU of an order to one machine with `--where`", one, goal)
-
-	r.useConsole(func(browser *http.Client, home string, _ int) {
-		fetchPage(t, browser, home)
-		share := float64(r.measureCPU(func() { followPage(t, browser, home, window) })) / float64(window)
-		budget.Groups.Number(t, "percent of a core for an open console", 100*share, 5)
-	})
+	r.measureBesideHeartbeats()
 
 	order := fmt.Sprint("run m* --yes-count ", r.machines)
-	plain, judged := r.measureCommand(order+" -- uname", "6.1.0"), r.measureCommand(order+condition+" -- uname", "6.1.0")
-	budget.Groups.Time(t, "CPU of an order to all", plain, budget.NoGoal)
-	budget.Groups.Number(t, "CPU of that order with a condition, as a multiple", float64(judged)/float64(plain), 1.3)
+	r.run(order+" -- uname", "6.1.0") // The first order of a session costs more.
+	costs := budget.Alternate(3, 2, func(way int) time.Duration {
+		return measure(order+[]string{"", condition}[way]+" -- uname", "6.1.0")()
+	})
+	budget.Groups.Time(t, "CPU of an order to all", costs[0], budget.NoGoal)
+	budget.Groups.Number(t, "CPU of that order with a condition, as a multiple", float64(costs[1])/float64(costs[0]), 1.3)
 	budget.Groups.Bytes(t, "peak memory", readPeakMemory(t, r.tree.Top.PID()), budget.NoGoal)
 }
 
-func (r *groupsRig) measureCPU(work func()) time.Duration {
-	before, began := fleettest.CPU(r.t, r.tree.Top.PID()), time.Now()
+// measureBesideHeartbeats measures work that lasts so long that the heartbeats cost more. Their cost varies, so it
+// reports the totals, and adds the cheaper of two idle periods to each goal.
+func (r *scaleRig) measureBesideHeartbeats() {
+	t, period := r.t, budget.Size(30*time.Second, time.Second)
+	rest := func() { time.Sleep(period) }
+	idle := r.measureCPU(rest)
+	label := r.measureCPU(func() {
+		over := time.After(period)
+		r.run("label set m0001 env=a", "")
+		r.run("group list", "g19") // It judges the machine again.
+		<-over
+	})
+	idle = min(idle, r.measureCPU(rest))
+	budget.Groups.Time(t, "CPU of 30 s when idle", idle, budget.NoGoal)
+	budget.Groups.Time(t, "CPU of 30 s with one `label set`; the goal is 1 s more", label, idle+time.Second)
+
+	r.useConsole(func(browser *http.Client, home string, _ int) {
+		fetchPage(t, browser, home)
+		cost := r.measureCPU(func() { followPage(t, browser, home, period) })
+		budget.Groups.Time(t, "CPU of 30 s with an open console; the goal is 5 % of a core more", cost, idle+period/20)
+	})
+}
+
+func (r *scaleRig) measureCPU(work func()) time.Duration {
+	before := fleettest.CPU(r.t, r.tree.Top.PID())
 	work()
-	idle := time.Duration(r.idleShare * float64(time.Since(began)))
-	return max(0, fleettest.CPU(r.t, r.tree.Top.PID())-before-idle)
-}
-
-// awaitQuiet returns when the overlord has been nearly idle for 40 s, which is longer than its pauses between rounds.
-func (r *groupsRig) awaitQuiet() {
-	step := budget.Size(5*time.Second, time.Millisecond)
-	for quiet := 0; quiet < 8; {
-		quiet++
-		if r.measureCPU(func() { time.Sleep(step) }) > 750*time.Millisecond {
-			quiet = 0
-		}
-	}
-}
-
-// measureCommand returns the median of five rounds, or of fewer if they are slow.
-func (r *groupsRig) measureCommand(words, want string) time.Duration {
-	var costs []time.Duration
-	for began := time.Now(); len(costs) < 5 && time.Since(began) < 20*time.Second; {
-		costs = append(costs, r.measureCPU(func() { r.run(words, want) }))
-	}
-	return budget.Median(costs)
+	return fleettest.CPU(r.t, r.tree.Top.PID()) - before
 }
 
 // followPage reads the updates of a page, as an open tab does.
