@@ -169,7 +169,7 @@ func TestRefusedRulesChangeNothing(t *testing.T) {
 	signed.Body = append(signed.Body, ' ')
 	_, err = s.send(s.alice, signed)
 	wantCode(t, "changed after signing", err, call.Invalid)
-	must(t, s.Storage.PutFacts(t.Context(), "web1", []byte("{}"))) // The kept members need the store again.
+	coretest.AddMachine(t, s.Core, "web1", "{}") // The kept members need the store again.
 	s.faults.FailAll("rules.(*Keeper).members")
 	wantCode(t, "members that cannot be read", s.try(s.alice, s.next("big", "new")), call.Unavailable)
 	s.faults.Mend()

@@ -25,9 +25,9 @@ func (tr *Resolver) evaluateGroup(
 
 	// An event, a label or an old map may name machines that do not exist.
 	among = nameset.Of(among...).List()
-	members, undecided, err = tr.judgeGroup(ctx, g, filterNames(among, kept.Judged, outside))
-	members = nameset.Sort(append(members, filterNames(among, kept.Fit, inside)...))
-	return members, nameset.Sort(append(undecided, filterNames(among, kept.Undecided, inside)...)), err
+	members, undecided, err = tr.judgeGroup(ctx, g, diffNames(among, intersectNames(among, kept.Judged)))
+	members = nameset.Sort(append(members, intersectNames(among, kept.Fit)...))
+	return members, nameset.Sort(append(undecided, intersectNames(among, kept.Undecided)...)), err
 }
 
 // updateMembers judges the machines that have changed since a group's last use, and publishes the result.
@@ -50,7 +50,7 @@ func (tr *Resolver) updateMembers(ctx context.Context, g *storage.LiveGroup) (*s
 	}
 
 	changed = nameset.Sort(slices.Concat(changed, diffNames(old.Own, next.Own), diffNames(old.Judged, next.Judged)))
-	fit, undecided, err := tr.judgeGroup(ctx, g, filterNames(changed, next.Judged, inside))
+	fit, undecided, err := tr.judgeGroup(ctx, g, intersectNames(changed, next.Judged))
 	if err != nil {
 		return nil, err
 	}
@@ -81,31 +81,37 @@ func (tr *Resolver) judgeGroup(
 	return v.Fit, undecided, err
 }
 
-const inside, outside = true, false
-
-// filterNames returns the names that are inside or outside a set. Here and below, all arguments are sorted.
-func filterNames(names, set []string, side bool) (out []string) {
-	at, isInside := 0, false
+// intersectNames returns those of some names that a set has. Here and below, all lists are sorted.
+func intersectNames(names, set []string) (both []string) {
+	at, has := 0, false
 	for _, name := range names {
-		if at, isInside = target.Seek(set, name, at); isInside == side {
-			out = append(out, name)
+		if at, has = target.Seek(set, name, at); has {
+			both = append(both, name)
 		}
 	}
-	return out
+	return both
 }
 
-// diffNames returns the names that only one of two sets has.
-func diffNames(a, b []string) []string {
-	if slices.Equal(a, b) {
-		return nil
+// diffNames returns the names that only one of two sets has. That is a itself if b is empty.
+func diffNames(a, b []string) (either []string) {
+	if len(b) == 0 {
+		return a
 	}
-	return append(filterNames(a, b, outside), filterNames(b, a, outside)...)
+	for len(a) > 0 && len(b) > 0 {
+		switch {
+		case a[0] == b[0]:
+			a, b = a[1:], b[1:]
+		case a[0] < b[0]:
+			either, a = append(either, a[0]), a[1:]
+		default:
+			either, b = append(either, b[0]), b[1:]
+		}
+	}
+	return slices.Clip(slices.Concat(either, a, b))
 }
 
 // replaceNames returns a set that has, of the judged names, only those that fit. It copies only for a change.
 func replaceNames(set, judged, fit []string) []string {
-	if slices.Equal(filterNames(judged, set, inside), fit) {
-		return set
-	}
-	return slices.Clip(nameset.Sort(append(filterNames(set, judged, outside), fit...)))
+	joinedOrLeft := diffNames(intersectNames(judged, set), fit)
+	return diffNames(set, joinedOrLeft)
 }
