@@ -127,7 +127,10 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	if isUnread && p.resp.Msg.Modules != nil {
 		return p.resp.Msg.Delegate, nil
 	}
-	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	if err == nil && resp.Msg.GetName() == "" { // Up to 0.4.0, only the whole status has these fields.
+		resp, err = c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	}
 	if err != nil {
 		return false, fmt.Errorf("ask for the overlord's status: %w", err)
 	}

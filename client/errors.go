@@ -15,6 +15,7 @@ import (
 	"dominion/internal/text/errkind"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/dial"
+	"dominion/internal/wire/frommemory"
 	"dominion/internal/wire/mapchoice"
 )
 
@@ -38,6 +39,9 @@ func (m errorMapper) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			var stop context.CancelFunc
 			ctx, stop = context.WithTimeoutCause(ctx, limit, &brokenError{m.silent(limit)})
 			defer stop()
+		}
+		if frommemory.IsWanted(ctx) {
+			req.Header().Set(frommemory.Header, "1")
 		}
 		if choice := mapchoice.Of(ctx); choice != "" {
 			req.Header().Set(mapchoice.Header, choice)

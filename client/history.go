@@ -33,7 +33,7 @@ func (c *Conn) CanSearch(ctx context.Context, s *apipb.Search) error {
 }
 
 func (c *Conn) needsLevel(ctx context.Context, level uint32, what string) error {
-	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
 	if err == nil && resp.Msg.GetLevel() < level {
 		err = call.Errorf(call.Unavailable, "the overlord's program is too old for %s; upgrade it first", what)
 	}

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/frommemory"
 	"dominion/internal/wire/mapchoice"
 	"dominion/target"
 )
@@ -44,7 +45,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	o := a.o
 	brief := &apipb.StatusResponse{
 		Level: apiLevel, DelegateViews: o.Config.DelegateViews, SubOverlords: uint64(len(o.Fleet.Subs())),
-		StrictOrders: o.Config.StrictOrders,
+		StrictOrders: o.Config.StrictOrders, Name: o.Config.Name, Delegate: o.Config.Delegate,
 	}
 	began := time.Now()
 	if r.Msg.Brief {
@@ -179,7 +180,11 @@ func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsR
 		return nil, err
 	}
 	out := &apipb.MinionsResponse{Unknown: target.Fold(res.Unknown), Unjudged: target.Fold(res.Unjudged)}
-	if out.Minions, err = a.o.routes.Machines(ctx, res.Names, r.Msg.Facts, r.Msg.Certs); err != nil {
+	if r.Header().Get(frommemory.Header) != "" {
+		for _, name := range res.Names {
+			out.Minions = append(out.Minions, &apipb.Minion{Name: name, Overlord: a.o.Fleet.IsSub(name)})
+		}
+	} else if out.Minions, err = a.o.routes.Machines(ctx, res.Names, r.Msg.Facts, r.Msg.Certs); err != nil {
 		return nil, err
 	}
 	return connect.NewResponse(out), nil

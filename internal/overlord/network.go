@@ -226,9 +226,6 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 			o.Background.Go(o.presence.ShowCheckpoints)
 			o.events.Prune(ctx)
 			o.cluster.AnnounceAgain()
-			if o.Parent != nil {
-				o.tree.RetryStoreList(ctx)
-			}
 		case <-refusing.C:
 			o.Background.Go(o.presence.CheckRefusals)
 			o.hosts.FindHosted()

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
+	"dominion/internal/store"
 	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
@@ -209,19 +210,24 @@ func TestListIsStoredLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	hangs, release := make(chan struct{}), make(chan struct{})
+	mid.Storage.StoreStop(func(context.Context, *store.Tx) error {
+		close(hangs)
+		<-release
+		return nil
+	})
+	<-hangs
 	gone, cancel := context.WithCancel(t.Context())
-	cancel() // as when the store takes nothing
+	cancel()
 	mid.tree.Adopt(gone, signed, list)
 	if n := mid.access.Revocations().Number(); n != 1 {
 		t.Errorf("list %d is in force; want 1", n)
 	}
 	if _, err := mid.Storage.DB.Revocations(t.Context()); err == nil {
-		t.Fatal("it is stored at once")
+		t.Error("it is stored at once")
 	}
-	mid.tree.RetryStoreList(t.Context())
-	if _, ok := mid.Fleet.State("web1"); ok {
-		t.Error("web1 is still one of its machines")
-	}
+	close(release)
+	wait.Until(t, "web1 is none of its machines", func() bool { _, ok := mid.Fleet.State("web1"); return !ok })
 	row, err := mid.Storage.DB.Revocations(t.Context())
 	if err != nil || row.Number != 1 {
 		t.Errorf("the store has list %d, %v; want 1", row.Number, err)

@@ -93,7 +93,8 @@ func awaitActiveHost(ctx context.Context, a *cli.App, conn *client.Conn) {
 	ctx, stop := context.WithTimeout(ctx, takeoverWait)
 	defer stop()
 	for try := 0; ; try++ {
-		if _, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{})); call.CodeOf(err) != call.Unavailable {
+		_, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+		if call.CodeOf(err) != call.Unavailable {
 			return
 		}
 		if try == 0 {

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/frommemory"
 )
 
 // RemoveCmd fills in a command that revokes a name, then calls rest to remove everything else.
@@ -32,7 +33,7 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 			return err
 		}
 		if role == pki.Minion {
-			known, err := conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+			known, err := conn.Fleet.Minions(frommemory.With(ctx), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
 			if err != nil {
 				return err
 			}

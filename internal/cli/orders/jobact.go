@@ -136,7 +136,7 @@ them too, cancel the job a second time.`,
 		defer conn.Close()
 		v := &jobview.View{App: a.App, Name: cmd.CommandPath(), Bar: a.Bar()}
 		defer v.Bar.Clear()
-		info, err := conn.FindJob(ctx, words[0])
+		info, err := order.FindToStop(ctx, conn, words[0])
 		if waiting, ok := errors.AsType[*client.WaitingError](err); ok {
 			request, err := conn.Reject(ctx, waiting.ID, "")
 			return access.ReportRequest(a.App, request, err)
@@ -244,7 +244,11 @@ copies that the remaining stages may overwrite.`,
 		if stage < 0 {
 			return rollout.Progress{}, cli.Usagef("--stage %d: give the number of a stage", stage)
 		}
-		for _, warning := range order.WarnOfNewerCopies(ctx, conn, job) {
+		whole, err := conn.Job(ctx, job.ID)
+		if err != nil {
+			return rollout.Progress{}, err
+		}
+		for _, warning := range order.WarnOfNewerCopies(ctx, conn, &whole) {
 			a.Note("dominion job resume: warning: %s", ui.EscapeLine(warning))
 		}
 		return conn.ResumeJob(ctx, job.ID, stage)
@@ -257,7 +261,7 @@ copies that the remaining stages may overwrite.`,
 func (a *app) steerCmd(cmd *cobra.Command, steer func(context.Context, *client.Conn, *client.JobInfo) (rollout.Progress, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "a job's id"), a.CompleteJob
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		info, err := conn.FindJob(ctx, words[0])
+		info, err := order.FindToStop(ctx, conn, words[0])
 		if err != nil {
 			return err
 		}

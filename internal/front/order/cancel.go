@@ -13,6 +13,7 @@ import (
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
+	"dominion/internal/wire/frommemory"
 	"dominion/target"
 )
 
@@ -123,4 +124,15 @@ func MayStillRun(ctx context.Context, conn *client.Conn, info *client.JobInfo) (
 		return nil, nil
 	}
 	return findUnknownEnds(ctx, conn, info)
+}
+
+// FindToStop is FindJob for a cancellation or a pause. Given the id of an open job, or its end, it does not need the
+// overlord's store. The result then has only ID, Method, Starts and Cancelled.
+func FindToStop(ctx context.Context, conn *client.Conn, word string) (client.JobInfo, error) {
+	// An id begins with the time, so its beginning may well fit a closed job too.
+	info, err := conn.FindJob(frommemory.With(ctx), word)
+	if err == nil && strings.HasSuffix(info.ID.String(), word) {
+		return info, nil
+	}
+	return conn.FindJob(ctx, word)
 }

@@ -47,8 +47,12 @@ type Control struct {
 	listsGiven  sync.Map                           // the names of older agents that were sent a list during a hold
 	lostSubs    sync.Map                           // the names of sub-overlords that were turned away since a restore
 	adopted     sync.Map                           // the serials that AdoptCert has looked at
+	recorded    sync.Map                           // the serials that findBan has found in the store
 	denials     limit.PerMinute                    // limits denial records in the audit log, by operator
 	deniedTotal prometheus.Counter
+
+	lockouts       sync.Map // lockouts is the set of each *lockout.
+	lockoutVersion atomic.Uint64
 }
 
 // New returns a Control without a policy and without revocations.

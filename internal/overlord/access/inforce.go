@@ -26,6 +26,7 @@ type sources struct {
 
 	MemberVersion, clones, ephemeral uint64
 	listed, unlisted, returned       *pki.RevocationList
+	lockouts                         uint64
 }
 
 // View is what is in force at one moment. It never changes, so whoever derives something from it compares only
@@ -61,5 +62,6 @@ func (ac *Control) readSources() sources {
 		Maintenance: s.Maintenance(), Restore: s.Restore(), Directory: ac.Directory.Last(),
 		MemberVersion: ac.Fleet.MemberVersion(), clones: ac.Fleet.CloneVersion(), ephemeral: s.Ephemeral.Version(),
 		listed: ac.Revocations(), unlisted: ac.unsigned.Load(), returned: ac.returned.Load(),
+		lockouts: ac.lockoutVersion.Load(),
 	}
 }

@@ -66,7 +66,7 @@ func (ac *Control) SetRevocations(signed []byte, list *pki.RevocationList) bool 
 const relistEvery = 10 * time.Second
 
 // IsRevoked reports whether one of the certificates is revoked, and why: by the signed list, or
-// by this overlord alone while the root's key is out of reach.
+// by this overlord alone while the root's key or the store is out of reach.
 func (ac *Control) IsRevoked(certs ...*x509.Certificate) (reason string, revoked bool) {
 	if reason, revoked = ac.Revocations().Revoked(certs...); revoked {
 		return reason, true
@@ -77,8 +77,32 @@ func (ac *Control) IsRevoked(certs ...*x509.Certificate) (reason string, revoked
 	if reason, revoked = ac.unsigned.Load().Revoked(certs...); revoked || len(certs) == 0 {
 		return reason, revoked
 	}
+	for key := range ac.lockouts.Range {
+		l := key.(*lockout)
+		if id, _ := pki.IdentityOf(certs[0]); id == l.id && certs[0].NotBefore.Before(l.notBefore) {
+			return l.reason, true
+		}
+	}
 	reason = ac.findBan(certs[0])
 	return reason, reason != ""
+}
+
+// lockout stands in for a revocation that is not stored yet.
+type lockout struct {
+	id        pki.Identity
+	reason    string
+	notBefore time.Time // notBefore spares the later certificate of a successor.
+}
+
+// LockOut has all present certificates of an identity count as revoked, until release is called.
+func (ac *Control) LockOut(id pki.Identity, reason string) (release func()) {
+	l := &lockout{id, reason, time.Now().Add(-pki.Backdate)}
+	ac.lockouts.Store(l, true)
+	ac.lockoutVersion.Add(1)
+	return func() {
+		ac.lockouts.Delete(l)
+		ac.lockoutVersion.Add(1)
+	}
 }
 
 // notListed returns the entries that the signed list lacks and that have not expired.

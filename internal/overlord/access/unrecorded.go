@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 )
@@ -50,8 +51,14 @@ func (ac *Control) findBan(leaf *x509.Certificate) (reason string) {
 	if reason = banned[id.String()]; err != nil || reason == "" {
 		return ""
 	}
-	if _, err := ac.Storage.DB.Cert(context.Background(), leaf.SerialNumber.Text(16)); !errors.Is(err,
-		store.ErrNotFound) {
+	serial := leaf.SerialNumber.Text(16)
+	if _, isRecorded := ac.recorded.Load(serial); isRecorded { // A stop asks about every session.
+		return ""
+	}
+	if _, err = ac.Storage.DB.Cert(context.Background(), serial); err == nil {
+		ac.recorded.Store(serial, true)
+	}
+	if !errors.Is(err, store.ErrNotFound) {
 		return ""
 	}
 	if ac.Parent != nil && id.Role != pki.Minion { // the top records these
@@ -73,8 +80,14 @@ func (ac *Control) AdoptCert(ctx context.Context, leaf *x509.Certificate) {
 	if _, tried := ac.adopted.LoadOrStore(serial, true); tried {
 		return
 	}
-	if err := ac.Registrar.Adopt(ctx, ac.Actor(), leaf); err != nil {
-		ac.adopted.Delete(serial)
+	err := storage.TryBriefly(context.WithoutCancel(ctx), func(ctx context.Context) error { // The request may be a stop.
+		err := ac.Registrar.Adopt(ctx, ac.Actor(), leaf)
+		if err != nil {
+			ac.adopted.Delete(serial)
+		}
+		return err
+	})
+	if err != nil {
 		ac.Log.Debug("certificate not recorded yet", "error", err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -68,15 +69,22 @@ func (s *Service) BeginMaintenance(
 		}
 	}
 
-	if period, err = s.Storage.BeginMaintenance(ctx, c.Actor(), names, period); err != nil {
+	awaitStored, err := s.Storage.EnforceMaintenance(ctx, c.Actor(), names, &period)
+	if err != nil {
 		return nil, err
+	}
+
+	var telling sync.WaitGroup // Neither jobs nor schedules may wait for the other.
+	var untold []*apipb.Unreached
+	if !period.Since.After(time.Now()) {
+		telling.Go(func() { untold = s.tellSchedules(ctx, nameset.Sort(slices.Clone(names))) })
 	}
 	out := &apipb.BeginMaintenanceResponse{Maintenance: storage.DescribePeriod(period, names)}
 	out.Jobs, out.Unreached = s.jobs.StopForMaintenance(ctx, names)
-	if !period.Since.After(time.Now()) {
-		out.Unreached = append(out.Unreached, s.tellSchedules(ctx, nameset.Sort(slices.Clone(names)))...)
-	}
-	return connect.NewResponse(out), nil
+	telling.Wait()
+
+	out.Unreached = append(out.Unreached, untold...)
+	return connect.NewResponse(out), awaitStored(ctx)
 }
 
 // EndMaintenance implements MaintenanceServiceHandler.

@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
@@ -241,6 +242,9 @@ func (cm *Manager) RenewOperator(ctx context.Context, r *connect.Request[apipb.R
 	c := caller.From(ctx)
 	if c.Local {
 		return nil, call.Errorf(call.Invalid, "root's own certificate renews itself")
+	}
+	if err := storage.TryBriefly(ctx, cm.Storage.CheckLease); err != nil { // A stop may be waiting behind this request.
+		return nil, err
 	}
 	chain, err := cm.Registrar.Renew(ctx, enrol.Peer{Identity: c.Identity, Cert: c.Cert}, r.Msg.Csr)
 	if err != nil {

@@ -112,6 +112,11 @@ func (cm *Manager) cutExpired(now time.Time) {
 // OnUnlisted enforces a revocation on this overlord while no signed list names it.
 func (cm *Manager) OnUnlisted(entries []pki.Revoked, ids []pki.Identity) {
 	cm.Access.AddUnlisted(entries)
+	cm.OnMarked(ids)
+}
+
+// OnMarked cuts off and forgets, in the background, the peers that the store has marked as revoked.
+func (cm *Manager) OnMarked(ids []pki.Identity) {
 	cm.Background.Go(func() {
 		cm.CutRevoked()
 		cm.DropRevoked(ids)

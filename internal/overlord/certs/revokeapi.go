@@ -37,17 +37,35 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	if err != nil || !role.Valid() {
 		return nil, call.Errorf(call.Invalid, "%q of role %q is not an identity", asked, role)
 	}
-	id, serial := pki.Identity{Role: role, Name: name}, strings.ToLower(r.Msg.Serial)
+	id := pki.Identity{Role: role, Name: name}
 	c, err := cm.Access.Admit(ctx, policy.CertRevoke, id.String())
 	if err != nil {
 		return nil, err
 	}
+
+	if !cm.mayRevokeUnstored(id, r.Msg) {
+		return cm.revoke(ctx, c, id, r.Msg)
+	}
+	if storage.TryBriefly(ctx, cm.Storage.CheckLease) == nil {
+		answer, err := cm.revoke(ctx, c, id, r.Msg)
+		if !storage.IsFault(err) || cm.Storage.Problem() == "" {
+			return answer, err
+		}
+	}
+	return cm.revokeUnstored(ctx, c, id, r.Msg)
+}
+
+// revoke carries out an admitted request. It needs the store.
+func (cm *Manager) revoke(
+	ctx context.Context, c caller.Caller, id pki.Identity, r *apipb.RevokeCertRequest,
+) (*connect.Response[apipb.RevokeCertResponse], error) {
+	role, name, serial := id.Role, id.Name, strings.ToLower(r.Serial)
 	ctx = store.Urgent(ctx)
 	v, err := cm.Registrar.PlanRevoke(ctx, id, serial)
-	if err == nil && r.Msg.Forget && role == pki.Minion {
-		err = cm.Registrar.CheckRoom(ctx, name, mask.Text(r.Msg.Reason))
+	if err == nil && r.Forget && role == pki.Minion {
+		err = cm.Registrar.CheckRoom(ctx, name, mask.Text(r.Reason))
 	}
-	bans := serial == "" && r.Msg.DryRunName == "" && cm.Access.MayLackCerts() && (err == nil || call.CodeOf(err) == call.NotFound)
+	bans := serial == "" && r.DryRunName == "" && cm.Access.MayLackCerts() && (err == nil || call.CodeOf(err) == call.NotFound)
 	if bans {
 		if err := cm.banUnrecorded(ctx, c, id); err != nil {
 			return nil, err
@@ -56,8 +74,8 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 			return cm.answerBanned(ctx, c, id, err)
 		}
 	}
-	if call.CodeOf(err) == call.NotFound && r.Msg.Forget && serial == "" {
-		return cm.removeRevoked(ctx, c, id, r.Msg.DryRunName != "", err)
+	if call.CodeOf(err) == call.NotFound && r.Forget && serial == "" {
+		return cm.removeRevoked(ctx, c, id, r.DryRunName != "", err)
 	}
 	if err != nil {
 		return nil, err
@@ -66,7 +84,7 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	gone := len(v.OtherKeys) == 0
 	if role == pki.Operator && gone {
 		// Some may be signed with a key that was revoked earlier.
-		if out.Jobs, err = cm.Jobs.OpenOf(ctx, name, r.Msg.Forget); err != nil {
+		if out.Jobs, err = cm.Jobs.OpenOf(ctx, name, r.Forget); err != nil {
 			return nil, err
 		}
 	}
@@ -75,18 +93,18 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	} else if gone && !cm.Directory.Last().IsBelow(name) { // Otherwise another machine still needs them.
 		out.Groups, out.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
 	}
-	if r.Msg.DryRunName == "" {
-		if v, err = cm.Registrar.Revoke(ctx, c.Actor(), id, serial, mask.Text(r.Msg.Reason)); err != nil {
+	if r.DryRunName == "" {
+		if v, err = cm.Registrar.Revoke(ctx, c.Actor(), id, serial, mask.Text(r.Reason)); err != nil {
 			return nil, err
 		}
-		if r.Msg.Forget {
+		if r.Forget {
 			cm.Schedules.Halt(id)
 		}
-		if r.Msg.Forget && gone {
+		if r.Forget && gone {
 			cm.reportRemoved(ctx, id)
 		}
 		// The revocation stands even if this cleanup fails.
-		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
+		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, r.Forget && gone && role != pki.Operator)); err != nil {
 			cm.Log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
 			out.Groups, out.Labels, out.Rules = nil, nil, nil
 		}

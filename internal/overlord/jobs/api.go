@@ -18,6 +18,7 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/frommemory"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/job"
 	"dominion/internal/work/schedules"
@@ -337,6 +338,10 @@ func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last in
 
 // Jobs implements FleetServiceHandler.
 func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
+	if r.Header().Get(frommemory.Header) != "" && r.Msg.Before == "" {
+		return connect.NewResponse(&apipb.JobsResponse{Jobs: jm.outlineOpen(ctx, r.Msg.Job)}), nil
+	}
+
 	var rows []store.Job
 	var err error
 	if r.Msg.Job != "" {
@@ -386,8 +391,7 @@ func (jm *Manager) oneJob(ctx context.Context, text string) (store.Job, error) {
 		return store.Job{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	row, err := jm.Storage.DB.Job(ctx, id)
-	if c := caller.From(ctx); errors.Is(err, store.ErrNotFound) ||
-		err == nil && (c.Limited() && row.Operator != c.Name || jm.findView(ctx, row).isEmpty()) {
+	if errors.Is(err, store.ErrNotFound) || err == nil && jm.isHidden(ctx, row) {
 		err = jm.noJob(id)
 	}
 	return row, err

@@ -61,10 +61,9 @@ type Running struct {
 	ended   bool                          // no more streams are accepted
 	streams map[streamKey]*session.Stream // live output, one stream per key; nil once ended
 
-	steering      sync.Mutex // held while an operator's pause or resume is stored
-	pauseUnstored bool       // the store has failed to take the pause; guarded by steering
-	unsent        unsent
-	waits         waitTable
+	steering sync.Mutex // held while an operator's pause or resume is stored
+	unsent   unsent
+	waits    waitTable
 
 	unheard map[string]bool // machines that the job gave up on; owned by the goroutine of Run.Do
 }

@@ -12,13 +12,17 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/store"
+	"dominion/internal/sys/await"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
 
-// storeTime is how long stopping a job waits for the store before it takes effect anyway.
+// storeTime limits the search for the machines that a cancelled job gave up on.
 const storeTime = 5 * time.Second
+
+// headStart lets a store that works record a cancellation before the results that it explains.
+const headStart = 300 * time.Millisecond
 
 // Cancel implements FleetServiceHandler.
 func (jm *Manager) Cancel(ctx context.Context, r *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
@@ -73,14 +77,46 @@ func (jm *Manager) findToStop(ctx context.Context, id call.JobID) (r *Running, l
 	return nil, false, call.Errorf(call.NotFound, "no job %s is running", id)
 }
 
-// cancel stores the cancellation and stops the job. If the store fails, it still stops the job, and says so in the
-// error. For a closed job the error has the code NotFound.
+// outlineOpen returns from memory what a stop needs to know of an open job, or of all if id is empty.
+func (jm *Manager) outlineOpen(ctx context.Context, id string) (out []*apipb.Job) {
+	for _, r := range jm.Table.All() {
+		p := r.Run.Plan
+		if id != "" && id != p.ID.String() || await.Closed(r.Run.Closed()) {
+			continue
+		}
+		if jm.isHidden(ctx, store.Job{Operator: p.Operator, Names: p.FoldedMachines(), Created: p.Created}) {
+			continue
+		}
+
+		j := &apipb.Job{Job: p.ID.String(), Method: p.Order.Method, StartsMs: apipb.Millis(r.work.Starts)}
+		if r.Run.Cancelled() {
+			j.CancelledMs = time.Now().UnixMilli() // Only the store knows when.
+		}
+		out = append(out, j)
+	}
+	return out
+}
+
+// cancel stops the job and stores that. If the store fails, it still stops the job, and says so in the error. For a
+// closed job the error has the code NotFound.
+//
+//nolint:contextcheck,nolintlint // A stop must be stored even if the request that caused it ends.
 func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error) {
 	id := r.Run.Plan.ID
-	err = r.jm.storeUrgently(func(ctx context.Context) error { return r.jm.Storage.CancelJob(ctx, by, id) })
-	if call.CodeOf(err) == call.NotFound {
+	awaitStored := r.jm.Storage.RetryStop(func(ctx context.Context) error {
+		err := r.jm.Storage.CancelJob(ctx, by, id)
+		if call.CodeOf(err) == call.NotFound && r.Run.Cancelled() { // The job's last results were stored first.
+			return r.jm.Storage.CancelClosedJob(ctx, by, id)
+		}
+		return err
+	})
+
+	early, stop := context.WithTimeout(r.jm.Life, headStart)
+	defer stop()
+	if err := awaitStored(early); call.CodeOf(err) == call.NotFound {
 		return nil, nil, err
 	}
+
 	again := r.Run.Cancelled()
 	isHeld := r.jm.cancelHeld(id, again && r.Run.Plan.Steps != nil)
 	running, skipped = r.Run.Cancel()
@@ -90,34 +126,12 @@ func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error
 	if r.review(); again && r.Run.Plan.Steps != nil {
 		r.refuse(judge.Refusal{Machines: r.work.Machines, Why: judge.ErrHalted})
 	}
-	if err == nil {
+	if err = awaitStored(r.jm.Life); err == nil {
 		running = slices.Concat(running, r.stopGivenUp())
 		slices.Sort(running)
 		running = slices.Compact(running)
 	}
-	return running, skipped, errNotStored(err, id, "cancelled")
-}
-
-// storeUrgently runs a write that may use the store's reserve, and waits at most storeTime for it.
-//
-//nolint:contextcheck,nolintlint // A stop must be stored even if the request that caused it ends.
-func (jm *Manager) storeUrgently(write func(context.Context) error) error {
-	done := make(chan error, 1)
-	jm.Background.Go(func() { done <- write(store.Urgent(jm.Life)) })
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(storeTime):
-		return call.Errorf(call.Unavailable, "the store does not answer")
-	}
-}
-
-func errNotStored(err error, id call.JobID, state string) error {
-	if err == nil {
-		return nil
-	}
-	const text = "job %s is %s, but only until the overlord restarts: %s; repeat the command when that is fixed"
-	return call.Errorf(call.Unavailable, text, id, state, call.DetailOf(err))
+	return running, skipped, err
 }
 
 // Withdraw cancels a job on behalf of an overlord, regardless of that overlord's session.
@@ -129,8 +143,7 @@ func (jm *Manager) Withdraw(r *Running, overlord string) {
 	}
 	_, _, err := r.cancel(caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: overlord}})
 	if err != nil && call.CodeOf(err) != call.NotFound {
-		jm.Log.Error("withdrawal not stored; it holds until this overlord restarts", "job", r.Run.Plan.ID.String(),
-			"error", err)
+		jm.Log.Error("withdrawal not stored yet", "job", r.Run.Plan.ID.String(), "error", err)
 	}
 }
 

@@ -78,18 +78,28 @@ func TestCancelTakesEffectEvenIfTheStoreFails(t *testing.T) {
 		id := g.start(order{to: "m1"}).Run.Plan.ID
 		g.faults.FailAll("CancelJob")
 		_, err := g.cancelAs("alice", id)
-		g.wantError("Cancel", err, call.Unavailable, "only until the overlord restarts: "+faulttest.Text)
+		g.wantError("Cancel", err, call.Unavailable, "not stored yet: "+faulttest.Text)
 		m1.want("call", "cancel", "withdraw")
+		m1.reply(call.Cancelled, "")
 
 		g.Withdraw(g.start(order{to: "m1", fromParent: true}), "top")
 		g.wantLogged("withdrawal not stored")
 		m1.want("call", "cancel", "withdraw")
+		m1.reply(call.Cancelled, "")
 
 		closed := g.stored(order{to: "m1"}, ended("m1", call.NoAnswer)).ID
 		g.faults.FailAll("CancelClosedJob")
 		_, err = g.cancelAs("alice", closed)
-		g.wantError("Cancel of a closed job", err, call.Unavailable, "only until the overlord restarts")
+		g.wantError("Cancel of a closed job", err, call.Unavailable, "not stored yet")
 		m1.want("withdraw")
+
+		g.faults.Mend()
+		pass(time.Second)
+		for _, id := range []call.JobID{id, closed} {
+			if g.show(id).CancelledMs == 0 {
+				t.Errorf("the cancellation of %s is not stored when the store works again", id)
+			}
+		}
 	})
 }
 

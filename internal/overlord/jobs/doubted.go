@@ -12,7 +12,6 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/lostorders"
-	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )
 
@@ -38,7 +37,11 @@ func (jm *Manager) cancelLost(ctx context.Context, id call.JobID, notFound error
 	}
 
 	record := &auditpb.Record{Actor: c.Actor(), Action: "job.cancel", Subject: id.String(), Detail: "lost in a restore"}
-	return had, jm.storeUrgently(func(ctx context.Context) error { return jm.Storage.Record(ctx, record) })
+	return had, jm.auditStop(ctx, record)
+}
+
+func (jm *Manager) auditStop(ctx context.Context, record *auditpb.Record) error {
+	return jm.Storage.RetryStop(func(ctx context.Context) error { return jm.Storage.Record(ctx, record) })(ctx)
 }
 
 // answerStop is StopForParent, unless the order is doubted. It records new refusals, so that machines witness them.
@@ -58,7 +61,7 @@ func (jm *Manager) answerStop(ctx context.Context, raw []byte) (out session.Stop
 	}
 	if countRefused() > before && !isCancellation(in.Refused) {
 		record := &auditpb.Record{Actor: jm.Actor(), Action: "parent.refusal", Subject: id.String()}
-		if err := jm.Storage.Record(store.Urgent(ctx), record); err != nil {
+		if err := jm.auditStop(ctx, record); err != nil {
 			return out, err
 		}
 	}

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -135,7 +134,7 @@ func (jm *Manager) cancelClosed(ctx context.Context, id call.JobID) ([]string, e
 	} else if len(machines) == 0 {
 		return nil, none
 	}
-	return machines, jm.stopClosed(by, j, machines)
+	return machines, jm.stopClosed(ctx, by, j, machines)
 }
 
 // withdrawClosed is cancelClosed on behalf of the parent. It returns no error if there is nothing to stop.
@@ -147,11 +146,17 @@ func (jm *Manager) withdrawClosed(ctx context.Context, order call.JobID, parent 
 	if !j.Cancelled.IsZero() { // The parent repeats itself until all have confirmed.
 		return machines, jm.tellGivenUp(j, machines)
 	}
-	return machines, jm.stopClosed(caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}, j, machines)
+	by := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}
+	return machines, jm.stopClosed(ctx, by, j, machines)
 }
 
 // stopClosed stores the cancellation of a closed job, and tells the machines even if that fails.
-func (jm *Manager) stopClosed(by caller.Caller, j store.Job, machines []string) error {
-	err := jm.storeUrgently(func(ctx context.Context) error { return jm.Storage.CancelClosedJob(ctx, by, j.ID) })
-	return cmp.Or(jm.tellGivenUp(j, machines), errNotStored(err, j.ID, "cancelled"))
+func (jm *Manager) stopClosed(ctx context.Context, by caller.Caller, j store.Job, machines []string) error {
+	awaitStored := jm.Storage.RetryStop(func(ctx context.Context) error {
+		return jm.Storage.CancelClosedJob(ctx, by, j.ID)
+	})
+	if err := jm.tellGivenUp(j, machines); err != nil {
+		return err
+	}
+	return awaitStored(ctx)
 }

@@ -367,7 +367,7 @@ func TestDamagedStopIsLeftOut(t *testing.T) {
 
 func TestStopIsSavedAgainAfterAFault(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
-		g.faults.FailAll("saveStops")
+		g.faults.FailAll("StoreStop")
 		g.must(g.Retell(t.Context())) // It runs every few seconds, so it writes only changes.
 		id, head := newStop()
 		g.stops.add(head, judge.Refusal{Machines: []string{"m1"}, Why: whyDenied},
@@ -377,6 +377,7 @@ func TestStopIsSavedAgainAfterAFault(t *testing.T) {
 		g.awaitStops(t.Context(), 0, func(*stop, string) bool { return true })
 		g.wantLogged("refusals not stored")
 		g.faults.Mend()
+		pass(time.Second)
 		g.must(g.Retell(t.Context()))
 		if rows := g.storedStops(); len(rows) != 1 || !strings.Contains(rows[0], `"open":{"":"m1"}`) {
 			t.Errorf("the store has %q; want one stop, with m1 as a direct machine", rows)

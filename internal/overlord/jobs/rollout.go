@@ -174,7 +174,7 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 		return nil, call.Errorf(call.Invalid, "job %s has no stages; stop it with: dominion job cancel %[1]s", id)
 	}
 	if r.Msg.Pause {
-		err = jm.pause(c, run, now)
+		err = jm.pause(ctx, c, run, now)
 	} else {
 		err = jm.goOn(ctx, c, run, now, int(min(r.Msg.Stage, rollout.MaxStages)))
 	}
@@ -184,20 +184,18 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 	return connect.NewResponse(&apipb.SteerResponse{Now: rollingPB(run.Run.Watch(0).Rolling)}), nil
 }
 
-func (jm *Manager) pause(c caller.Caller, run *Running, now *rollout.Progress) error {
+func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now *rollout.Progress) error {
 	id := run.Run.Plan.ID
 	switch {
 	case now.Stage == now.Stages:
 		return call.Errorf(call.Conflict, "the last stage of job %s has begun; to stop: dominion job cancel %[1]s", id)
-	case now.PausedBy != "" && !run.pauseUnstored:
+	case now.PausedBy != "":
 		return call.Errorf(call.Conflict, "job %s is paused already, by %s", id, now.PausedBy)
 	}
-	err := jm.storeUrgently(func(ctx context.Context) error {
-		return jm.Storage.SteerRollout(ctx, c, "job.pause", id, c.Name, 0)
-	})
 	run.Run.Hold(c.Name)
-	run.pauseUnstored = err != nil
-	return errNotStored(err, id, "paused")
+	return jm.Storage.RetryStop(func(ctx context.Context) error {
+		return jm.Storage.SteerRollout(ctx, c, "job.pause", id, c.Name, 0)
+	})(ctx)
 }
 
 // goOn resumes a rollout. Between stages it confirms the next one, which must equal a non-zero stage.
@@ -212,6 +210,9 @@ func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now 
 		if now.PausedBy == "" {
 			return call.Errorf(call.Conflict, "job %s is not waiting; see: dominion job show %[1]s", id)
 		}
+	}
+	if jm.Storage.Stops.Await(ctx) != nil { // A queued pause would overwrite this.
+		return call.Errorf(call.Unavailable, "no job can be resumed until earlier stops are stored; see: dominion status")
 	}
 	if err := jm.Storage.SteerRollout(ctx, c, "job.resume", id, "", confirmed); err != nil {
 		return err

@@ -85,7 +85,7 @@ type stop struct {
 	telling int                   // telling counts the messages that await an answer.
 	closed  bool                  // closed reports whether the job is closed.
 	dirty   bool                  // dirty reports whether it has changed since it was saved.
-	stored  bool                  // stored reports whether the store has a row for it.
+	stored  bool                  // stored reports whether its row is stored or queued.
 }
 
 // storedStop is a stop in the store.
@@ -303,9 +303,9 @@ func (t *stopTable) takeChanges(now time.Time, sure bool) map[*stop]*storedStop 
 		}
 		switch keep := st.worthKeeping(); {
 		case keep && (st.dirty || !st.stored):
-			rows[st] = st.encode()
+			rows[st], st.stored = st.encode(), true
 		case !keep && st.stored:
-			rows[st] = nil
+			rows[st], st.stored = nil, false
 		case st.closed && len(st.open) == 0:
 			delete(t.byJob, id)
 		}
@@ -314,23 +314,26 @@ func (t *stopTable) takeChanges(now time.Time, sure bool) map[*stop]*storedStop 
 	return rows
 }
 
-// keepStops saves the stops, and waits at most storeTime for that. After a failure Retell tries again.
+// keepStops saves the stops, and waits a few seconds for that.
+//
+//nolint:contextcheck,nolintlint // A stop must be stored even if the request that caused it ends.
 func (jm *Manager) keepStops() {
-	if err := jm.storeUrgently(jm.saveStops); err != nil {
+	jm.saveStops()
+	if err := jm.Storage.Stops.Await(jm.Life); err != nil {
 		jm.Log.Warn("refusals not stored; trying again", "error", err)
 	}
 }
 
-// saveStops writes the stops that have changed. On a full disk it uses the store's reserve.
-func (jm *Manager) saveStops(ctx context.Context) error {
-	t := &jm.stops
-	t.saving.Lock()
-	defer t.saving.Unlock()
-	rows := t.takeChanges(jm.TrustedTime())
+// saveStops queues the write of the stops that have changed.
+func (jm *Manager) saveStops() {
+	jm.stops.saving.Lock()
+	defer jm.stops.saving.Unlock()
+	rows := jm.stops.takeChanges(jm.TrustedTime())
 	if len(rows) == 0 {
-		return nil
+		return
 	}
-	err := jm.Storage.DB.Update(store.Urgent(ctx), func(tx *store.Tx) (err error) {
+
+	jm.Storage.StoreStop(func(ctx context.Context, tx *store.Tx) (err error) {
 		for st, row := range rows {
 			if row == nil {
 				err = errors.Join(err, metaStops.At(st.Job).Delete(ctx, tx))
@@ -340,12 +343,4 @@ func (jm *Manager) saveStops(ctx context.Context) error {
 		}
 		return err
 	})
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for st, row := range rows {
-		if st.dirty = st.dirty || err != nil; err == nil {
-			st.stored = row != nil
-		}
-	}
-	return err
 }

@@ -116,7 +116,8 @@ func TestStopOutlastsTheProcess(t *testing.T) {
 		holders)
 	restart := func() *stop {
 		t.Helper()
-		if err := jm.saveStops(t.Context()); err != nil {
+		jm.saveStops()
+		if err := jm.Storage.Stops.Await(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		jm.stops.byJob = nil

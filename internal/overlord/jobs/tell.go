@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"dominion/api/fleetpb"
@@ -207,17 +208,22 @@ func (jm *Manager) StopForParent(ctx context.Context, parent string, raw []byte)
 		return out, call.Errorf(call.Invalid, "an invalid job, or more than %d reasons", MaxRefusals)
 	}
 	var known []string
+	var stopping sync.WaitGroup // No stage of the order may wait for the write of another.
 	depth := 1
 	for _, r := range append(jm.Table.Of(order), jm.listHeldOf(order)...) {
 		if !r.Run.Plan.Part {
 			continue
 		}
-		if isCancellation(in.Refused) {
-			jm.Withdraw(r, parent)
-		}
-		r.Inherit(refusalsPB(in.Refused))
+		stopping.Go(func() {
+			if isCancellation(in.Refused) {
+				jm.Withdraw(r, parent)
+			}
+			r.Inherit(refusalsPB(in.Refused))
+		})
 		known, depth = append(known, r.Run.Plan.Machines()...), max(depth, len(r.Run.Plan.Via))
 	}
+	stopping.Wait()
+
 	if len(known) == 0 && isCancellation(in.Refused) {
 		if known, err = jm.withdrawClosed(ctx, order, parent); err != nil {
 			return out, err
@@ -249,7 +255,8 @@ func (jm *Manager) Retell(ctx context.Context) error {
 		}
 		jm.tell(n)
 	}
-	return jm.saveStops(ctx)
+	jm.saveStops()
+	return jm.Storage.Stops.Await(ctx)
 }
 
 // refuseUnsent ends the calls that turned out not to have reached their machines after they were refused.

@@ -21,9 +21,7 @@ import (
 func (jm *Manager) awaitStops(ctx context.Context, limit time.Duration, keep func(st *stop, peer string) bool) []stopNews {
 	asked := func(st *stop, peer string) bool { return st.telling > 0 && keep(st, peer) }
 	awaitUntil(ctx, limit, func() bool { return len(jm.stops.unconfirmed(asked)) == 0 })
-	if err := jm.saveStops(ctx); err != nil {
-		jm.Log.Warn("refusals not stored; trying again", "error", err)
-	}
+	jm.keepStops()
 	return jm.stops.unconfirmed(keep)
 }
 

@@ -31,6 +31,12 @@ func (jm *Manager) findView(ctx context.Context, j store.Job) *jobView {
 	return &jobView{seen, len(seen) < len(names) || j.Unknown != ""}
 }
 
+// isHidden reports whether a job does not exist for the caller.
+func (jm *Manager) isHidden(ctx context.Context, j store.Job) bool {
+	c := caller.From(ctx)
+	return c.Limited() && j.Operator != c.Name || jm.findView(ctx, j).isEmpty()
+}
+
 func (v *jobView) isEmpty() bool { return v != nil && len(v.machines) == 0 }
 
 // keep returns those of the folded names that are in the view, and their places among all.

@@ -237,9 +237,6 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 	if err := sv.Hosts.OpenIssuers(ctx); err != nil {
 		return err
 	}
-	if sv.Parent != nil {
-		sv.Tree.RetryStoreList(ctx)
-	}
 	if err := sv.uniteLists(ctx, 0); err != nil {
 		return err
 	}

@@ -23,11 +23,25 @@ type Maintenance struct {
 }
 
 type maintenanceCache struct {
-	changing sync.Mutex // It is held from reading now until the next one is stored.
-	now      atomic.Pointer[Maintenance]
+	now   atomic.Pointer[Maintenance]
+	queue StopQueue // queue is not Storage.Stops, which gets further on a full disk.
+
+	changing sync.Mutex // changing is held from reading stored until the next table is stored.
+
+	mu       sync.Mutex
+	stored   maintenance.Table // stored changes only under both mutexes.
+	unstored maintenance.Table // unstored periods are in force too, but replace none yet.
 }
 
-func (c *maintenanceCache) put(periods maintenance.Table) {
+func (c *maintenanceCache) put(stored maintenance.Table) { c.publish(func() { c.stored = stored }) }
+
+// publish changes the tables, and puts them in force.
+func (c *maintenanceCache) publish(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+
+	periods := c.stored.With(c.unstored)
 	begun := periods.Select(func(_ string, p maintenance.Period) bool { return !p.IsPlanned })
 	c.now.Store(&Maintenance{periods, begun.ListMachines(), time.Now()})
 }

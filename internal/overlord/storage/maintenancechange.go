@@ -26,16 +26,43 @@ func (k *Storage) BeginMaintenance(
 	k.maintenance.changing.Lock()
 	defer k.maintenance.changing.Unlock()
 
-	periods := k.Maintenance().periods
-	replaced := periods.FindReplaced(machines, p)
-	p = p.InheritReason(replaced)
-	renewed, err := periods.Without(replaced).MakeRoom(machines, p)
+	change, err := planMaintenance(k.maintenance.stored, machines, &p)
 	if err != nil {
-		return p, call.Errorf(call.TooMany, "%v", err)
+		return p, err
+	}
+	return p, k.changeMaintenanceLocked(ctx, actor, change)
+}
+
+// EnforceMaintenance puts a period in force at once, and queues BeginMaintenance; see QueueStop. p may inherit a
+// reason.
+func (k *Storage) EnforceMaintenance(
+	ctx context.Context, actor string, machines []string, p *maintenance.Period,
+) (await func(context.Context) error, _ error) {
+	change, err := planMaintenance(k.Maintenance().periods, machines, p)
+	if err != nil {
+		return nil, err
 	}
 
-	change := maintenanceChange{added: maintenance.TableOf(machines, p), replaced: replaced.With(renewed)}
-	return p, k.changeMaintenanceLocked(ctx, actor, change)
+	c := &k.maintenance
+	c.publish(func() { c.unstored = c.unstored.With(change.added) })
+	return k.QueueStop(&c.queue, func(context.Context) error {
+		_, err := k.BeginMaintenance(ctx, actor, machines, *p) // It is not urgent, because scripts repeat it.
+		if !IsFault(err) {
+			c.publish(func() { c.unstored = c.unstored.Without(change.added) })
+		}
+		return err
+	}), nil
+}
+
+// planMaintenance returns the change that adds p, and lets p inherit a reason.
+func planMaintenance(periods maintenance.Table, machines []string, p *maintenance.Period) (maintenanceChange, error) {
+	replaced := periods.FindReplaced(machines, *p)
+	*p = p.InheritReason(replaced)
+	renewed, err := periods.Without(replaced).MakeRoom(machines, *p)
+	if err != nil {
+		return maintenanceChange{}, call.Errorf(call.TooMany, "%v", err)
+	}
+	return maintenanceChange{added: maintenance.TableOf(machines, *p), replaced: replaced.With(renewed)}, nil
 }
 
 // CopyMaintenance gives a machine all periods of another.
@@ -56,6 +83,9 @@ func (k *Storage) EndMaintenance(
 	defer k.maintenance.changing.Unlock()
 
 	ended := k.Maintenance().periods.Select(ends)
+	if len(ended.Without(k.maintenance.stored)) > 0 { // Its queued write would bring it back.
+		return call.Errorf(call.Unavailable, "the maintenance cannot be removed until it is stored; see: dominion status")
+	}
 	return k.changeMaintenanceLocked(ctx, actor, maintenanceChange{ended: ended, why: why})
 }
 
@@ -65,20 +95,20 @@ func (k *Storage) AdvanceMaintenance(ctx context.Context, actor string, now time
 	k.maintenance.changing.Lock()
 	defer k.maintenance.changing.Unlock()
 
-	last := k.Maintenance()
+	last, stored := k.Maintenance(), k.maintenance.stored
 	imminent := last.periods.Select(func(_ string, p maintenance.Period) bool {
 		notice := p.Since.Add(-maintenanceLead)
 		return p.IsPlanned && notice.After(last.made) && !notice.After(now)
 	})
 	if len(imminent) > 0 {
-		k.maintenance.put(last.periods) // The scheduler tells the machines when it sees a new value.
+		k.maintenance.put(stored) // The scheduler tells the machines when it sees a new value.
 	}
 
 	isDue := func(_ string, p maintenance.Period) bool { return p.IsPlanned && p.Covers(now) }
 	change := maintenanceChange{
 		added:    make(maintenance.Table),
-		replaced: last.periods.Select(isDue),
-		ended:    last.periods.Select(func(_ string, p maintenance.Period) bool { return !p.Until.After(now) }),
+		replaced: stored.Select(isDue),
+		ended:    stored.Select(func(_ string, p maintenance.Period) bool { return !p.Until.After(now) }),
 		why:      "its time is over",
 	}
 	for name, due := range change.replaced {
@@ -96,7 +126,7 @@ func (k *Storage) changeMaintenanceLocked(ctx context.Context, actor string, c m
 		return nil
 	}
 
-	next := k.Maintenance().periods.Without(c.replaced).Without(c.ended).With(c.added)
+	next := k.maintenance.stored.Without(c.replaced).Without(c.ended).With(c.added)
 	ctx = store.Important(context.WithoutCancel(ctx)) // It stops work, and the cache must learn the outcome.
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		for _, name := range machines {

@@ -2,87 +2,123 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/store"
+	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 )
 
-// stopPatience is how long a command waits for its stop to be stored.
+// A stop takes effect in memory, and is stored afterwards. Whatever grants something is stored first.
+
+// stopPatience is how long after a stop anybody waits for its write. So several waits of one command do not add up.
 const stopPatience = 5 * time.Second
 
-// stopQueue has the writes of stops that are already in force.
-type stopQueue struct {
-	mu   sync.Mutex
-	last *queuedStop // last is nil before the first stop.
-
-	isClosed atomic.Bool
-	problem  atomic.Pointer[error] // problem is the result of the latest attempt.
+// StopQueue keeps the writes of stops in order. The zero value is empty.
+type StopQueue struct {
+	last    atomic.Pointer[queuedStop]
+	problem atomic.Pointer[error] // problem is the result of the latest attempt.
 }
 
 type queuedStop struct {
+	due  time.Time
 	done chan struct{}
 	err  error // err is valid once done is closed.
 }
 
-// StoreStop queues the urgent write of a stop that is already in force. It returns at once, so the caller may hold a
-// mutex. Queued writes run in order. Each is repeated until it is stored or the store closes, unless it refuses with a
-// code of its own, such as NotFound. The rules of store.DB.Update apply to write.
-//
-// await waits a few seconds. It returns nil once the write is stored, and otherwise an error for the user. Calling it
-// is optional.
+// stopWriters are the goroutines of all queues.
+type stopWriters struct {
+	sync.WaitGroup
+	life   context.Context //nolint:containedctx // A write outlives its request, until the store closes.
+	cancel func()
+}
+
+// StoreStop is RetryStop for one transaction. The rules of store.DB.Update apply to write.
 func (k *Storage) StoreStop(write func(context.Context, *store.Tx) error) (await func(context.Context) error) {
 	return k.RetryStop(func(ctx context.Context) error {
 		return k.DB.Update(ctx, func(tx *store.Tx) error { return write(ctx, tx) })
 	})
 }
 
-// RetryStop is StoreStop for a part that opens the transaction itself.
-//
-//nolint:contextcheck,nolintlint // A stop must be stored even if the request that caused it ends.
+// RetryStop is QueueStop for k.Stops.
 func (k *Storage) RetryStop(save func(context.Context) error) (await func(context.Context) error) {
-	q, stop := &k.stops, &queuedStop{done: make(chan struct{})}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	previous := q.last
-	q.last = stop
+	return k.QueueStop(&k.Stops, save)
+}
 
-	go func() {
+// QueueStop has a stop stored that is already in force. It returns at once, so the caller may hold a mutex. write gets
+// an urgent context, and is repeated while it fails with IsFault, until the store closes.
+//
+// await waits a few seconds. It returns nil once the stop is stored, and otherwise an error for the user. Calling it
+// is optional.
+func (k *Storage) QueueStop(q *StopQueue, write func(context.Context) error) (await func(context.Context) error) {
+	stop := &queuedStop{due: time.Now().Add(stopPatience), done: make(chan struct{})}
+	previous := q.last.Swap(stop)
+
+	k.writers.Go(func() {
 		defer close(stop.done)
 		if previous != nil {
 			<-previous.done
 		}
 
-		ctx := store.Urgent(context.Background())
-		stop.err = retry.Policy{First: 100 * time.Millisecond, Most: time.Second}.Do(ctx, q.mayRetry, func() error {
-			err := save(ctx)
+		pace := retry.Policy{First: 100 * time.Millisecond, Most: time.Second}
+		stop.err = pace.Do(k.writers.life, IsFault, func() error {
+			err := write(k.writers.life)
 			q.problem.Store(&err)
 			return err
 		})
-	}()
-	return func(ctx context.Context) error { return q.awaitStored(ctx, stop) }
+		if stop.err != nil {
+			k.log.Warn("a stop was not stored", "error", stop.err)
+		}
+	})
+
+	return func(ctx context.Context) error {
+		if err := q.awaitDone(ctx, stop); err != nil {
+			return err
+		}
+		return stop.err
+	}
 }
 
-func (q *stopQueue) mayRetry(err error) bool {
+// IsFault reports whether the store has failed, and not refused the write for what it says.
+func IsFault(err error) bool {
 	code := call.CodeOf(err)
-	return !q.isClosed.Load() && (code == call.Unavailable || code == call.Internal)
+	return code == call.Unavailable || code == call.Internal && !errors.Is(err, store.ErrNotFound)
 }
 
-func (q *stopQueue) awaitStored(ctx context.Context, stop *queuedStop) error {
+// Await waits a few seconds for the writes that are queued now. It returns an error if any is left.
+func (q *StopQueue) Await(ctx context.Context) error { return q.awaitDone(ctx, q.last.Load()) }
+
+func (q *StopQueue) awaitDone(ctx context.Context, stop *queuedStop) error {
+	if stop == nil || await.Closed(stop.done) {
+		return nil
+	}
 	select {
 	case <-stop.done:
-		return stop.err
+		return nil
 	case <-ctx.Done():
-	case <-time.After(stopPatience):
+	case <-time.After(time.Until(stop.due)):
 	}
 
 	why := "the store does not answer"
-	if err := q.problem.Load(); err != nil && *err != nil {
+	if err := q.problem.Load(); err != nil && IsFault(*err) {
 		why = call.DetailOf(*err)
 	}
 	return call.Errorf(call.Unavailable, "this is in force, but not stored yet: %s; "+
 		"the overlord keeps trying, and a restart before that would undo it", why)
+}
+
+// TryBriefly waits a second for a use of the store that a stop must not wait for. use goes on after that.
+func TryBriefly(ctx context.Context, use func(context.Context) error) error {
+	done := make(chan error, 1)
+	go func() { done <- use(ctx) }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(time.Second):
+		return call.Errorf(call.Unavailable, "the store does not answer")
+	}
 }

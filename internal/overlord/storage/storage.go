@@ -82,11 +82,13 @@ type Storage struct {
 
 	// Changes has the records that machines must witness.
 	Changes Changes
+	// Stops has the writes that stop jobs and schedules.
+	Stops StopQueue
 
 	log      *slog.Logger
 	mark     mark
 	restores restores
-	stops    stopQueue
+	writers  stopWriters
 
 	mu   sync.Mutex
 	seen witnesses // They remember a checkpoint of this epoch or a later one that the log lacks.
@@ -101,6 +103,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	k := &Storage{dir: dir, root: keys.Root, log: log, seen: witnesses{}, late: witnesses{}}
 	k.restores.changed = make(chan struct{}, 1)
 	k.Changes.added = make(chan struct{}, 1)
+	k.writers.life, k.writers.cancel = context.WithCancel(store.Urgent(context.WithoutCancel(ctx)))
 	var err error
 	if k.Changes.key, err = seal.NewKey(keys.LogKey); err != nil {
 		return nil, err
@@ -154,7 +157,10 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 // Close closes the store.
 func (k *Storage) Close() error {
 	defer k.mark.freeze()
-	k.stops.isClosed.Store(true)
+	defer k.writers.Wait()
+
+	_ = k.Stops.Await(k.writers.life) // Each write that is lost gets logged.
+	k.writers.cancel()
 	return k.DB.Close()
 }
 

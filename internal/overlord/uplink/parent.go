@@ -131,7 +131,8 @@ func (l *Link) StartAgent(ctx context.Context, fromParent ...session.Route) erro
 	}
 	if held := agent.Revocations(); len(held) > 0 {
 		if newest := held[0]; newest.List.Number() > l.Access.Revocations().Number() {
-			l.storeListOrLog(ctx, newest.Signed, newest.List) // a damaged audit log refuses writes, and must not prevent the start
+			// A failure must not prevent the start, and Part tries again.
+			_, _ = l.storeList(ctx, l.Keys.RootCert, newest.Signed, newest.List, "overlord/"+p.Name)
 			l.Access.SetRevocations(newest.Signed, newest.List)
 		}
 		l.Access.AddReturned(held.Union())

@@ -133,15 +133,16 @@ func TestListHoldsAlthoughTheStoreFails(t *testing.T) {
 	s := enrolled(t, 0)
 	signed, list := s.top.list(1)
 	s.faults.FailAll("uplink.(*Link).storeList")
-	s.Adopt(t.Context(), signed, list)
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	s.Adopt(gone, signed, list)
 	if s.Access.Revocations().Number() != 1 || s.storedList() != 0 || !s.logged("revocation list not stored") {
 		t.Errorf("list %d is in force and %d is stored; want 1, none, and an error in the log",
 			s.Access.Revocations().Number(), s.storedList())
 	}
+	wait.Until(t, "the write has failed", s.faults.Struck)
 	s.faults.Mend()
-	if s.RetryStoreList(t.Context()); s.storedList() != 1 {
-		t.Error("the list is not stored when the store works again")
-	}
+	wait.Until(t, "the list is stored", func() bool { return s.storedList() == 1 })
 }
 
 func TestRenewalTakesOnlyNewerCertificatesOfTheRoot(t *testing.T) {

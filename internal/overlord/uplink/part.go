@@ -1,6 +1,8 @@
 package uplink
 
 import (
+	"context"
+
 	"dominion/internal/overlord/core"
 	"dominion/internal/wire/session"
 )
@@ -8,6 +10,7 @@ import (
 // Part adds the requests of sub-overlords to the daemon.
 func (l *Link) Part() core.Part {
 	return core.Part{
+		Run: func(context.Context) { l.queueList() },
 		FromMachines: []session.Route{
 			l.RefuseWhileHeld(session.Handle(session.MethodGrant, l.GrantBelow)),
 			l.RefuseWhileHeld(session.Handle(session.MethodRecover, l.RecoverBelow)),

@@ -213,34 +213,36 @@ func (l *Link) onParentList(signed []byte, list *pki.RevocationList) {
 	}
 }
 
-// Adopt puts a revocation list that the root has signed in force. It ignores a list that is not newer.
+// Adopt puts a revocation list that the root has signed in force, and waits a few seconds until it is stored. It
+// ignores a list that is not newer.
 func (l *Link) Adopt(ctx context.Context, signed []byte, list *pki.RevocationList) {
 	l.adopting.Lock()
-	defer l.adopting.Unlock()
 	if list.Number() > l.Access.Revocations().Number() {
-		l.Certs.OnRevoked(signed, list, l.storeListOrLog(ctx, signed, list))
-		l.Certs.ScheduleRelist() // the clock of the list's issuer may have been wrong
+		l.Certs.OnRevoked(signed, list, nil)
+		l.queueList()
 	}
-}
+	l.adopting.Unlock()
 
-// storeListOrLog stores a list and returns the identities that it revokes. A failure is only logged: the
-// list takes effect anyway, and the agent has a copy on disk.
-func (l *Link) storeListOrLog(ctx context.Context, signed []byte, list *pki.RevocationList) []pki.Identity {
-	ids, err := l.storeList(ctx, l.Keys.RootCert, signed, list, "overlord/"+l.Parent.Name)
-	if err != nil {
+	if err := l.lists.Await(ctx); err != nil { // The agent has a copy on disk.
 		l.Log.Error("revocation list not stored; trying again", "number", list.Number(), "error", err)
 	}
-	l.unstored = err != nil
-	return ids
 }
 
-// RetryStoreList stores the list in force, if the last attempt failed.
-func (l *Link) RetryStoreList(ctx context.Context) {
-	l.adopting.Lock()
-	defer l.adopting.Unlock()
-	if signed, list := l.Access.ListInForce(); l.unstored {
-		l.Certs.DropRevoked(l.storeListOrLog(ctx, signed, list))
+// queueList has the parent's list that is in force stored, if there is one.
+func (l *Link) queueList() {
+	signed, list := l.Access.ListInForce()
+	if l.Parent == nil || signed == nil {
+		return
 	}
+
+	l.Storage.QueueStop(&l.lists, func(ctx context.Context) error {
+		ids, err := l.storeList(ctx, l.Keys.RootCert, signed, list, "overlord/"+l.Parent.Name)
+		if err == nil {
+			l.Certs.OnMarked(ids)
+			l.Certs.ScheduleRelist() // the clock of the list's issuer may have been wrong
+		}
+		return err
+	})
 }
 
 // storeList stores a list from the parent, and marks the certificates issued here that it names as

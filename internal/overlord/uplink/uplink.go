@@ -18,6 +18,7 @@ import (
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/streams"
 )
 
@@ -32,7 +33,8 @@ type Link struct {
 
 	renewing sync.Mutex // held while certificates are requested and saved
 	adopting sync.Mutex // held while a revocation list is taken from the agent
-	unstored bool       // the list in force is not in the store; guarded by adopting
+
+	lists storage.StopQueue
 }
 
 // Parts are the components that serve a parent's requests. All are required.

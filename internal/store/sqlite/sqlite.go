@@ -271,6 +271,7 @@ func (p *sqliteReaders) Close() error {
 
 // SQLite's result codes (sqlite.org/rescode.html). The low byte is the class.
 const (
+	codeBusy     = 5 // another program has locked the file
 	codeNoMem    = 7
 	codeReadOnly = 8
 	codeIOErr    = 10
@@ -295,7 +296,8 @@ func Classify(err error) engine.Fault {
 		return engine.FaultFsync
 	case code&0xff == codeFull || code == codeShmSize:
 		return engine.FaultFull
-	case code&0xff == codeIOErr, code&0xff == codeNoMem, code&0xff == codeReadOnly, code&0xff == codeCantOpen:
+	case code&0xff == codeIOErr, code&0xff == codeNoMem, code&0xff == codeReadOnly, code&0xff == codeCantOpen,
+		code&0xff == codeBusy:
 		return engine.FaultIO
 	case code&0xff == codeCorrupt, code&0xff == codeNotADB:
 		return engine.FaultDamaged

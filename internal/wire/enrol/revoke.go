@@ -69,6 +69,14 @@ func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, s
 	return v, nil
 }
 
+// IsRevocable reports whether only the store can keep Revoke from succeeding: this overlord may revoke the role, the
+// reason is valid, and no hook can veto.
+func (r *Registrar) IsRevocable(id pki.Identity, reason string) bool {
+	_, err := checkReason("", reason)
+	mayVeto := r.hooked(id.Role, hookRemove) && r.cfg.Hooks.Has(hookRemove+"/pre")
+	return err == nil && !mayVeto && (r.cfg.RelayRevoke == nil || id.Role == pki.Minion)
+}
+
 // checkReason returns the reason to record for an operator's revocation.
 func checkReason(actor, reason string) (string, error) {
 	if len(reason) > pki.MaxReason || !utf8.ValidString(reason) {

@@ -1,0 +1,76 @@
+package certs
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/store"
+	"dominion/internal/store/faulttest"
+)
+
+func TestUnstoredRevocationLocksOutAndSignsNoList(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		cert, other := o.addWeb1(), o.enrol("operator/web1")
+		web1 := o.connect(cert)
+		time.Sleep(time.Second)
+
+		o.faults.FailAll("store.(*DB).Update")
+		wantError(t, errorOf(o.tryRevoke(&revocation{Name: "web1"})), call.Unavailable, "not stored yet")
+		wantError(t, web1.Err(), call.Revoked, "revoked by")
+		if _, isRevoked := o.Access.IsRevoked(other.Leaf); isRevoked || o.Access.SignedRevocations() != nil {
+			t.Error("another role is locked out too, or a list is in force that is not stored")
+		}
+
+		o.faults.Mend()
+		time.Sleep(2 * time.Second)
+		settle()
+		o.wantTraces("when the store is back", traces{facts: true})
+		if _, isListed := o.Access.Revocations().Revoked(cert.Leaf); !isListed || o.Access.Revocations().Number() != 1 {
+			t.Error("list 1 does not name the machine")
+		}
+	})
+}
+
+func TestUncertainRevocationLocksNobodyOut(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		web1 := o.connect(o.addWeb1())
+		time.Sleep(time.Second)
+		o.faults.FailAll("store.(*DB).Update")
+		for _, r := range []*revocation{
+			{DryRunName: "web1"},
+			{Name: "web1", Serial: "ab"},
+			{Name: "web1", Reason: "\xff"},
+			{Name: "web1", Role: "overlord"},
+			{Name: "unknown"},
+			{Name: "root", Role: "operator"},
+		} {
+			if _, err := o.tryRevoke(r); err == nil || call.DetailOf(err) != faulttest.Text || web1.Err() != nil {
+				t.Errorf("RevokeCert(%v) = %v, and the session has %v; want only the store's fault", r, err, web1.Err())
+			}
+		}
+	})
+}
+
+// A login renews its certificate before each command once that is some days old.
+func TestRenewalGivesUpOnAHungStoreWithinASecond(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		alice := caller.Caller{Identity: o.identity("operator/alice"), Cert: o.enrol("operator/alice").Leaf}
+		var hung sync.WaitGroup
+		hung.Add(1)
+		defer hung.Done()
+		o.Storage.StoreStop(func(context.Context, *store.Tx) error { hung.Wait(); return nil })
+		settle()
+
+		began, request := time.Now(), &apipb.RenewOperatorRequest{Csr: o.newRequest("operator/alice")}
+		_, err := ask(caller.With(t.Context(), alice), o.RenewOperator, request)
+		wantError(t, err, call.Unavailable, "does not answer")
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the answer took %s", took)
+		}
+	})
+}
