@@ -188,8 +188,18 @@ func (cm *Manager) cutRevoked() {
 			if send, err := cm.listCall(); err == nil {
 				_ = send(s) // fails only if the session is gone
 			}
+			cm.withdrawSchedules(s)
 		}
 		s.Close(call.Revoked, "the certificate was revoked: "+reason)
+	}
+}
+
+// withdrawSchedules gives a revoked sub-overlord an empty offer if no list names it yet. The session must close next,
+// before the scheduler makes another offer.
+func (cm *Manager) withdrawSchedules(s *session.Session) {
+	if _, isListed := cm.Access.Revocations().Revoked(s.PeerCert()); !isListed {
+		body, _ := proto.Marshal(&fleetpb.Call{Method: session.MethodSchedules, Args: []byte("{}")}) // It cannot fail.
+		_ = s.Start(cm.CallID.Add(1), &listSent{cm: cm}, body)                                       // No answer will come.
 	}
 }
 

@@ -65,7 +65,8 @@ func (cm *Manager) revoke(
 	if err == nil && r.Forget && role == pki.Minion {
 		err = cm.Registrar.CheckRoom(ctx, name, mask.Text(r.Reason))
 	}
-	bans := serial == "" && r.DryRunName == "" && cm.Access.MayLackCerts() && (err == nil || call.CodeOf(err) == call.NotFound)
+	bans := serial == "" && r.DryRunName == "" && cm.Access.MayLackCerts() &&
+		(err == nil || call.CodeOf(err) == call.NotFound)
 	if bans {
 		if err := cm.banUnrecorded(ctx, c, id); err != nil {
 			return nil, err
@@ -104,7 +105,9 @@ func (cm *Manager) revoke(
 			cm.reportRemoved(ctx, id)
 		}
 		// The revocation stands even if this cleanup fails.
-		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, r.Forget && gone && role != pki.Operator)); err != nil {
+		losesFacts := r.Forget && gone && role != pki.Operator
+		err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, losesFacts))
+		if err != nil {
 			cm.Log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
 			out.Groups, out.Labels, out.Rules = nil, nil, nil
 		}
