@@ -76,14 +76,14 @@ func (s *Service) BeginMaintenance(
 
 	var telling sync.WaitGroup // Neither jobs nor schedules may wait for the other.
 	var untold []*apipb.Unreached
-	if !period.Since.After(time.Now()) {
-		telling.Go(func() { untold = s.tellSchedules(ctx, nameset.Sort(slices.Clone(names))) })
-	}
+	telling.Go(func() { untold = s.tellSchedules(ctx, nameset.Sort(slices.Clone(names))) })
 	out := &apipb.BeginMaintenanceResponse{Maintenance: storage.DescribePeriod(period, names)}
 	out.Jobs, out.Unreached = s.jobs.StopForMaintenance(ctx, names)
 	telling.Wait()
 
-	out.Unreached = append(out.Unreached, untold...)
+	if !period.Since.After(time.Now()) {
+		out.Unreached = append(out.Unreached, untold...)
+	}
 	return connect.NewResponse(out), awaitStored(ctx)
 }
 
