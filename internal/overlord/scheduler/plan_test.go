@@ -34,7 +34,7 @@ func TestPlanDependsOnlyOnItsArguments(t *testing.T) {
 			"in a freeze":   {func(v *view) { v.Time = freeze }, `runs on "", may run on "m[1,2]", 2 skip it`},
 			"with a clone":  {func(v *view) { v.Cloned = []string{"m2"} }, `runs on "m1", may run on "m2", 1 skip it`},
 			"a new machine": {
-				func(v *view) { v.Members = []string{"m1", "m2", "m5", "x"} }, `runs on "m[1,2,5]", may run on "", 0 skip it`,
+				func(v *view) { v.Members = []string{"m1", "m2", "m5", "x"} }, `runs on "m[1-2,5]", may run on "", 0 skip it`,
 			},
 		} {
 			v := first.view

@@ -10,8 +10,8 @@ import (
 	"dominion/internal/work/schedules"
 )
 
-// collectRenames lets the reported slots follow a machine to its new name. A sub-overlord's word counts for no name that
-// another peer has.
+// collectRenames lets the reported slots follow a machine to its new name. A sub-overlord's word counts for no name
+// that another peer has.
 func (p *plan) collectRenames() {
 	for _, r := range p.ownRenames {
 		if r.Stage == storage.RenameCarried || r.Stage == storage.RenameDone {
