@@ -46,7 +46,6 @@ func (o *Overlord) receiveFacts(ctx context.Context, s *session.Session, facts [
 		return call.Errorf(call.Invalid, "facts are a JSON object of at most %d bytes", maxFacts)
 	}
 
-	defer o.rules.Resend() // Live groups may depend on facts.
 	return o.Storage.PutFacts(ctx, s.Peer().Name, facts)
 }
 
@@ -84,9 +83,5 @@ func (o *Overlord) receiveInventory(ctx context.Context, s *session.Session, rep
 	if o.Storage.AwaitsRename(machine) {
 		return nil, call.Errorf(call.Busy, "the inventory still has this machine's former name")
 	}
-	receipt, repackaged, err := o.targets.Inventories.Receive(ctx, machine, report)
-	if repackaged { // Live groups may depend on packages.
-		o.rules.Resend()
-	}
-	return receipt, err
+	return o.targets.Inventories.Receive(ctx, machine, report)
 }

@@ -123,7 +123,6 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	// The only calls from a part to a later one.
 	o.routes.ListOwnProblems = o.listOwnProblems
 	o.jobs.Cleanups.Sources = []func() []cleanups.Running{o.jobs.ListRunningSteps, o.schedules.ListRunningSteps}
-	o.targets.OnGroupChange = o.jobs.Review
 	o.files.Readable, o.files.OpenNodeFile = o.jobs.FilesOf, o.nodes.OpenBelow
 	o.jobs.OnSuccess = o.hosts.NoteMoved
 	o.certs.OnOtherLists = o.recovery.AskForLists

@@ -25,6 +25,13 @@ func (l *ChangeLog) Add(names ...string) {
 	l.names = append(l.names, names...)
 }
 
+// Version grows with each change.
+func (l *ChangeLog) Version() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.dropped + len(l.names)
+}
+
 // ListSince returns the names that have changed after a version, with repeats, and the present version. isComplete is
 // false if the log has forgotten some of them.
 func (l *ChangeLog) ListSince(version int) (names []string, now int, isComplete bool) {

@@ -77,7 +77,7 @@ func (a *agent) report(t *testing.T, k *Keeper, machine string) *agent {
 func deliver(t *testing.T, k *Keeper, machine string, r *inventory.Report) inventory.Receipt {
 	t.Helper()
 	b, _ := json.Marshal(r)
-	receipt, _, err := k.Receive(t.Context(), machine, b)
+	receipt, err := k.Receive(t.Context(), machine, b)
 	must(t, err)
 	return receipt
 }

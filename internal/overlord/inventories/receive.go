@@ -20,17 +20,15 @@ const (
 	maxSkewMs  = 5000    // Times are corrected if the clocks differ by more.
 )
 
-// Receive stores a report of session.inventory. repackaged reports whether the machine's packages have changed.
-func (k *Keeper) Receive(
-	ctx context.Context, machine string, args []byte,
-) (_ inventory.Receipt, repackaged bool, _ error) {
+// Receive stores a report of session.inventory.
+func (k *Keeper) Receive(ctx context.Context, machine string, args []byte) (inventory.Receipt, error) {
 	if !k.storing.TryAcquire(1) {
-		return inventory.Receipt{}, false, call.Errorf(call.Busy, "other machines are reporting their inventory")
+		return inventory.Receipt{}, call.Errorf(call.Busy, "other machines are reporting their inventory")
 	}
 	defer k.storing.Release(1)
 	report, err := inventory.ParseReport(args)
 	if err != nil {
-		return inventory.Receipt{}, false, call.Errorf(call.Invalid, "%v", err)
+		return inventory.Receipt{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	if link := k.Fleet.Session(machine); link != nil && !link.PeerHas(session.FeatureSources) && report.States != nil {
 		// After a downgrade, the stored sections would otherwise count as current.
@@ -58,12 +56,12 @@ func (k *Keeper) Receive(
 		return in.takeReport(ctx)
 	})
 	if err != nil {
-		return inventory.Receipt{}, false, err
+		return inventory.Receipt{}, err
 	}
 	if in.sections[inventory.Security].isChanged() || in.sections[inventory.Lists].isChanged() {
 		k.security.isChanged.Store(true)
 	}
-	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, in.isRepackaged(), nil
+	return inventory.Receipt{Next: in.row.Next, Lacks: in.lacks}, nil
 }
 
 // intake is the transaction of one report.

@@ -52,7 +52,6 @@ func newSite(t *testing.T) *site {
 	must(t, err)
 	ac := access.New(co, m)
 	s := &site{Keeper: New(co, ac, targets.New(co, ac)), t: t, faults: faults}
-	s.targets.OnGroupChange = func() {}
 	co.Log = slog.New(slog.NewTextHandler(&s.log, nil))
 	coretest.SetGroup(t, co, "web", "web1")
 	s.alice = s.operator("alice")

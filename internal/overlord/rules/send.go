@@ -59,7 +59,7 @@ func (k *Keeper) readVersion() any {
 	if len(k.own) == 0 && k.inherited == nil && !view.Restore.Held() && view.Restore.Ended.IsZero() {
 		return nil
 	}
-	return [2]uint64{k.changes.Load(), view.Version}
+	return [3]any{k.changes.Load(), view.Version, k.Storage.DB.ChangedMachines.Version()} // Groups may read facts.
 }
 
 // prepareMessages finds the members of the groups. Machines with the same documents share a message.

@@ -100,9 +100,6 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	if err != nil {
 		return nil, err
 	}
-	if !out.Unchanged {
-		tr.OnGroupChange()
-	}
 
 	out.Group = tr.groupPB(req.Name, members)
 	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Condition != nil {
@@ -203,6 +200,5 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *connect.Request[apipb.De
 	if err := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Msg.Name); err != nil {
 		return nil, err
 	}
-	tr.OnGroupChange()
 	return connect.NewResponse(&apipb.DeleteGroupResponse{}), nil
 }

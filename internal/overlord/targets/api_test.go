@@ -38,8 +38,11 @@ type site struct {
 	*Resolver
 	t       *testing.T
 	faults  *faulttest.Faults
-	changes int // It counts the calls of OnGroupChange.
+	version uint64 // version is that of the groups before the test.
 }
+
+// countChanges counts the changes of the groups that the view shows, each of which has open jobs reviewed.
+func (s *site) countChanges() uint64 { return s.Storage.Groups.Version() - s.version }
 
 func newSite(t *testing.T) *site {
 	t.Helper()
@@ -52,9 +55,8 @@ func newSite(t *testing.T) *site {
 	m, err := methods.New(co)
 	must(t, err)
 	s := &site{Resolver: New(co, access.New(co, m)), t: t, faults: faults}
-	s.OnGroupChange = func() { s.changes++ }
 	must(t, s.set(&apipb.SetGroupRequest{Name: "big", Members: "*", Live: true, Where: "facts.memory_gb > 64"}))
-	s.changes = 0
+	s.version = s.Storage.Groups.Version()
 	return s
 }
 
@@ -129,8 +131,8 @@ func TestRefusedGroupChangesNothing(t *testing.T) {
 	must(t, s.access.LoadPolicy())
 	wantError(t, s.set(&request{Name: "web", Members: "db1"}), call.Denied, "groups.set")
 	wantError(t, s.remove("web"), call.Denied, "groups.delete")
-	if s.wantGroups("", firstGroups); s.changes != 0 {
-		t.Errorf("open jobs were reviewed %d times", s.changes)
+	if s.wantGroups("", firstGroups); s.countChanges() != 0 {
+		t.Errorf("open jobs were reviewed %d times", s.countChanges())
 	}
 }
 
@@ -141,8 +143,8 @@ func TestLiveGroupFollowsTheFleet(t *testing.T) {
 	coretest.AddMachine(t, s.Core, "web3", `{"memory_gb":256}`)
 	s.wantGroups("web", "web=web[1,2,3] web*")
 	must(t, s.remove("web"))
-	if s.wantGroups("", "big=web[1,3] * facts.memory_gb > 64"); s.changes != 2 {
-		t.Errorf("open jobs were reviewed %d times after two changes", s.changes)
+	if s.wantGroups("", "big=web[1,3] * facts.memory_gb > 64"); s.countChanges() != 2 {
+		t.Errorf("open jobs were reviewed %d times after two changes", s.countChanges())
 	}
 }
 

@@ -45,7 +45,7 @@ func (s *site) reportPackage(machine, version, problem string) {
 		Differences: []inventory.Difference{{Section: inventory.Packages, Whole: true, Items: items, TimeMs: reportedMs}},
 		States:      map[string]inventory.State{inventory.Packages: {Digest: items.Digest(), Problem: problem}},
 	})
-	_, _, err := s.Inventories.Receive(s.t.Context(), machine, report)
+	_, err := s.Inventories.Receive(s.t.Context(), machine, report)
 	must(s.t, err)
 }
 

@@ -64,8 +64,8 @@ func TestListingANodeOfThePrimaryGroupIsAChangeOnlyOnce(t *testing.T) {
 		must(t, err)
 		done, err := s.SetGroup(s.alice(), in)
 		must(t, err)
-		if seen.Msg.Outcome.Unchanged != want || done.Msg.Unchanged != want || s.changes != 1 {
-			t.Errorf("preview %v, change %v, %d reviews; want unchanged = %v", seen.Msg, done.Msg, s.changes, want)
+		if seen.Msg.Outcome.Unchanged != want || done.Msg.Unchanged != want || s.countChanges() != 1 {
+			t.Errorf("preview %v, change %v, %d reviews; want unchanged = %v", seen.Msg, done.Msg, s.countChanges(), want)
 		}
 	}
 

@@ -23,15 +23,14 @@ import (
 // Resolver finds the machines of a target. It serves the group methods of dominion.v1.FleetService.
 type Resolver struct {
 	*core.Core
-	Conditions    *where.Language // of --where
-	Inventories   *inventories.Keeper
-	OnGroupChange func() // runs after an operator has changed a group
+	Conditions  *where.Language // of --where
+	Inventories *inventories.Keeper
 
 	access  *access.Control
 	sources *groupsource.Sources
 }
 
-// New returns a Resolver. The caller sets OnGroupChange.
+// New returns a Resolver.
 func New(co *core.Core, ac *access.Control) *Resolver {
 	g := co.Config.Groups
 	return &Resolver{

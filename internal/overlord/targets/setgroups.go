@@ -33,7 +33,6 @@ func (tr *Resolver) SetGroups(
 	if err != nil {
 		return nil, err
 	}
-	tr.OnGroupChange()
 
 	out := new(apipb.SetGroupsResponse)
 	for _, g := range changes {

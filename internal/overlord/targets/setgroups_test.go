@@ -65,7 +65,7 @@ func TestManyGroupsAtOnceEqualSingleOnes(t *testing.T) {
 			}
 			return tx.SaveNode(t.Context(), provision.Node{Name: "n2", HWAddr: "b", Group: "racked"})
 		}))
-		s.changes = 0
+		s.version = s.Storage.Groups.Version()
 	}
 
 	var want []*apipb.SetGroupResponse
@@ -76,8 +76,8 @@ func TestManyGroupsAtOnceEqualSingleOnes(t *testing.T) {
 	}
 	got, err := batch.setAll(changes...)
 	must(t, err)
-	if diff := cmp.Diff(want, got.Msg.Groups, protocmp.Transform()); diff != "" || batch.changes != 1 {
-		t.Errorf("after %d reviews of waiting work, the results differ:\n%s", batch.changes, diff)
+	if diff := cmp.Diff(want, got.Msg.Groups, protocmp.Transform()); diff != "" || batch.countChanges() != 1 {
+		t.Errorf("after %d reviews of waiting work, the results differ:\n%s", batch.countChanges(), diff)
 	}
 	if diff := cmp.Diff(single.dumpEffects(changes), batch.dumpEffects(changes)); diff != "" {
 		t.Errorf("the effects differ:\n%s", diff)
