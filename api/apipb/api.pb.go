@@ -379,8 +379,8 @@ func (x *EnrolResponse) GetRootHost() string {
 
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// return only level, delegate_views, sub_overlords and strict_orders, which the overlord knows without reading its
-	// database
+	// return only name, level, delegate, delegate_views, sub_overlords and strict_orders, which the overlord knows
+	// without reading its database
 	Brief         bool           `protobuf:"varint,1,opt,name=brief,proto3" json:"brief,omitempty"`
 	Census        *CensusRequest `protobuf:"bytes,60,opt,name=census,proto3" json:"census,omitempty"` // also count the machines; this works with brief too
 	unknownFields protoimpl.UnknownFields
