@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dominion/internal/minion/agent"
+	. "dominion/internal/minion/miniontest"
 	"dominion/internal/minion/miniontest/parttest"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
