@@ -189,7 +189,8 @@ If several rules for a machine have the same name, only one applies. A rule in
 the machine's minion.yaml takes precedence over a rule for a group, and a rule
 for a group takes precedence over a rule for '*'.
 
-The command fails if the roster refuses the rules on every machine of the group.`,
+The command fails if the roster refuses the rules on every machine of the group.
+It also fails if their own policies do, unless one is below a sub-overlord.`,
 		Example: `  # Warn of disks that are over 90% full
   dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
   # Raise a critical event after five minutes

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"dominion/call"
@@ -19,6 +20,7 @@ import (
 	"dominion/internal/modules/check"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/statefile"
+	"dominion/internal/text/errtext"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 )
@@ -50,7 +52,7 @@ func Part(own rules.Set, plugins check.Plugins) agent.Part {
 			s := &sharedRules{agent: a, own: own, plugins: plugins, changed: make(chan struct{}, 1), given: readGiven(a)}
 			return agent.Hooks{
 				Value:     s,
-				Routes:    []session.Route{session.HandleReport(session.MethodRules, s.receive)},
+				Routes:    []session.Route{session.Handle(session.MethodRules, s.receive)},
 				Run:       s.watchRules,
 				Review:    s.review,
 				Dismissed: s.forget,
@@ -70,15 +72,29 @@ func readGiven(a *agent.Agent) map[string][]rules.Signed {
 	return given
 }
 
-func (s *sharedRules) receive(_ context.Context, from *session.Session, args []byte) error {
+func (s *sharedRules) receive(_ context.Context, from *session.Session, args []byte) (rules.Receipt, error) {
+	overlord := from.Peer().Name
 	stops, err := rules.ParseStops(args)
-	if err != nil {
-		return err
+	if stops != nil && err == nil {
+		err = s.applyStops(overlord, stops)
+	} else if err == nil {
+		err = s.take(overlord, args)
 	}
-	if stops != nil {
-		return s.applyStops(from.Peer().Name, stops)
+	return s.makeReceipt(overlord), err
+}
+
+// makeReceipt leaves out refusals by the roster, which the command foresees.
+func (s *sharedRules) makeReceipt(overlord string) rules.Receipt {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	refused := make(map[string]uint64)
+	for _, signed := range s.given[overlord] {
+		doc, err := s.open(overlord, signed)
+		if err != nil && strings.HasPrefix(call.DetailOf(err), errtext.OwnPolicy) {
+			refused[doc.Group] = doc.Serial
+		}
 	}
-	return s.take(from.Peer().Name, args)
+	return rules.Receipt{Refused: refused}
 }
 
 // applyStops stops some of an overlord's rules, until it sends its documents again.

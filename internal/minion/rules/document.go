@@ -148,3 +148,12 @@ func checkSize(body []byte) error {
 	}
 	return nil
 }
+
+// MaxReceipt limits the bytes of a Receipt that an overlord reads.
+const MaxReceipt = 32 << 10
+
+// Receipt answers session.rules.
+type Receipt struct {
+	// Refused has, by group, the serial of each document that the machine's own policy refuses.
+	Refused map[string]uint64 `json:"refused,omitempty"`
+}

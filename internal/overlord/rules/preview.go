@@ -44,22 +44,26 @@ func (p RulePreview) PreviewSetRules(
 		return nil, err
 	}
 	loss := k.checkReplacement(ctx, doc, members) // It may wait for sub-overlords, so it comes before the lock.
+	members = k.listMembersInTree(ctx, doc.Group)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := cmp.Or(k.checkPlaceLocked(doc, err == nil), loss); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.PreviewRulesResponse{Stale: k.explainStale(k.own[doc.Group])}), nil
+	return connect.NewResponse(&apipb.PreviewRulesResponse{Stale: k.explainStale(k.own[doc.Group], members)}), nil
 }
 
 // explainStale says why machines may not run a group's stored rules, or returns "".
-func (k *Keeper) explainStale(d groupRules) string {
+func (k *Keeper) explainStale(d groupRules, members []string) string {
 	if len(d.Rules) == 0 {
 		return ""
 	}
 	if err := k.whyNot(d, true); err != nil {
 		return "not in force: " + call.DetailOf(err)
+	}
+	if k.isRefusedByAll(d.Opened, members) {
+		return "not in force: the own policy of each machine refuses them"
 	}
 	// Machines may have kept a version from after the backup.
 	if k.Storage.Held() || !d.restore.Equal(k.Storage.Restore().Ended) {

@@ -59,6 +59,8 @@ type Keeper struct {
 	targets *targets.Resolver
 	sender  *delivery.Sender
 	changes atomic.Uint64 // changes counts the calls of Resend.
+	// refusals has rules.Receipt.Refused for each machine whose last answer had any.
+	refusals sync.Map
 
 	mu        sync.Mutex
 	own       map[string]groupRules // by group; an emptied entry stays, to keep its serial number
@@ -223,26 +225,41 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	if doc.Signer.Identity != c.Identity {
 		return nil, call.Errorf(call.Denied, "the rules of %s were sent by %s", doc.Signer.Identity, c.Identity)
 	}
+
+	out, isRemoval, err := k.replaceRules(ctx, c, doc)
+	if err == nil && !isRemoval {
+		err = k.checkAccepted(ctx, doc)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(out), nil
+}
+
+// replaceRules stores a verified document. isRemoval reports whether it only deletes rules.
+func (k *Keeper) replaceRules(
+	ctx context.Context, c caller.Caller, doc rules.Opened,
+) (_ *apipb.SetRulesResponse, isRemoval bool, _ error) {
 	members, err := k.members(ctx, doc)
 	if err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
-		return nil, err
+		return nil, false, err
 	}
 	loss := k.checkReplacement(ctx, doc, members) // It may wait for sub-overlords, so it comes before the lock.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := cmp.Or(k.checkPlaceLocked(doc, err == nil), loss); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 
 	out := new(apipb.SetRulesResponse)
-	if isDeletion(k.own[doc.Group].Rules, doc.Rules) {
+	if isRemoval = isDeletion(k.own[doc.Group].Rules, doc.Rules); isRemoval {
 		ctx = store.Urgent(ctx)
 		if k.Storage.Held() {
 			out.NotStopped = foldUnstoppable(k.Fleet.AllSessionsOf(slices.Concat(members, k.Fleet.Subs())...))
 		}
 	}
 	if err := k.saveLocked(ctx, groupRules{Opened: doc, restore: k.Storage.Restore().Ended}, c.Actor()); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	var tooOld []string
 	needsInventory := slices.ContainsFunc(doc.Rules, func(r rules.Shared) bool { return r.Outside() != nil })
@@ -252,7 +269,7 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 		}
 	}
 	out.TooOld = target.Fold(tooOld)
-	return connect.NewResponse(out), nil
+	return out, isRemoval, nil
 }
 
 // checkPlaceLocked refuses a document that does not follow the stored one, or for which there is no room.

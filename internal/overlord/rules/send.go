@@ -90,7 +90,7 @@ func (k *Keeper) prepareMessages(ctx context.Context) (_ delivery.Compose, err e
 		if messages[key] == nil {
 			messages[key] = delivery.NewMessage(k.listDocuments(docs, chosen, sub))
 		}
-		return messages[key]
+		return k.withReceipt(*messages[key], s.Peer().Name)
 	}, nil
 }
 

@@ -65,7 +65,7 @@ func TestMachineGetsItsRulesWheneverTheyChange(t *testing.T) {
 	s.wantSent("there have never been rules", web)
 	s.set(s.alice, "*", "all")
 	s.set(s.alice, "web", "up")
-	s.wantSent("new rules", web, "web *")
+	s.wantSent("new rules", web, "*", "web *")
 	s.wantSent("new rules", db, "*")
 	coretest.SetGroup(t, s.Core, "web", "db1", "web1")
 	s.wantSent("it has joined the group", db, "web *")
