@@ -358,3 +358,16 @@ func TestDailyBackupRemovesOnlyItsOwn(t *testing.T) {
 		t.Errorf("the folder has\n%q; want\n%q", got, want)
 	}
 }
+
+func TestTrialRestoreRevivesNoHookOfTheLiveOverlord(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, t.TempDir(), "")
+	h.mustBackUp()
+	hook := h.dir + "/hooks/sign/pre/10-check"
+	must(t, os.Remove(hook))
+
+	wantError(t, h.restore(backup.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), hook)
+	if _, err := os.Stat(hook); err == nil {
+		t.Error("the hook is back")
+	}
+}

@@ -22,7 +22,6 @@ import (
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/sys/fileop"
-	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
 
@@ -74,11 +73,10 @@ func Make(ctx context.Context, opt Options) (*Made, error) {
 		return nil, err
 	}
 	h, _ := backups.ReadHistory(dir) // a damaged one is replaced
-	if err != nil {
-		h.Failed, h.Error = time.Now(), truncate.Line(err.Error(), 500)
-	} else {
-		h = backups.History{Made: made.Time, File: made.File, SameDisk: onSameDisk(made.File, opt.State)}
+	if err == nil {
+		h.Made, h.File, h.SameDisk = made.Time, made.File, onSameDisk(made.File, opt.State)
 	}
+	h.NoteAttempt(err, opt.File == "")
 	if err := h.Save(dir); err != nil {
 		opt.Note("dominion status will not know of this attempt: %v", err)
 	}

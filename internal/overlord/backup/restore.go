@@ -217,11 +217,13 @@ func (r *Restore) checkHost() error {
 		return err
 	}
 	var differing []string
+	// Files outside the state directory are shared with the original overlord, which may have deleted a hook since.
+	isBeside := r.To.State != r.State && exists(filepath.Join(r.State, keysDir))
 	for _, it := range r.listItems() {
 		switch differs, err := it.isBlocked(); {
 		case err != nil:
 			return err
-		case differs:
+		case differs, isBeside && strings.HasPrefix(it.Name, belowFiles) && !exists(it.to):
 			differing = append(differing, it.to)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/settings"
+	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
 
@@ -28,6 +29,19 @@ type History struct {
 	SameDisk bool      `json:"same_disk,omitempty"` // The archive lies on the disk of the state directory.
 	Failed   time.Time `json:"failed,omitzero"`     // It is the time of the last attempt, if that failed.
 	Error    string    `json:"error,omitempty"`     // It says why.
+	IsDaily  bool      `json:"daily,omitempty"`     // IsDaily reports whether that attempt was a daily one.
+}
+
+// NoteAttempt records or clears a failure. That of a daily backup stays until the next daily one, or until that is
+// overdue, because a backup by hand does not show that it is fixed.
+func (h *History) NoteAttempt(err error, isDaily bool) {
+	switch {
+	case h.IsDaily && !isDaily && time.Since(h.Failed) < overdueAfter:
+	case err != nil:
+		h.Failed, h.Error, h.IsDaily = time.Now(), truncate.Line(err.Error(), 500), isDaily
+	default:
+		h.Failed, h.Error, h.IsDaily = time.Time{}, "", false
+	}
 }
 
 // ReadHistory returns the history of a state directory. It is empty before the first attempt.

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -29,6 +30,26 @@ func TestNoticeTellsWhetherBackupsAreMade(t *testing.T) {
 	} {
 		if n := tt.history.judge(now, tt.timer); n.Level != tt.level || !strings.Contains(n.Text, tt.text) {
 			t.Errorf("%s: %s %q; want %s with %q", tt.name, n.Level, n.Text, tt.level, tt.text)
+		}
+	}
+}
+
+func TestOnlyADailyBackupClearsTheFailureOfADailyOne(t *testing.T) {
+	var h History
+	for i, step := range []struct {
+		err     error
+		isDaily bool
+		want    string
+	}{
+		{errors.New("full"), false, "full"},
+		{nil, false, ""},
+		{errors.New("no key"), true, "no key"},
+		{nil, false, "no key"},
+		{nil, true, ""},
+	} {
+		h.NoteAttempt(step.err, step.isDaily)
+		if h.Error != step.want || h.Failed.IsZero() != (step.want == "") {
+			t.Errorf("after attempt %d: %+v; want the failure %q", i+1, h, step.want)
 		}
 	}
 }
