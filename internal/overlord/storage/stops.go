@@ -108,7 +108,7 @@ func (q *StopQueue) awaitDone(ctx context.Context, stop *queuedStop) error {
 		why = call.DetailOf(*err)
 	}
 	return call.Errorf(call.Unavailable, "this is in force, but not stored yet: %s; "+
-		"the overlord keeps trying, and a restart before that would undo it", why)
+		"the overlord keeps trying, and a restart before that would undo it; offline machines have not heard of it", why)
 }
 
 // TryBriefly waits a second for a use of the store that a stop must not wait for. use goes on after that.
