@@ -83,7 +83,8 @@ func TestCommitFails(t *testing.T) {
 		{"damaged", coded(resultCorrupt), call.Unavailable, "is damaged", false},
 		{"fsync", coded(resultFsync), call.Unavailable, "restart the overlord", true},
 		{"fsync of the directory", coded(resultDirFsync), call.Unavailable, "restart the overlord", true},
-		{"busy", coded(5), call.Internal, "write to the store", false},
+		{"locked by another program", coded(5), call.Unavailable, "cannot be written", false},
+		{"another error", coded(1), call.Internal, "write to the store", false},
 		{"a bug", errors.New("bug"), call.Internal, "bug", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

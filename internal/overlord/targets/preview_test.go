@@ -57,6 +57,7 @@ func TestListingANodeOfThePrimaryGroupIsAChangeOnlyOnce(t *testing.T) {
 			tx.PutGroup(t.Context(), store.Group{Name: "rack", Members: "n1"}))
 	}))
 	must(t, s.Storage.LoadGroups(t.Context()))
+	s.version = s.Storage.Groups.Version()
 
 	previews, in := GroupPreview{s.Resolver}, connect.NewRequest(&apipb.SetGroupRequest{Name: "rack", Members: "n1"})
 	for _, want := range []bool{false, true} {
