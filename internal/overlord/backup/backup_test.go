@@ -366,7 +366,7 @@ func TestTrialRestoreRevivesNoHookOfTheLiveOverlord(t *testing.T) {
 	hook := h.dir + "/hooks/sign/pre/10-check"
 	must(t, os.Remove(hook))
 
-	wantError(t, h.restore(backup.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), hook)
+	wantError(t, h.restore(backup.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), "would get back "+hook)
 	if _, err := os.Stat(hook); err == nil {
 		t.Error("the hook is back")
 	}

@@ -216,15 +216,17 @@ func (r *Restore) checkHost() error {
 	if err != nil {
 		return err
 	}
-	var differing []string
+	var differing, revived []string
 	// Files outside the state directory are shared with the original overlord, which may have deleted a hook since.
 	isBeside := r.To.State != r.State && exists(filepath.Join(r.State, keysDir))
 	for _, it := range r.listItems() {
 		switch differs, err := it.isBlocked(); {
 		case err != nil:
 			return err
-		case differs, isBeside && strings.HasPrefix(it.Name, belowFiles) && !exists(it.to):
+		case differs:
 			differing = append(differing, it.to)
+		case isBeside && strings.HasPrefix(it.Name, belowFiles) && !exists(it.to):
+			revived = append(revived, it.to)
 		}
 	}
 	const advice = "add --replace, which moves the old files aside"
@@ -234,6 +236,9 @@ func (r *Restore) checkHost() error {
 		return fmt.Errorf("%s holds an overlord already; to restore over it, %s", r.To.State, advice)
 	case len(old) > 0:
 		return fmt.Errorf("%s is not empty: it has %s; to restore there, %s", r.To.State, someOf(old), advice)
+	case len(revived) > 0:
+		return fmt.Errorf("the overlord in %s would get back %s, and run it if it is a hook; for a trial, restore on "+
+			"another host; to accept that, add --replace", r.State, someOf(revived))
 	case len(differing) > 0:
 		return fmt.Errorf("this host has other versions of %s; to take the backup's, %s", someOf(differing), advice)
 	}
