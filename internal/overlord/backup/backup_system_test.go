@@ -188,5 +188,11 @@ func TestBackupLeavesRoomOnTheStoresDisk(t *testing.T) {
 		}
 	}
 	h.mustBackUp() // to another disk, which also takes the scratch files
+	h.wantNotice(apipb.NoticeWarning, "the last one is")
+
+	must(t, os.Remove(fmt.Sprint(disk, "/filler", 3<<20)))
+	_, err := h.backUp(backup.Options{})
+	must(t, err)
+	h.mustBackUp()
 	h.wantNotice(apipb.NoticeInfo, h.archive)
 }
