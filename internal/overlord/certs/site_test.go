@@ -67,7 +67,7 @@ func newSite(t *testing.T) *site {
 	cm := New(co, Parts{
 		Access: ac, Events: events.New(co, tr), Hosts: hosts.New(co, ac, m, nil),
 		Jobs: jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Methods: m, Routes: rt, Rules: rules.New(co, ac, tr),
-		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Methods: m, Routes: rt}),
 	})
 	co.Registrar, err = enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),

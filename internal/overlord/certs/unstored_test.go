@@ -2,8 +2,13 @@ package certs
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/tls"
+	"encoding/json"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dominion/api/apipb"
@@ -11,6 +16,8 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/wire/session"
+	"dominion/internal/work/schedules"
 )
 
 func TestUnstoredRevocationLocksOutAndSignsNoList(t *testing.T) {
@@ -73,4 +80,39 @@ func TestRenewalGivesUpOnAHungStoreWithinASecond(t *testing.T) {
 			t.Errorf("the answer took %s", took)
 		}
 	})
+}
+
+func TestRevocationAfterAStallNamesTheSchedulesThatMayRun(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		web1 := o.connect(o.addWeb1(), session.FeatureSchedules, session.FeatureUsedSlots)
+		o.setSchedule(o.enrol("operator/bob"), "ping", "web1")
+		web1.Close(call.OK, "switched off")
+		settle()
+
+		o.Storage.StoreStop(func(context.Context, *store.Tx) error { time.Sleep(2 * time.Second); return nil })
+		synctest.Wait()
+		for _, attempt := range []string{"first", "repeated"} {
+			out := o.revoke(&revocation{Name: "bob", Role: "operator", Forget: true})
+			if !slices.Equal(out.Schedules, []string{"ping"}) || out.SchedulesMayRun["ping"] != "web1" {
+				t.Errorf("the %s answer ends %q, and %v may run; want ping on web1", attempt, out.Schedules, out.SchedulesMayRun)
+			}
+		}
+	})
+}
+
+func (o *site) setSchedule(signer *tls.Certificate, name, machines string) {
+	o.t.Helper()
+	must(o.t, o.Schedules.Load(o.t.Context()))
+	now, steps := time.Now(), []byte(`{"steps":[{"call":"test.ping"}]}`)
+	signed, err := schedules.Sign(schedules.Document{
+		Overlord: o.Config.Name, Name: name, Serial: 1, Target: machines,
+		Times: schedules.Times{Every: time.Hour, From: now, Until: now.Add(24 * time.Hour)},
+	}, call.NewSalt(false), steps, signer.PrivateKey.(*ecdsa.PrivateKey), signer.Leaf.Raw)
+	must(o.t, err)
+	document, err := json.Marshal(signed)
+	must(o.t, err)
+
+	c := caller.Caller{Identity: o.identity("operator/" + signer.Leaf.Subject.CommonName)}
+	_, err = ask(caller.With(o.t.Context(), c), o.Schedules.SetSchedule, &apipb.SetScheduleRequest{Document: document})
+	must(o.t, err)
 }

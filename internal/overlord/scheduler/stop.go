@@ -77,12 +77,14 @@ func (k *Keeper) findOwned(ctx context.Context, name string) (*plan, *entry, err
 	return p, nil, errNoSchedule(name)
 }
 
-// SignedBy returns the schedules that end when an operator is revoked.
+// SignedBy returns the schedules that end when an operator is revoked. It includes those that a lockout or an earlier
+// attempt has ended, as long as a machine may run them.
 func (k *Keeper) SignedBy(operator string, v enrol.Revocation) (names []string) {
 	for _, e := range k.plan.Load().entries {
 		key := pki.FingerprintOf(e.Signer.Leaf)
 		stays := slices.ContainsFunc(v.OtherKeys, func(c enrol.Cert) bool { return c.Fingerprint == key })
-		if e.Operator() == operator && e.isLive() && !stays {
+		mayRun := e.isLive() || e.State == revoked && e.MayRun != ""
+		if e.Operator() == operator && mayRun && !stays {
 			names = append(names, e.Name)
 		}
 	}
