@@ -4,6 +4,7 @@ package systemtest_test
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,6 +28,7 @@ func TestFleetWrongClock(t *testing.T) {
 		{"OrderWaitsOverARestart", testOrderWaitsOverRestart},
 		{"MostMachinesRefuse", testMostMachinesRefuse},
 		{"GrantedWhileAhead", testGrantedWhileAhead},
+		{"GrantedWhileBehind", testGrantedWhileBehind},
 		{"Tree", testWrongTree},
 		{"TreeBehind", testTreeBehind},
 	} {
@@ -265,5 +267,32 @@ func testGrantedWhileAhead(t *testing.T) {
 	own.Pass(-2 * time.Minute) // so that no pause of a minute ends while the test waits
 	s.clock.Wrong(0)
 	s.by(func() { s.up() })
+	s.takeOrders("m01")
+}
+
+// Clocks that are behind leave a machine a certificate of the past. If it sleeps until its session is cut for that,
+// it still returns without an operator.
+func testGrantedWhileBehind(t *testing.T) {
+	c := clock.New(t, 1)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	_, token := s.token("token", "--name", "m01")
+	m01 := s.minion("m01", "--token-file", token)
+	s.await(1)
+
+	c.Wrong(-500 * day)
+	s.until("it has a certificate of the past", func() bool {
+		c.Pass(time.Minute) // It may have asked before the overlord had noticed the jump, and would wait for minutes.
+		return leafEnd(t, s.dir, "m01", "certs", "overlord.crt").Before(c.Now())
+	})
+	s.awaitValidCertificate(m01, "overlord", c.Now().Add(-500*day))
+
+	m01.freeze()
+	c.Wrong(0)
+	s.until("its session is cut", func() bool {
+		c.Pass(time.Hour)
+		return s.status().Connected == 0
+	})
+	m01.signal(syscall.SIGCONT)
 	s.takeOrders("m01")
 }

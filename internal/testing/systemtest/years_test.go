@@ -149,7 +149,35 @@ func (y *lasting) wrong(by time.Duration) {
 	y.hosts[0].until("all machines are there when the clock is right again", func() bool {
 		return y.alice.run("ping", y.those()).cmd.ProcessState.ExitCode() == 0
 	})
+	y.awaitRightCertificates()
 	y.verified()
+}
+
+// awaitRightCertificates waits until no agent uses a certificate from a clock that was behind. The overlord tolerates
+// one for a day, which would pass here before the agent's next look at its clock.
+func (y *lasting) awaitRightCertificates() {
+	y.t.Helper()
+	for _, m := range y.machines {
+		y.hosts[0].awaitValidCertificate(m, "overlord", y.clock.Now())
+	}
+	if y.low.overlord.hasEnded() {
+		return
+	}
+	for _, m := range y.below {
+		y.low.awaitValidCertificate(m, "low", y.clock.Now())
+	}
+}
+
+// awaitValidCertificate waits until an agent has a session with a certificate that lasts beyond now.
+func (s *site) awaitValidCertificate(m *daemon, overlord string, now time.Time) {
+	s.t.Helper()
+	s.until(m.name+" has a session with a valid certificate", func() bool {
+		end := leafEnd(s.t, s.dir, m.name, "certs", overlord+".crt")
+		said := m.said()
+		granted := strings.LastIndex(said, `"until":"`) // The log may lag behind the file.
+		return end.After(now) && strings.Contains(said[granted:], end.UTC().Format(time.RFC3339)) &&
+			strings.Contains(said[granted:], `"session opened"`)
+	})
 }
 
 // takeOver restarts the overlord, or has its other host take over.
