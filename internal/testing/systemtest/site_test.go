@@ -188,7 +188,10 @@ func (s *site) agent(name string, flags ...string) *daemon {
 }
 
 // cheapInventory is a line of minion.yaml. Only at night does it let an agent scan the host's packages and ports.
-func cheapInventory() string { return night.Or("inventory_skip: [packages, updates, ports]\n", "") }
+// Asking apt for updates takes seconds, which the dozens of agents on one host would each spend.
+func cheapInventory() string {
+	return night.Or("inventory_skip: [packages, updates, ports]\n", "inventory_skip: [updates]\n")
+}
 
 // chooseConfig returns the file for an agent without one of its own. With a fast clock it scans every second.
 func (s *site) chooseConfig(agent string) string {
