@@ -190,7 +190,7 @@ night-partners: RUN_WITH = PATH='$(PARTNERS)/bin':"$$PATH" DOMINION_PARTNERS='$(
 setup-partners: check-root
 	@tools/setup-partners.sh '$(PARTNERS)'
 
-night-checks: vulncheck
+night-checks: vulncheck bin/darwin-amd64
 	@export GOOS=darwin && $(GO) vet $$(GO='$(GO)' tools/portable.sh)
 
 # The records of the first two tiers name the tests that promise a time.

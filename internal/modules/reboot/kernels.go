@@ -17,9 +17,11 @@ type fileTimes struct {
 }
 
 func readFileTimes(file string) (_ fileTimes, exists bool) {
-	var st syscall.Stat_t
-	err := syscall.Stat(file, &st)
-	return fileTimes{modified: time.Unix(st.Mtim.Unix()), changed: linux.ChangeTime(&st)}, err == nil
+	info, err := os.Stat(file)
+	if err != nil {
+		return fileTimes{}, false
+	}
+	return fileTimes{modified: info.ModTime(), changed: linux.ChangeTime(info.Sys().(*syscall.Stat_t))}, true
 }
 
 // isWrittenSince is false for content from the future, which an image has on a node whose clock is slow.
