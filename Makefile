@@ -164,7 +164,7 @@ screenshots: setup bin/dominion
 	@UPDATE_MANUAL=1 DOMINION_SCREENSHOTS=$(CURDIR)/.test/screenshots $(RUN) -tags system -run 'Demo|Browser' ./internal/front/console/
 
 # internal/testing/repotest/runner/plan.go divides the tests among these parts.
-NIGHT_TESTS = libraries commands overlord modules fleets thief transfers time patching upgrades random waiting \
+NIGHT_TESTS = libraries commands overlord modules fleets trees thief transfers time patching upgrades random waiting \
   topologies contract ephemeral boot reimage distributions packages manual partners
 NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 

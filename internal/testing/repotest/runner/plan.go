@@ -61,6 +61,7 @@ var nightParts = []struct {
 	{"transfers", matchAny(`/systemtest/(copy|files|longlink|backup|recover|tunnel|terminal|longwork|evil|faults)`)},
 	{"topologies", matchAny(`/systemtest/(topologies|networks|hosts|health)`)},
 	{"thief", matchAny(`/systemtest/(thief|roster|approval)`)},
+	{"trees", matchAny(`/systemtest/(tree|wholetree|sub|delegate|map|hungstore)`)},
 	{"fleets", matchAny(`/systemtest/`)},
 	{"contract", matchAny(`/contracttest/`)},
 	{"modules", matchAny(`^internal/(modules|func|provision)/`)},
