@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"context"
 	"encoding/json"
 	"slices"
 	"testing"
@@ -177,6 +178,25 @@ func TestCancelOfAClosedJobTellsAMachineWhoseStopIsNotedAlready(t *testing.T) {
 		g.reviewClosed(row, "m1")
 		g.wantCancel(id, "m1", "")
 		m1.want("withdraw")
+	})
+}
+
+func TestConfirmedMachineCountsAsReachedAlthoughItAnnouncesTheJobDuringTheSave(t *testing.T) {
+	onRig(t, func(t *testing.T, g *rig) {
+		g.boot()
+		row := g.row(g.stored(order{to: "m1"}, ended("m1", call.SessionLost)).ID)
+		row.Cancelled = row.Closed
+		g.reviewClosed(row, "m1")
+		g.stops.confirm(row.ID, "m1")
+
+		g.Storage.RetryStop(func(context.Context) error {
+			time.Sleep(time.Second)
+			g.reviewClosed(row, "m1")
+			return nil
+		})
+		if unreached := g.awaitStops(t.Context(), confirmTime, func(*stop, string) bool { return true }); len(unreached) > 0 {
+			t.Errorf("%q are not reached; want none", unreached[0].machines())
+		}
 	})
 }
 

@@ -21,7 +21,8 @@ import (
 func (jm *Manager) awaitStops(ctx context.Context, limit time.Duration, keep func(st *stop, peer string) bool) []stopNews {
 	asked := func(st *stop, peer string) bool { return st.telling > 0 && keep(st, peer) }
 	awaitUntil(ctx, limit, func() bool { return len(jm.stops.unconfirmed(asked)) == 0 })
-	jm.keepStops()
+	// Saving forgets a confirmed stop, and the machine's announcement of its result would then note it as new.
+	defer jm.keepStops()
 	return jm.stops.unconfirmed(keep)
 }
 
