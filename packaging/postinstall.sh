@@ -17,6 +17,19 @@ is_allowed() {
 	[ $answer != 101 ] || { echo "policy-rc.d forbids the $2 of $1."; return 1; }
 }
 
+# postpone_restart UNIT fails unless the unit has an agent with jobs. One of them may be this very upgrade, so a
+# transient service waits for their end. It does nothing if the agent stops meanwhile.
+postpone_restart() {
+	pid=$(systemctl show -p MainPID --value "$1")
+	agent=$(readlink "/proc/$pid/fd/"* | sed -n 's|/journal/journal$||p' | head -n 1)
+	list="/usr/bin/dominion upgrade-step jobs"
+	[ -n "$agent" ] && jobs=$($list "$agent") && [ -n "$jobs" ] || return 1
+	systemd-run --quiet --collect --description="Restart $1 after its jobs" -p "WorkingDirectory=$agent" /bin/sh -c "
+		while [ -d /proc/$pid ] && $list . | grep -q .; do sleep 1; done
+		[ ! -d /proc/$pid ] || systemctl try-restart $1" || return 1
+	echo "$1 restarts when its jobs have ended: $jobs"
+}
+
 bypassing=""
 for unit in dominion-overlord.service dominion-minion.service dominion-provisiond.service; do
 	if systemctl show -p ExecStart "$unit" | grep -qF "path=/usr/local/bin/dominion " &&
@@ -25,7 +38,7 @@ for unit in dominion-overlord.service dominion-minion.service dominion-provision
 	elif grep -qF "/$unit" /proc/self/cgroup; then # a restart would kill the package manager
 		echo "$unit runs this upgrade. Afterwards: systemctl restart --no-block $unit"
 	elif systemctl is-active --quiet "$unit" && is_allowed "$unit" restart; then
-		systemctl try-restart --no-block "$unit" || true
+		postpone_restart "$unit" || systemctl try-restart --no-block "$unit" || true
 	fi
 done
 if [ -n "$bypassing" ]; then # that program may be the newer one, so the administrator decides

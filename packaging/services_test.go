@@ -142,3 +142,28 @@ func TestToolsLeaveNoServiceEnabled(t *testing.T) {
 		t.Errorf("the services were\n%s\nand are now\n%s", before, after)
 	}
 }
+
+func TestPackageRestartsAnAgentOnlyAfterItsJobs(t *testing.T) {
+	t.Parallel()
+	const (
+		install = "sudo dpkg -i " + deb
+		work    = " --shell -- 'mv /run/ready /run/began && until rm /run/end; do sleep 0.2; done && touch /run/whole'"
+		isNew   = "sudo test /usr/bin/dominion -ef /proc/$(systemctl show -P MainPID dominion-minion)/exe"
+	)
+	m := add(t, box.NewNetwork(t, "bookworm"), "dc1", deb)
+	m.run(m.line(install + "; sudo dominion setup overlord"))
+
+	for _, start := range []string{"run dc1 --async --timeout 1h", "schedule set held dc1 --every 10s"} {
+		m.await("sudo dominion run dc1 -- true")
+		m.run("sudo touch /run/ready; sudo dominion " + start + work)
+		m.await("sudo rm /run/began")
+
+		m.run(install, "dominion-minion.service restarts when its jobs have ended")
+		m.await("sudo dominion run dc1 -- true") // An agent that is stopping refuses it.
+		m.exits(1, isNew)
+
+		m.run("sudo touch /run/end")
+		m.await(isNew)
+		m.run("sudo rm /run/whole")
+	}
+}

@@ -29,13 +29,26 @@ func (a *app) upgradeStepCmd() *cobra.Command {
 		Example: "  dominion " + upgrade.StepCommand + " replace DIR/SHA256 5m", RunE: a.Action(a.replaceAgent),
 	}
 	replace.Flags().Bool("end-streams", false, "end terminals and tunnels that outlast WAIT")
+	jobs := &cobra.Command{
+		Use: "jobs DIR", Short: "List the jobs that a restart would kill", Hidden: true,
+		Args:    cli.Args(1, 1, "an agent's state directory"),
+		Example: "  dominion " + upgrade.StepCommand + " jobs /var/lib/dominion/minion", RunE: a.Action(a.listWork),
+	}
 	cmd := cli.ParentCommand(upgrade.StepCommand, "Run a step of dominion upgrade", "An upgrade runs these commands on each machine.", example,
 		&cobra.Command{
 			Use: "version", Short: "Print the version alone", Example: example, Hidden: true, Args: cli.Args(0, 0, "nothing"),
 			RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.Text("%s\n", a.Program.Version) }),
-		}, replace)
+		}, replace, jobs)
 	cmd.Hidden = true
 	return cmd
+}
+
+func (a *app) listWork(_ context.Context, _ *cobra.Command, words []string) error {
+	jobs, err := upgrade.ListWork(words[0])
+	if err != nil {
+		return err
+	}
+	return a.Text("%s\n", jobs)
 }
 
 func (a *app) replaceAgent(ctx context.Context, cmd *cobra.Command, words []string) error {

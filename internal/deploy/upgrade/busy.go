@@ -3,6 +3,8 @@ package upgrade
 import (
 	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -74,4 +76,19 @@ func (p Patience) StillBusy(jobs []OtherJob) error {
 // released agents send such a detail, and it has no code of its own, so this matches the text.
 func IsBusyWithoutOperators(detail string) bool {
 	return strings.HasPrefix(detail, errtext.StillBusy) && !strings.Contains(detail, errtext.OfOperator)
+}
+
+// ListWork names the running jobs in an agent's state directory, except terminals and tunnels, which may never end.
+func ListWork(state string) (string, error) {
+	jobs, err := blockingJobs(filepath.Join(state, "journal"), Patience{EndStreams: true}, true)
+
+	// The runs of schedules are not in the journal.
+	trails, _ := os.ReadDir(filepath.Join(state, "steps")) // The first list creates it.
+	for _, trail := range trails {
+		id, err := call.ParseJobID(trail.Name())
+		if err == nil && !slices.ContainsFunc(jobs, func(j OtherJob) bool { return j.ID == id }) {
+			jobs = append(jobs, OtherJob{ID: id, Method: "a schedule"})
+		}
+	}
+	return ListJobs(jobs), err
 }
