@@ -44,7 +44,9 @@ copy_packages() {
 write_sboms() {
 	for archive in *.tar.gz; do
 		name=${archive%.tar.gz}
-		SYFT_CHECK_FOR_APP_UPDATE=false syft scan "file:$archive" --source-name "$name" \
+		version=${name#dominion-}
+		SYFT_CHECK_FOR_APP_UPDATE=false syft scan "file:$archive" \
+			--source-name "$name" --source-version "${version%-*-*}" \
 			--override-default-catalogers go-module-binary-cataloger,file -o spdx-json >"$name.spdx.json"
 	done
 }

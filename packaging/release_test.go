@@ -86,7 +86,7 @@ func (r servedRelease) addClient(name string) machine {
 }
 
 func (r servedRelease) readCommands(manager string) string {
-	return "URL=" + repositoryURL + "\n" + blockWith(r.t, "docs/develop/release.md", manager+" install")
+	return "umask 077; URL=" + repositoryURL + "\n" + blockWith(r.t, "docs/develop/release.md", manager+" install")
 }
 
 func (r servedRelease) findPackage(pattern string) string {
@@ -94,10 +94,9 @@ func (r servedRelease) findPackage(pattern string) string {
 }
 
 func (r servedRelease) checkSumsAndSBOM() {
-	keyring := r.t.TempDir()
-	here(r.t, "cd "+r.dir+"; export GNUPGHOME="+keyring+`
-		gpg --dearmor <dominion.asc >$GNUPGHOME/trustedkeys.gpg; gpgv SHA256SUMS.asc SHA256SUMS
-		sha256sum -c SHA256SUMS; jq -r '.packages[].name' *-linux-*.spdx.json`,
+	here(r.t, "cd "+r.t.TempDir()+"; export GNUPGHOME=$PWD; ln -s "+r.dir+"/* .\n"+
+		blockWith(r.t, "docs/develop/release.md", "gpgv")+`
+		sha256sum -c SHA256SUMS; jq -r '.packages[].name' *-linux-*.spdx.json`, "Good signature",
 		".deb: OK", ".rpm: OK", ".tar.gz: OK", ".whl: OK", ".spdx.json: OK", "\nstdlib\n", "\nmodernc.org/sqlite\n")
 }
 
