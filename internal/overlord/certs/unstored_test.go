@@ -94,7 +94,8 @@ func TestRevocationAfterAStallNamesTheSchedulesThatMayRun(t *testing.T) {
 		for _, attempt := range []string{"first", "repeated"} {
 			out := o.revoke(&revocation{Name: "bob", Role: "operator", Forget: true})
 			if !slices.Equal(out.Schedules, []string{"ping"}) || out.SchedulesMayRun["ping"] != "web1" {
-				t.Errorf("the %s answer ends %q, and %v may run; want ping on web1", attempt, out.Schedules, out.SchedulesMayRun)
+				t.Errorf("the %s answer ends %q, and %v may run; want ping on web1",
+					attempt, out.Schedules, out.SchedulesMayRun)
 			}
 		}
 	})

@@ -194,7 +194,8 @@ func TestConfirmedMachineCountsAsReachedAlthoughItAnnouncesTheJobDuringTheSave(t
 			g.reviewClosed(row, "m1")
 			return nil
 		})
-		if unreached := g.awaitStops(t.Context(), confirmTime, func(*stop, string) bool { return true }); len(unreached) > 0 {
+		unreached := g.awaitStops(t.Context(), confirmTime, func(*stop, string) bool { return true })
+		if len(unreached) > 0 {
 			t.Errorf("%q are not reached; want none", unreached[0].machines())
 		}
 	})
