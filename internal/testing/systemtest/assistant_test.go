@@ -404,7 +404,10 @@ func TestFleetAssistantsAnswersStaySmallAndCountEveryFailure(t *testing.T) {
 	s := newAssistantSite(t)
 	total := night.Or(400, 5000)
 	offline := total / 10
-	s.runCrowd(fleettest.Simulation{Count: total - offline, Facts: true, Inventory: true})
+	for first := 0; first < total-offline; first += offline { // All at once would need a minute of CPU at night.
+		s.runCrowd(fleettest.Simulation{First: first, Count: offline, Facts: true, Inventory: true})
+		s.await(first + offline)
+	}
 	stop := s.runCrowd(fleettest.Simulation{First: total - offline, Count: offline})
 	s.await(total)
 	stop()
