@@ -1,6 +1,7 @@
 package pgurl
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"net/netip"
@@ -77,16 +78,33 @@ func isSameKindOfTLS(a, b *tls.Config) bool {
 		a.MinVersion == b.MinVersion && a.MaxVersion == b.MaxVersion
 }
 
-// UseSystemRoots gives settings that rely on the system's authorities those of today. The driver has those that the
-// process read first.
-func UseSystemRoots(c *pgx.ConnConfig) {
-	for _, w := range ways(c) {
-		if !isChecked(w.TLSConfig) {
-			continue
+// RenewCertificates gives c the certificates of fresh, which was just parsed from place and has the same route. It
+// changes c's tls.Config in place, because the driver finds the client's files by that pointer.
+func RenewCertificates(c, fresh *pgx.ConnConfig, place string) {
+	// A pair in memory outlasts a damaged file. Without one, as for an encrypted key, the driver reads the files.
+	var pairs []tls.Certificate
+	files := FilesOf(place)
+	if pair, err := tls.LoadX509KeyPair(files["sslcert"], files["sslkey"]); err == nil {
+		pairs = append(pairs, pair)
+	}
+
+	for i, w := range ways(c) {
+		if to, from := w.TLSConfig, ways(fresh)[i].TLSConfig; to != nil {
+			to.Certificates, to.RootCAs, to.VerifyPeerCertificate = pairs, from.RootCAs, from.VerifyPeerCertificate
+			useSystemRoots(to, w.Host)
 		}
-		first, _ := x509.SystemCertPool() // Without them, no URL with sslrootcert=system can be read.
-		if w.TLSConfig.RootCAs == nil || w.TLSConfig.RootCAs.Equal(first) {
-			w.TLSConfig.RootCAs = systemca.Pool()
-		}
+	}
+}
+
+// useSystemRoots gives settings that rely on the system's authorities those of today. The driver has those that the
+// process read first. Anybody can get a certificate from them, so even sslmode=verify-ca checks the name.
+func useSystemRoots(c *tls.Config, host string) {
+	if !isChecked(c) {
+		return
+	}
+	first, _ := x509.SystemCertPool() // Without them, no URL with sslrootcert=system can be read.
+	if c.RootCAs == nil || c.RootCAs.Equal(first) {
+		c.RootCAs, c.ServerName = systemca.Pool(), cmp.Or(c.ServerName, host)
+		c.InsecureSkipVerify, c.VerifyPeerCertificate = false, nil
 	}
 }

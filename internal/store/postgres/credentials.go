@@ -34,8 +34,7 @@ func (c *credentials) readConfig() (config *pgx.ConnConfig, problem error) {
 		return config, errors.New("they now give another server, database, user or kind of TLS, which needs a restart")
 	}
 
-	pgurl.UseSystemRoots(fresh)
-	config.TLSConfig, config.Fallbacks = fresh.TLSConfig, fresh.Fallbacks
+	pgurl.RenewCertificates(config, fresh, c.url)
 	if fresh.Password == "" && config.Password != "" {
 		return config, errors.New("they no longer have a password for it")
 	}

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,7 +22,6 @@ import (
 	"dominion/call"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/store/scan"
-	"dominion/internal/testing/fleettest/night"
 )
 
 func check(t *testing.T, err error) {
@@ -118,7 +118,6 @@ func TestPostgresFollowsPasswordsButNoOtherSettings(t *testing.T) {
 }
 
 func TestPostgresFollowsCertificates(t *testing.T) {
-	night.Only(t)
 	server, home := pgtest.New(t), t.TempDir()
 	place := strings.Replace(server.Database(), "sslmode=disable", "sslmode=", 1)
 	t.Setenv("HOME", home)
@@ -156,4 +155,25 @@ func TestPostgresFollowsCertificates(t *testing.T) {
 	replaceAll()
 	check(t, os.Remove(filepath.Join(dir, "root.crt"))) // With sslmode=require, psql would now trust any server.
 	wantLogin(t, byFile, "no root certificate", "certificate signed by unknown authority")
+
+	// Now verify-ca has only the system's authorities, from which anybody can get a certificate for some name.
+	for host, want := range map[string]string{"127.0.0.1": "in d1 ()", "db1": "wanted to match db1"} {
+		byName, err := New(strings.Replace(place, "127.0.0.1", host, 1) + "verify-ca&hostaddr=127.0.0.1")
+		check(t, err)
+		wantLogin(t, byName, "verify-ca for "+host, want)
+	}
+
+	encryptKey(t, filepath.Join(dir, "postgresql.key"), "swordfish")
+	t.Setenv("PGSSLPASSWORD", "swordfish")
+	byPassword, err := New(place + "verify-full")
+	check(t, err)
+	wantLogin(t, byPassword, "an encrypted key", "in d1 ()")
+}
+
+// encryptKey gives a key file a password, in OpenSSL's traditional format. The driver reads no other.
+func encryptKey(t *testing.T, path, password string) {
+	t.Helper()
+	encrypted, err := exec.Command("openssl", "ec", "-aes128", "-in", path, "-passout", "pass:"+password).Output()
+	check(t, err)
+	writeFile(t, path, string(encrypted))
 }
