@@ -20,7 +20,8 @@ func FilesOf(place string) map[string]string {
 		return nil
 	}
 	_, query, _ := strings.Cut(place, "?")
-	given, _ := url.ParseQuery(query) // the driver reports a malformed query
+	query = strings.ReplaceAll(query, "+", "%2B") // For libpq, a plus is no blank.
+	given, _ := url.ParseQuery(query)             // the driver reports a malformed query
 	home := "/"
 	if u, err := user.Current(); err == nil {
 		home = u.HomeDir

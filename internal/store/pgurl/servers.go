@@ -81,13 +81,7 @@ func isSameKindOfTLS(a, b *tls.Config) bool {
 // RenewCertificates gives c the certificates of fresh, which was just parsed from place and has the same route. It
 // changes c's tls.Config in place, because the driver finds the client's files by that pointer.
 func RenewCertificates(c, fresh *pgx.ConnConfig, place string) {
-	// A pair in memory outlasts a damaged file. Without one, as for an encrypted key, the driver reads the files.
-	var pairs []tls.Certificate
-	files := FilesOf(place)
-	if pair, err := tls.LoadX509KeyPair(files["sslcert"], files["sslkey"]); err == nil {
-		pairs = append(pairs, pair)
-	}
-
+	pairs := readKeyPairs(FilesOf(place))
 	for i, w := range ways(c) {
 		if to, from := w.TLSConfig, ways(fresh)[i].TLSConfig; to != nil {
 			to.Certificates, to.RootCAs, to.VerifyPeerCertificate = pairs, from.RootCAs, from.VerifyPeerCertificate
@@ -96,15 +90,30 @@ func RenewCertificates(c, fresh *pgx.ConnConfig, place string) {
 	}
 }
 
+// readKeyPairs returns the client's certificate, if it has one, so that it outlasts a damaged file. For an encrypted
+// key the result is nil, which makes the driver read the files.
+func readKeyPairs(files map[string]string) []tls.Certificate {
+	if files["sslcert"] == "" {
+		return []tls.Certificate{}
+	}
+	pair, err := tls.LoadX509KeyPair(files["sslcert"], files["sslkey"])
+	if err != nil {
+		return nil
+	}
+	return []tls.Certificate{pair}
+}
+
 // useSystemRoots gives settings that rely on the system's authorities those of today. The driver has those that the
-// process read first. Anybody can get a certificate from them, so even sslmode=verify-ca checks the name.
+// process read first.
 func useSystemRoots(c *tls.Config, host string) {
 	if !isChecked(c) {
 		return
 	}
+	if c.RootCAs == nil { // Anybody can get a certificate from them, so even sslmode=verify-ca checks the name.
+		c.InsecureSkipVerify, c.VerifyPeerCertificate, c.ServerName = false, nil, cmp.Or(c.ServerName, host)
+	}
 	first, _ := x509.SystemCertPool() // Without them, no URL with sslrootcert=system can be read.
 	if c.RootCAs == nil || c.RootCAs.Equal(first) {
-		c.RootCAs, c.ServerName = systemca.Pool(), cmp.Or(c.ServerName, host)
-		c.InsecureSkipVerify, c.VerifyPeerCertificate = false, nil
+		c.RootCAs = systemca.Pool()
 	}
 }

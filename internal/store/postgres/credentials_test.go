@@ -168,6 +168,8 @@ func TestPostgresFollowsCertificates(t *testing.T) {
 	byPassword, err := New(place + "verify-full")
 	check(t, err)
 	wantLogin(t, byPassword, "an encrypted key", "in d1 ()")
+	check(t, os.RemoveAll(dir))
+	wantLogin(t, bySystem, "the client has no certificate any more", "requires a valid client certificate")
 }
 
 // encryptKey gives a key file a password, in OpenSSL's traditional format. The driver reads no other.
