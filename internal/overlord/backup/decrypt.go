@@ -15,7 +15,7 @@ const (
 	magicAge = "age-encryption.org/" // An encrypted file begins so, unless age -a has made it.
 
 	maxLayers = 2       // Somebody may encrypt an encrypted archive again.
-	maxLine   = 1 << 10 // maxLine limits the bytes of a line of age -a, and of the blanks before the first.
+	maxLine   = 1 << 10 // maxLine limits the bytes of the first line of age -a, with the blanks before it.
 )
 
 // ErrEncrypted is returned for an encrypted archive if no identity is given.
@@ -39,7 +39,7 @@ func decryptArchive(r io.Reader, identities []age.Identity) (_ io.Reader, wasEnc
 		case len(identities) == 0:
 			return nil, false, ErrEncrypted
 		case isArmored:
-			r, err = age.Decrypt(armor.NewReader(&lineLimiter{r: buffer}), identities...)
+			r, err = age.Decrypt(armor.NewReader(buffer), identities...)
 		default:
 			r, err = age.Decrypt(buffer, identities...)
 		}
@@ -50,25 +50,4 @@ func decryptArchive(r io.Reader, identities []age.Identity) (_ io.Reader, wasEnc
 			return nil, false, fmt.Errorf("decrypt: %w", err)
 		}
 	}
-}
-
-// lineLimiter fails at a line of more than maxLine bytes, since package armor keeps a whole line in memory.
-type lineLimiter struct {
-	r      io.Reader
-	length int // length counts the bytes since the last newline.
-}
-
-// Read implements io.Reader.
-func (l *lineLimiter) Read(p []byte) (int, error) {
-	n, err := l.r.Read(p)
-	for _, b := range p[:n] {
-		l.length++
-		if b == '\n' {
-			l.length = 0
-		}
-		if l.length > maxLine {
-			return 0, errors.New("a line is too long")
-		}
-	}
-	return n, err
 }

@@ -44,7 +44,7 @@ func TestArchiveThatAgeHasEncryptedAgainOpens(t *testing.T) {
 		{"twice", twice, "<nil>"},
 		{"three times", encryptText(t, twice, key.Recipient()), "does not begin like an archive"},
 		{"cut short", text[:len(text)-100], "not a whole backup"},
-		{"with a line without end", []byte(armor.Header + "\n" + strings.Repeat("A", 1<<20)), "a line is too long"},
+		{"with a line without end", []byte(armor.Header + "\n" + strings.Repeat("A", 1<<20)), "column limit exceeded"},
 	} {
 		a, err := openArchive(bytes.NewReader(tt.file), []age.Identity{key})
 		if !strings.Contains(fmt.Sprint(err), tt.want) || err == nil && !a.encrypted {
