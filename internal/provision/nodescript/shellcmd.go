@@ -147,6 +147,9 @@ func (s *shellScript) readSimple(cmd syntax.Command, c *command) {
 			c.words = append(c.words, s.readWord(w, unquoted))
 		}
 	case *syntax.DeclClause:
+		for _, a := range cmd.Assigns {
+			c.assigns = append(c.assigns, s.readAssignment(a))
+		}
 		c.words = []word{{plain: cmd.Variant.Value}}
 		for _, a := range cmd.Args {
 			c.words = append(c.words, s.readAssignment(a))
