@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -45,11 +44,7 @@ func (v *writtenValue) Set(text string) error {
 	if err != nil {
 		return err
 	}
-	err = v.Value.Set(text)
-	if _, ok := errors.AsType[*strconv.NumError](err); ok {
-		return errors.New("wants a whole number in the option's range, such as 1 or 5")
-	}
-	return err
+	return v.Value.Set(text)
 }
 
 // plainForm returns the conversion for a flag, or nil if it needs none.
