@@ -127,7 +127,7 @@ func commandTable() table {
 				name:    "no signal is ignored",
 				call:    `command.shell 'grep SigIgn /proc/self/status >f' dir=$PWD`,
 				want:    action,
-				witness: `grep -E '\s0+$' f`,
+				witness: `grep -E '\s0{7}[01][08]0{7}$' f`, // glibc's own 32 and 33 may come ignored from make.
 			},
 			{
 				name:    "a process in the background",
