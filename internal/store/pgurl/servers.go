@@ -85,6 +85,7 @@ func RenewCertificates(c, fresh *pgx.ConnConfig, place string) {
 	for i, w := range ways(c) {
 		if to, from := w.TLSConfig, ways(fresh)[i].TLSConfig; to != nil {
 			to.Certificates, to.RootCAs, to.VerifyPeerCertificate = pairs, from.RootCAs, from.VerifyPeerCertificate
+			to.SessionTicketsDisabled = true // A resumed session would skip that check.
 			useSystemRoots(to, w.Host)
 		}
 	}
