@@ -237,7 +237,7 @@ BENCH = DOMINION_PROGRAMS=$(abspath bin) $(GO) run ./internal/testing/fleettest/
 .PHONY: bench
 bench: check-root setup build $(RELEASED)
 	@$(BENCH) -prefix TestBench -page docs/reference/performance.md $(call tagged,bench)
-	@$(if $(ONLY),,$(MAKE) --no-print-directory bench-distance)
+	@$(if $(ONLY),,$(MAKE) --no-print-directory -o build bench-distance)
 
 ## bench-distance: the last part of bench alone, over slow links, into docs/reference/performance-distance.md
 .PHONY: bench-distance
