@@ -154,6 +154,7 @@ const MaxReceipt = 32 << 10
 
 // Receipt answers session.rules.
 type Receipt struct {
-	// Refused has, by group, the serial of each document that the machine's own policy refuses.
+	// Refused has, by group, the serial of each document that the machine's own policy refuses. A sub-overlord names
+	// those that all their machines below it refuse.
 	Refused map[string]uint64 `json:"refused,omitempty"`
 }

@@ -15,7 +15,7 @@ func (k *Keeper) Part() core.Part {
 	return k.sender.AddTo(core.Part{
 		Load:       k.Load,
 		Notices:    k.Notices,
-		FromParent: []session.Route{core.ReceiveFromParent(session.MethodRules, k.Inherit)},
+		FromParent: []session.Route{core.AnswerParent(session.MethodRules, k.answerParent)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewRuleServiceHandler(k, options))
 		},

@@ -136,7 +136,7 @@ func (k *Keeper) openAll(raw []byte) (docs []rules.Opened, err error) {
 	return docs, nil
 }
 
-// Inherit answers session.rules.
+// Inherit takes the arguments of session.rules.
 func (k *Keeper) Inherit(ctx context.Context, raw []byte) error {
 	stops, err := rules.ParseStops(raw)
 	if err != nil {

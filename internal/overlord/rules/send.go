@@ -21,11 +21,18 @@ func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) 
 		return k.Fleet.Names(), nil
 	}
 	members, err := k.targets.Members(ctx, d.Group)
-	if e, err := target.Parse(d.Signed.Members); err == nil {
-		above, _ := e.Resolve(target.Env{Known: k.Fleet.Names()}) // empty if the expression names a group
-		members = slices.Concat(members, above.Names)
-	}
+	members = slices.Concat(members, selectNamedByParent(d, k.Fleet.Names()))
 	return slices.Sorted(slices.Values(members)), err
+}
+
+// selectNamedByParent returns the known machines that are in the parent's group of an inherited document.
+func selectNamedByParent(d rules.Opened, known []string) []string {
+	e, err := target.Parse(d.Signed.Members)
+	if err != nil {
+		return nil
+	}
+	above, _ := e.Resolve(target.Env{Known: known}) // empty if the expression names a group
+	return above.Names
 }
 
 // inForce returns the documents to send, those for everybody last.
