@@ -93,6 +93,10 @@ func (s Simulation) Run(ctx context.Context) error {
 		Trust: trust, Table: table, Overlords: []string{cmp.Or(s.Name, "overlord")}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0), Version: "simulated",
 		Roster: s.Roster,
 	}
+	turns := make(turnstile, 1)
+	if s.Count > sharedAddress {
+		shared.Heartbeat = session.NewClock(0, longestTurn)
+	}
 	var doc []byte
 	if s.Facts {
 		own, err := facts.Gather(ctx, shared.Version)
@@ -136,6 +140,7 @@ func (s Simulation) Run(ctx context.Context) error {
 			}
 			one.arrived = sync.OnceFunc(func() { arriving.Release(1) })
 			one.from = &net.TCPAddr{IP: net.IPv4(127, 1, byte(i>>8), byte(i))}
+			one.turns = turns
 		}
 		if s.Facts {
 			wg.Go(func() { one.offerFacts(ctx, doc) })
@@ -201,6 +206,7 @@ type simulated struct {
 	agent *agent.Agent
 	cfg   *tls.Config
 	from  *net.TCPAddr // If it is nil, the system chooses.
+	turns turnstile    // It is set along with from.
 
 	arrived func() // It is called after each handshake.
 }
@@ -249,11 +255,13 @@ func (s *simulated) dial(ctx context.Context, addr string) (*tls.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	conn := tls.Client(session.Wrap(tcp, true), s.cfg)
+	paced := &pacedConn{TCPConn: tcp.(*net.TCPConn)}
+	conn := tls.Client(session.Wrap(paced, true), s.cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		tcp.Close()
 		return nil, err
 	}
+	paced.turns = s.turns
 	return conn, nil
 }
 
