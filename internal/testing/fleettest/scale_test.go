@@ -119,6 +119,7 @@ func (r *scaleRig) measure(name string, rounds int, work func() (memory int64)) 
 	var times []time.Duration
 	var memory int64
 	for range rounds {
+		budget.ResetPeakMemory(r.t)
 		began := time.Now()
 		memory = max(memory, work())
 		times = append(times, time.Since(began))

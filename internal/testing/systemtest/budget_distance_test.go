@@ -314,6 +314,7 @@ func TestScaleCopyToDistantMachines(t *testing.T) {
 	sh := s.login("alice").shell()
 	sh.hang = 20 * time.Minute
 	sh.run("-c", strings.ReplaceAll(makeFileLine("from", size), "ROUND", "0")).exits(0)
+	budget.ResetPeakMemory(t)
 	run := sh.run("-c", fmt.Sprintf("exec dominion copy from 'm*:/proc/self/cwd/to' --yes-count %d", machines)).exits(0)
 	sh.run("-c", "for room in *.room; do cmp from $room/to || exit; done").exits(0)
 

@@ -189,6 +189,7 @@ func compareWithTenth(t *testing.T, what, whole, tenth string) {
 		copies++
 		prepare := strings.ReplaceAll([]string{whole, tenth}[way], "ROUND", fmt.Sprint(copies))
 		sh.run("-c", prepare+" && sync").exits(0)
+		budget.ResetPeakMemory(t)
 		run := sh.run("-c", "exec dominion copy source m01:$PWD/copy").exits(0)
 		sh.run("-c", "diff -r source copy && rm -r source copy").exits(0)
 		peak = max(peak, run.cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss<<10)
