@@ -47,7 +47,7 @@ var layouts = []layout{
 var (
 	contributorColumn = regexp.MustCompile(`^(goal$|version \d)`)
 	contributorRow    = regexp.MustCompile(
-		`version \d|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to)`)
+		`version \d|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to|handshakes|the top's CPU)`)
 )
 
 // formatTables returns all rows and columns, for the output of the run.
