@@ -190,7 +190,7 @@ the machine's minion.yaml takes precedence over a rule for a group, and a rule
 for a group takes precedence over a rule for '*'.
 
 The command fails if the roster refuses the rules on every machine of the group.
-It also fails if their own policies do, unless one is below a sub-overlord.`,
+It also fails if their own policies do, unless one of them is offline.`,
 		Example: `  # Warn of disks that are over 90% full
   dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
   # Raise a critical event after five minutes

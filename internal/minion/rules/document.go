@@ -157,4 +157,6 @@ type Receipt struct {
 	// Refused has, by group, the serial of each document that the machine's own policy refuses. A sub-overlord names
 	// those that all their machines below it refuse.
 	Refused map[string]uint64 `json:"refused,omitempty"`
+	// Unused has, by group, the serial of each document that has no machine below a sub-overlord.
+	Unused map[string]uint64 `json:"unused,omitempty"`
 }

@@ -44,25 +44,31 @@ func (p RulePreview) PreviewSetRules(
 		return nil, err
 	}
 	loss := k.checkReplacement(ctx, doc, members) // It may wait for sub-overlords, so it comes before the lock.
-	recipients := k.listRecipients(ctx, doc)
+	isRefused := k.isRefusedByAll(ctx, k.readStored(doc.Group).Opened)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := cmp.Or(k.checkPlaceLocked(doc, err == nil), loss); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.PreviewRulesResponse{Stale: k.explainStale(k.own[doc.Group], recipients)}), nil
+	return connect.NewResponse(&apipb.PreviewRulesResponse{Stale: k.explainStale(k.own[doc.Group], isRefused)}), nil
+}
+
+func (k *Keeper) readStored(group string) groupRules {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.own[group]
 }
 
 // explainStale says why machines may not run a group's stored rules, or returns "".
-func (k *Keeper) explainStale(d groupRules, recipients []string) string {
+func (k *Keeper) explainStale(d groupRules, isRefused bool) string {
 	if len(d.Rules) == 0 {
 		return ""
 	}
 	if err := k.whyNot(d, true); err != nil {
 		return "not in force: " + call.DetailOf(err)
 	}
-	if k.isRefusedByAll(d.Opened, recipients) {
+	if isRefused {
 		return "not in force: the own policy of each machine refuses them"
 	}
 	// Machines may have kept a version from after the backup.

@@ -59,8 +59,8 @@ type Keeper struct {
 	targets *targets.Resolver
 	sender  *delivery.Sender
 	changes atomic.Uint64 // changes counts the calls of Resend.
-	// refusals has rules.Receipt.Refused for each machine whose last answer had any.
-	refusals sync.Map
+	// receipts has the rules.Receipt of each peer whose last answer named a document.
+	receipts sync.Map
 
 	mu        sync.Mutex
 	own       map[string]groupRules // by group; an emptied entry stays, to keep its serial number

@@ -90,13 +90,13 @@ func TestOlderAgentIsNamedAndGetsNoRules(t *testing.T) {
 func TestSubOverlordGetsAllRulesWithTheirMembers(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	sub, far := s.connect("overlord/low", session.FeatureRules), s.connect("minion/far1", session.FeatureRules)
 	s.setLiveGroup("db", "db*", "")
 	s.set(s.alice, "db", "up")
 	s.set(s.alice, "web", "up")
 	above := s.sign(s.alice, s.next("far", "up"))
 	above.Members = "far[1-3]"
 	must(t, s.inherit(above))
+	sub, far := s.connect("overlord/low", session.FeatureRules), s.connect("minion/far1", session.FeatureRules)
 	s.wantSent("new rules", sub, "db=db* far=far[1-3] web=web1")
 	s.wantSent("the parent names it", far, "far")
 }

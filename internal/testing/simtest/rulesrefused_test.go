@@ -56,3 +56,49 @@ func TestRuleFailsIfEveryMachineOfATreeRefusesIt(t *testing.T) {
 		top.root.do("rule set mixed three --when true")
 	})
 }
+
+func TestUnchangedRuleFailsAsSoonAsEveryMachineRefusesIt(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, _ := startLiveTree(top)
+		onlyBob := minion.Config{Policy: top.write("own.yaml", `- {operators: bob, methods: "*", targets: "*"}`)}
+		top.minionWith("m1", onlyBob)
+		east.minion("east-1")
+		late := east.minionWith("east-2", onlyBob)
+		east.Await(2)
+		time.Sleep(2 * newsTime)
+		top.root.do("group set closed m1,east-2")
+
+		late.Kill()
+		east.Await(1)
+		top.root.do("rule set closed always --when true")
+		east.minionWith("east-2", onlyBob)
+		east.Await(2)
+		top.root.try("rule set closed always --when true").exits(1).tells("apply nowhere")
+	})
+}
+
+func TestRuleCountsTheMembersThatExistAtEachLevel(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		onlyBob := minion.Config{Policy: top.write("own.yaml", `- {operators: bob, methods: "*", targets: "*"}`)}
+		top.minionWith("m1", onlyBob)
+		east.minion("east-1")
+		west.minionWith("west-1", onlyBob)
+		east.Await(1)
+		west.Await(1)
+		time.Sleep(2 * newsTime)
+
+		top.root.do("group set typo west-1,nosuch")
+		top.root.try("rule set typo one --when true").exits(1).tells("apply nowhere")
+
+		top.root.do("group set both m1")
+		east.root.do("group set both east-1")
+		top.root.do("rule set both two --when true")
+		east.awaitRules("east-1", "two")
+
+		top.root.do("group set below nosuch")
+		top.root.do("rule set below three --when true") // Machines may join an empty group later.
+		west.root.do("group set below west-1")
+		top.root.try("rule set below three --when true").exits(1).tells("apply nowhere")
+	})
+}
