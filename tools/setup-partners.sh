@@ -21,7 +21,11 @@ install_newest() {
 
 mkdir -p "$dir/bin" /var/empty # This sshd confines its unprivileged part to /var/empty.
 install_newest '' postgresql
-install_newest python3 python pyasyncore # A script for Ganeti imports asyncore, which Python 3.12 has dropped.
+install_newest python3 python
+# A script for Ganeti imports asyncore, which Python 3.12 has dropped. Its package would hold Python back too.
+install_newest '' pyasyncore
+modules=$("$dir/bin/python3" -c 'import site; print(site.getsitepackages()[0])')
+cp -R "$dir"/pyasyncore/lib/python3.??/site-packages/asyncore "$modules/"
 install_newest 'ansible ansible-inventory ansible-playbook' ansible-core
 install_newest 'scp sftp ssh ssh-add ssh-agent ssh-keygen sshd' openssh
 install_newest 'etcd kube-apiserver kubectl' kubernetes-server kubernetes-client etcd
