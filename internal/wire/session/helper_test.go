@@ -223,6 +223,18 @@ func serveBoth(t testing.TB, oc, mc *tls.Conn, overlord, minion *Options) *fleet
 	return f
 }
 
+// timePings sends one ping after the other for a while, and returns how long each took.
+func timePings(t testing.TB, s *Session, span time.Duration) (took []time.Duration) {
+	t.Helper()
+	for id, began := uint64(1), time.Now(); time.Since(began) < span; id++ {
+		sent, w := time.Now(), newWaiter()
+		must(0, s.StartPing(id, w))(t)
+		receive(t, w.body, "PONG")
+		took = append(took, time.Since(sent))
+	}
+	return took
+}
+
 func receive[T any](t testing.TB, c <-chan T, what string) T {
 	t.Helper()
 	select {

@@ -389,7 +389,7 @@ func TestSmallCallsPassStreams(t *testing.T) {
 		out := must(f.minion.Open(ctx, 1, name))(t)
 		writers.Go(func() {
 			for {
-				if _, err := out.Write(make([]byte, 64<<10)); err != nil {
+				if _, err := out.Write(noise()[:64<<10]); err != nil {
 					return
 				}
 			}
@@ -397,21 +397,13 @@ func TestSmallCallsPassStreams(t *testing.T) {
 	}
 	wait.Until(t, "the streams run", func() bool { return stats.StreamBytes.Load() > 16<<20 })
 	began, before := time.Now(), stats.StreamBytes.Load()
-	var took []time.Duration
-	for id := range uint64(1000) {
-		w := newWaiter()
-		began := time.Now()
-		if err := f.overlord.StartPing(id+1, w); err != nil {
-			t.Fatal(err)
-		}
-		receive(t, w.body, "PONG")
-		took = append(took, time.Since(began))
-	}
+	took := timePings(t, f.overlord, time.Second)
 	rate := float64(stats.StreamBytes.Load()-before) / 1e6 / time.Since(began).Seconds()
 	cancel()
 	writers.Wait()
 	slices.Sort(took)
-	t.Logf("small calls beside 7 streams (%.0f MB/s) and a stopped one: p50 %s, p99 %s", rate, took[500], took[990])
+	t.Logf("%d small calls beside 7 streams (%.0f MB/s) and a stopped one: p50 %s", len(took), rate, took[len(took)/2])
+	wait.Promise(t, "p99 of small calls beside streams", took[len(took)*99/100], 100*time.Millisecond)
 }
 
 func TestResultStreamNotTaken(t *testing.T) {
