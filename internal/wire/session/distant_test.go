@@ -20,6 +20,22 @@ type way struct {
 	megabits float64
 	idleFrom time.Time
 	bytes    int
+	work     func() time.Duration // work is how long the receiver was busy with what it got since the last call.
+}
+
+func (w *way) setWork(work func() time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.work = work
+}
+
+func (w *way) awaitReceiver() {
+	w.mu.Lock()
+	work := w.work
+	w.mu.Unlock()
+	if work != nil {
+		time.Sleep(work())
+	}
 }
 
 func (w *way) carried() int {
@@ -40,6 +56,7 @@ func (w *way) relay(from, to net.Conn, running *sync.WaitGroup) {
 		for c := range queue {
 			time.Sleep(time.Until(c.due))
 			_, _ = to.Write(c.data)
+			w.awaitReceiver()
 		}
 	})
 

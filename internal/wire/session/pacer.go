@@ -13,8 +13,8 @@ import (
 type pacer struct {
 	*pace.Sender
 
-	// carried is the bytes of streams since the last MARK, and sent is their size after compression. Both belong to the
-	// holder of the wire's token.
+	// carried is the bytes of streams since the last MARK, and sent is what the pacer counted for them. Both belong to
+	// the holder of the wire's token.
 	carried, sent int
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	mathrand "math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -115,14 +116,8 @@ func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 				}
 			}
 
-			var longest time.Duration
 			began, before := time.Now(), max(d.up.carried(), d.down.carried())
-			for id := uint64(1); time.Since(began) < 3*time.Second; id++ {
-				sent, w := time.Now(), newWaiter()
-				must(0, d.overlord.StartPing(id, w))(t)
-				receive(t, w.body, "PONG")
-				longest = max(longest, time.Since(sent))
-			}
+			longest := slices.Max(timePings(t, d.overlord, 3*time.Second))
 			megabits := float64(max(d.up.carried(), d.down.carried())-before) * 8e-6 / time.Since(began).Seconds()
 			queues := time.Duration(min(c.up, 1) + min(c.down, 1)) // Each busy direction has one.
 			limit := rtt + queues*300*time.Millisecond
@@ -131,6 +126,45 @@ func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCallsDoNotQueueBehindDataThatIsSlowToExpand(t *testing.T) {
+	const rtt, perByte = 100 * time.Millisecond, 100 * time.Nanosecond // The receiver expands 10 MB a second.
+	stats := new(Stats)
+	overLink(t, rtt, 10, Options{Stats: stats}, func(t *testing.T, d *distantFleet) {
+		d.transfer(t, d.minion, "stdout", noise()[:1<<20]) // The link shows what it is.
+		before := stats.StreamBytes.Load()
+		seen := before
+		d.up.setWork(func() time.Duration {
+			expanded := stats.StreamBytes.Load() - seen
+			seen += expanded
+			return time.Duration(expanded) * perByte
+		})
+
+		zeros := make([]byte, 32<<20)
+		for range 7 {
+			_, in := d.begin(t, d.minion, BlobStream, zeros)
+			go func() { _, _ = io.Copy(io.Discard, in) }()
+		}
+		timePings(t, d.overlord, 4*time.Second) // The sender notices that the receiver is the limit.
+		quickest := slices.Min(timePings(t, d.overlord, 2*time.Second))
+		if moved := stats.StreamBytes.Load() - before; quickest > rtt+300*time.Millisecond || moved < 45e6 {
+			t.Errorf("no ping took under %s, beside %d MB; want 400ms beside 45 MB", quickest, moved/1e6)
+		}
+	})
+}
+
+// The limit that zeros have raised must not let the rest of the file fill the link.
+func TestCallsPassAFileWhoseZerosEnd(t *testing.T) {
+	const rtt = 100 * time.Millisecond
+	overLink(t, rtt, 10, Options{}, func(t *testing.T, d *distantFleet) {
+		d.transfer(t, d.minion, "stdout", noise()[:1<<20]) // The link shows what it is.
+		_, in := d.begin(t, d.minion, BlobStream, append(make([]byte, 24<<20), noise()...))
+		go func() { _, _ = io.Copy(io.Discard, in) }()
+		if longest := slices.Max(timePings(t, d.overlord, 4*time.Second)); longest > rtt+700*time.Millisecond {
+			t.Errorf("a ping took %s; want at most 800ms", longest)
+		}
+	})
 }
 
 func TestLongWindowsLeaveHalfOfThePool(t *testing.T) {

@@ -6,6 +6,10 @@ import (
 	"dominion/internal/wire/compress"
 )
 
+// mostShrinkage bounds the ratio that the pacer believes. Otherwise megabytes of zeros would count as nothing in
+// flight, and a call would wait until a busy receiver has expanded them all.
+const mostShrinkage = 32
+
 // shouldPack reports whether the stream's next block is worth compressing.
 func (st *Stream) shouldPack() bool {
 	switch st.name {
@@ -40,7 +44,7 @@ func (st *Stream) sendPacked(block []byte) error {
 	if err := st.s.write(TypePacked, st.id, packed); err != nil {
 		return err
 	}
-	st.s.noteSent(len(block), len(packed))
+	st.s.noteSent(len(block), max(len(packed), len(block)/mostShrinkage))
 	return nil
 }
 
