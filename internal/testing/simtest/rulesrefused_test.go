@@ -1,6 +1,8 @@
 package simtest
 
 import (
+	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -74,6 +76,29 @@ func TestUnchangedRuleFailsAsSoonAsEveryMachineRefusesIt(t *testing.T) {
 		east.minionWith("east-2", onlyBob)
 		east.Await(2)
 		top.root.try("rule set closed always --when true").exits(1).tells("apply nowhere")
+	})
+}
+
+func TestUnchangedRuleFollowsAReloadedPolicy(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		const everybody = `- {operators: "*", methods: "*", targets: "*"}`
+		const onlyBob = `- {operators: bob, methods: "*", targets: "*"}`
+		s.start(0)
+		reloads := make(chan os.Signal)
+		s.minionWith("m1", minion.Config{Policy: s.write("own.yaml", everybody), Reload: reloads})
+		s.Await(1)
+		reloadWith := func(policy string) {
+			s.write("own.yaml", policy)
+			reloads <- syscall.SIGHUP
+			time.Sleep(time.Second)
+		}
+
+		s.root.do("rule set * always --when true")
+		reloadWith(onlyBob)
+		s.root.try("rule set * always --when true").exits(1).tells("apply nowhere")
+		reloadWith(everybody)
+		s.root.do("rule set * always --when true")
+		s.awaitRules("m1", "always")
 	})
 }
 
