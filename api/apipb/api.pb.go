@@ -3500,6 +3500,7 @@ type JobNotes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Waits         map[string]string      `protobuf:"bytes,1,rep,name=waits,proto3" json:"waits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`       // what calls wait for, such as "job ID of ann"
 	Warnings      map[string]string      `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the details of successful results; only in a Job
+	Offline       map[string]string      `protobuf:"bytes,3,rep,name=offline,proto3" json:"offline,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`   // until when machines that went offline during their calls are awaited (RFC 3339)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3544,6 +3545,13 @@ func (x *JobNotes) GetWaits() map[string]string {
 func (x *JobNotes) GetWarnings() map[string]string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *JobNotes) GetOffline() map[string]string {
+	if x != nil {
+		return x.Offline
 	}
 	return nil
 }
@@ -4023,7 +4031,7 @@ type Progress struct {
 	Waiting       string                 `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"` // at most 64 of the machines that have no result yet (folded, as in web[1-3])
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why the overlord cannot store results at present; empty if it can
 	Rolling       *Rolling               `protobuf:"bytes,4,opt,name=rolling,proto3" json:"rolling,omitempty"` // the progress of the rollout; absent if the job has no stages
-	Notes         *JobNotes              `protobuf:"bytes,10,opt,name=notes,proto3" json:"notes,omitempty"`    // absent if no call waits
+	Notes         *JobNotes              `protobuf:"bytes,10,opt,name=notes,proto3" json:"notes,omitempty"`    // absent if no call waits, and no machine has gone offline
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9042,7 +9050,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[125]
+	mi := &file_apipb_api_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9054,7 +9062,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[125]
+	mi := &file_apipb_api_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9403,15 +9411,19 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\vargs_digest\x18\x1b \x01(\fR\n" +
 	"argsDigest\x12-\n" +
 	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\x12+\n" +
-	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xfa\x01\n" +
+	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xf4\x02\n" +
 	"\bJobNotes\x126\n" +
 	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +
-	"\bwarnings\x18\x02 \x03(\v2#.dominion.v1.JobNotes.WarningsEntryR\bwarnings\x1a8\n" +
+	"\bwarnings\x18\x02 \x03(\v2#.dominion.v1.JobNotes.WarningsEntryR\bwarnings\x12<\n" +
+	"\aoffline\x18\x03 \x03(\v2\".dominion.v1.JobNotes.OfflineEntryR\aoffline\x1a8\n" +
 	"\n" +
 	"WaitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rWarningsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fOfflineEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x02\n" +
 	"\tCallEvent\x123\n" +
@@ -9925,7 +9937,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10050,23 +10062,24 @@ var file_apipb_api_proto_goTypes = []any{
 	nil,                                  // 120: dominion.v1.Minion.LabelsEntry
 	nil,                                  // 121: dominion.v1.JobNotes.WaitsEntry
 	nil,                                  // 122: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 123: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 124: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 125: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 126: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 127: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 128: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 129: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 130: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 131: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 132: dominion.v1.SteerResponse
+	nil,                                  // 123: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 124: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 125: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 126: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 127: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 128: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 129: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 130: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 131: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 132: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 133: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	128, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	129, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10088,152 +10101,153 @@ var file_apipb_api_proto_depIdxs = []int32{
 	116, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	129, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	130, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
 	121, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
 	122, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	39,  // 30: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	41,  // 31: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	42,  // 32: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	43,  // 33: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	44,  // 34: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	40,  // 35: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
-	30,  // 36: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	30,  // 37: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	130, // 38: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	37,  // 39: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
-	30,  // 40: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	47,  // 41: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
-	49,  // 42: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	51,  // 43: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 44: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	49,  // 45: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	60,  // 46: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	60,  // 47: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	61,  // 48: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	62,  // 49: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	61,  // 50: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	66,  // 51: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	67,  // 52: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	74,  // 53: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	75,  // 54: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	75,  // 55: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	86,  // 56: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	87,  // 57: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	96,  // 58: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	96,  // 59: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	47,  // 60: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	123, // 61: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	124, // 62: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	125, // 63: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	96,  // 64: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	126, // 65: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	96,  // 66: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	99,  // 67: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	96,  // 68: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	96,  // 69: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	87,  // 70: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	116, // 71: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	127, // 72: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 73: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 74: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 75: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 76: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 77: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 78: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 79: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 80: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 81: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	131, // 82: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 83: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 84: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	45,  // 85: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	48,  // 86: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	52,  // 87: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	54,  // 88: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	56,  // 89: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	58,  // 90: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	64,  // 91: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	72,  // 92: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	68,  // 93: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	69,  // 94: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	70,  // 95: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	71,  // 96: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	76,  // 97: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	76,  // 98: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	77,  // 99: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	78,  // 100: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	79,  // 101: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	81,  // 102: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	83,  // 103: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	84,  // 104: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	88,  // 105: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	90,  // 106: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	92,  // 107: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	94,  // 108: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	97,  // 109: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	100, // 110: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	102, // 111: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	104, // 112: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	106, // 113: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	108, // 114: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	110, // 115: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	112, // 116: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	114, // 117: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	117, // 118: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	118, // 119: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 120: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 121: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 122: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 123: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 124: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 125: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 126: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 127: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 128: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	132, // 129: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 130: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 131: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 132: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 133: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	53,  // 134: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	55,  // 135: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	57,  // 136: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	59,  // 137: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	65,  // 138: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	73,  // 139: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	63,  // 140: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	63,  // 141: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	63,  // 142: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	63,  // 143: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	63,  // 144: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	63,  // 145: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	63,  // 146: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	63,  // 147: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	80,  // 148: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	82,  // 149: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	63,  // 150: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	85,  // 151: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	89,  // 152: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	91,  // 153: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	93,  // 154: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	95,  // 155: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	98,  // 156: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	101, // 157: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	103, // 158: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	105, // 159: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	107, // 160: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	109, // 161: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	111, // 162: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	113, // 163: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	115, // 164: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 165: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	119, // 166: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	120, // [120:167] is the sub-list for method output_type
-	73,  // [73:120] is the sub-list for method input_type
-	73,  // [73:73] is the sub-list for extension type_name
-	73,  // [73:73] is the sub-list for extension extendee
-	0,   // [0:73] is the sub-list for field type_name
+	123, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	39,  // 31: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	41,  // 32: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	42,  // 33: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	43,  // 34: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	44,  // 35: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
+	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	131, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
+	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
+	49,  // 43: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	51,  // 44: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	1,   // 45: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	49,  // 46: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	60,  // 47: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	60,  // 48: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	61,  // 49: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	62,  // 50: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	61,  // 51: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	66,  // 52: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	67,  // 53: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	74,  // 54: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	75,  // 55: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	75,  // 56: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	86,  // 57: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	87,  // 58: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	96,  // 59: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	96,  // 60: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	47,  // 61: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	124, // 62: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	125, // 63: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	126, // 64: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	96,  // 65: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	127, // 66: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	96,  // 67: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	99,  // 68: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	96,  // 69: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	96,  // 70: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	87,  // 71: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	116, // 72: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	128, // 73: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 74: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 75: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 76: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 77: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 78: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 79: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 80: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 81: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 82: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	132, // 83: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 84: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 85: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	45,  // 86: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	48,  // 87: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	52,  // 88: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	54,  // 89: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	56,  // 90: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	58,  // 91: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	64,  // 92: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	72,  // 93: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	68,  // 94: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	69,  // 95: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	70,  // 96: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	71,  // 97: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	76,  // 98: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	76,  // 99: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	77,  // 100: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	78,  // 101: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	79,  // 102: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	81,  // 103: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	83,  // 104: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	84,  // 105: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	88,  // 106: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	90,  // 107: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	92,  // 108: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	94,  // 109: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	97,  // 110: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	100, // 111: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	102, // 112: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	104, // 113: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	106, // 114: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	108, // 115: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	110, // 116: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	112, // 117: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	114, // 118: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	117, // 119: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	118, // 120: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 121: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 122: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 123: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 124: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 125: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 126: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 127: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 128: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 129: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	133, // 130: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 131: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 132: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 133: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 134: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	53,  // 135: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	55,  // 136: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	57,  // 137: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	59,  // 138: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	65,  // 139: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	73,  // 140: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	63,  // 141: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	63,  // 142: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	63,  // 143: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	63,  // 144: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	63,  // 145: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	63,  // 146: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	63,  // 147: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	63,  // 148: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	80,  // 149: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	82,  // 150: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	63,  // 151: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	85,  // 152: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	89,  // 153: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	91,  // 154: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	93,  // 155: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	95,  // 156: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	98,  // 157: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	101, // 158: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	103, // 159: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	105, // 160: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	107, // 161: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	109, // 162: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	111, // 163: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	113, // 164: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	115, // 165: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 166: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	119, // 167: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	121, // [121:168] is the sub-list for method output_type
+	74,  // [74:121] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -10260,7 +10274,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   126,
+			NumMessages:   127,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

@@ -35,6 +35,7 @@ const (
 	Ack_ENDING            Ack_State = 5
 	Ack_BACKLOG           Ack_State = 6
 	Ack_WAITS             Ack_State = 7
+	Ack_WAITED            Ack_State = 8
 )
 
 // Enum value maps for Ack_State.
@@ -48,6 +49,7 @@ var (
 		5: "ENDING",
 		6: "BACKLOG",
 		7: "WAITS",
+		8: "WAITED",
 	}
 	Ack_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
@@ -58,6 +60,7 @@ var (
 		"ENDING":            5,
 		"BACKLOG":           6,
 		"WAITS":             7,
+		"WAITED":            8,
 	}
 )
 
@@ -399,24 +402,25 @@ func (x *LogHead) GetRecoveriesBefore() [][]byte {
 // Call asks the peer to run one method. Overlords attach the operator's order;
 // the session's own methods ("session.*") need none.
 type Call struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Method        string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`                                 // "service.status"
-	Args          []byte                 `protobuf:"bytes,2,opt,name=args,proto3" json:"args,omitempty"`                                     // JSON object, at most 512 KiB
-	TimeoutMs     uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`         // time that remains for running; 0: none
-	Salt          []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`                                     // 16 bytes
-	Order         []byte                 `protobuf:"bytes,5,opt,name=order,proto3" json:"order,omitempty"`                                   // the exact signed bytes of an Order
-	Signature     []byte                 `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`                           // ECDSA P-256, ASN.1, over SHA-256("dominion-order-v1" || order)
-	OperatorCert  []byte                 `protobuf:"bytes,7,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
-	LeafIndex     uint64                 `protobuf:"varint,8,opt,name=leaf_index,json=leafIndex,proto3" json:"leaf_index,omitempty"`         // of the minion's name among the order's sorted names
-	Proof         [][]byte               `protobuf:"bytes,9,rep,name=proof,proto3" json:"proof,omitempty"`                                   // RFC 6962 inclusion proof, hashes of 32 bytes
-	Stream        bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                               // send output as it is produced
-	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; only the evidence signs it
-	Evidence      []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                            // an encoded Evidence, for a machine with a roster
-	AcceptedUs    int64                  `protobuf:"varint,13,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`     // an unsigned hint: when the first overlord took an order that waits for machines
-	Files         []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                  // an unsigned hint with the manifest and the small files of copy.put
-	Credit        uint32                 `protobuf:"varint,40,opt,name=credit,proto3" json:"credit,omitempty"`                               // bytes that the callee's streams for this call may send before any CREDIT
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Method          string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`                                            // "service.status"
+	Args            []byte                 `protobuf:"bytes,2,opt,name=args,proto3" json:"args,omitempty"`                                                // JSON object, at most 512 KiB
+	TimeoutMs       uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                    // time that remains for running; 0: none
+	Salt            []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`                                                // 16 bytes
+	Order           []byte                 `protobuf:"bytes,5,opt,name=order,proto3" json:"order,omitempty"`                                              // the exact signed bytes of an Order
+	Signature       []byte                 `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`                                      // ECDSA P-256, ASN.1, over SHA-256("dominion-order-v1" || order)
+	OperatorCert    []byte                 `protobuf:"bytes,7,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"`            // DER
+	LeafIndex       uint64                 `protobuf:"varint,8,opt,name=leaf_index,json=leafIndex,proto3" json:"leaf_index,omitempty"`                    // of the minion's name among the order's sorted names
+	Proof           [][]byte               `protobuf:"bytes,9,rep,name=proof,proto3" json:"proof,omitempty"`                                              // RFC 6962 inclusion proof, hashes of 32 bytes
+	Stream          bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                                          // send output as it is produced
+	Comment         []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                                         // the operator's; only the evidence signs it
+	Evidence        []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                                       // an encoded Evidence, for a machine with a roster
+	AcceptedUs      int64                  `protobuf:"varint,13,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`                // an unsigned hint: when the first overlord took an order that waits for machines
+	ExtendsDeadline bool                   `protobuf:"varint,14,opt,name=extends_deadline,json=extendsDeadline,proto3" json:"extends_deadline,omitempty"` // an unsigned hint: after WAITED, each overlord on the way adds one timeout
+	Files           []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                             // an unsigned hint with the manifest and the small files of copy.put
+	Credit          uint32                 `protobuf:"varint,40,opt,name=credit,proto3" json:"credit,omitempty"`                                          // bytes that the callee's streams for this call may send before any CREDIT
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -538,6 +542,13 @@ func (x *Call) GetAcceptedUs() int64 {
 		return x.AcceptedUs
 	}
 	return 0
+}
+
+func (x *Call) GetExtendsDeadline() bool {
+	if x != nil {
+		return x.ExtendsDeadline
+	}
+	return false
 }
 
 func (x *Call) GetFiles() []byte {
@@ -767,6 +778,7 @@ type Delegate struct {
 	Rights            []string               `protobuf:"bytes,20,rep,name=rights,proto3" json:"rights,omitempty"`                                                 // only in a store: the methods of steps, which outlast the arguments
 	Evidence          []byte                 `protobuf:"bytes,21,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // as in Call
 	AcceptedUs        int64                  `protobuf:"varint,22,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`                      // as in Call
+	ExtendsDeadline   bool                   `protobuf:"varint,23,opt,name=extends_deadline,json=extendsDeadline,proto3" json:"extends_deadline,omitempty"`       // as in Call
 	Files             []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                                   // as in Call; never in a store
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -956,6 +968,13 @@ func (x *Delegate) GetAcceptedUs() int64 {
 	return 0
 }
 
+func (x *Delegate) GetExtendsDeadline() bool {
+	if x != nil {
+		return x.ExtendsDeadline
+	}
+	return false
+}
+
 func (x *Delegate) GetFiles() []byte {
 	if x != nil {
 		return x.Files
@@ -1103,10 +1122,11 @@ func (x *Branch) GetBelow() []*Branch {
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         Ack_State              `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.fleet.v1.Ack_State" json:"state,omitempty"`
-	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                                             // with STORED, FINISHED, BACKLOG and WAITS: job ids
-	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                                                                      // with BACKLOG: an overlord further up may have more
-	JobsBelow     [][]byte               `protobuf:"bytes,4,rep,name=jobs_below,json=jobsBelow,proto3" json:"jobs_below,omitempty"`                                                  // with BACKLOG: the jobs that a sub-overlord is to pass on
-	Waits         map[string]string      `protobuf:"bytes,5,rep,name=waits,proto3" json:"waits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // with WAITS of a delegation: the folded machines, by what they wait for
+	Jobs          [][]byte               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                                                 // with STORED, FINISHED, BACKLOG, WAITS and WAITED: job ids
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                                                                          // with BACKLOG: an overlord further up may have more
+	JobsBelow     [][]byte               `protobuf:"bytes,4,rep,name=jobs_below,json=jobsBelow,proto3" json:"jobs_below,omitempty"`                                                      // with BACKLOG: the jobs that a sub-overlord is to pass on
+	Waits         map[string]string      `protobuf:"bytes,5,rep,name=waits,proto3" json:"waits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`     // with WAITS of a delegation: the folded machines, by what they wait for
+	Offline       map[string]string      `protobuf:"bytes,6,rep,name=offline,proto3" json:"offline,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // with WAITS of a delegation: as in the API's JobNotes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1172,6 +1192,13 @@ func (x *Ack) GetJobsBelow() [][]byte {
 func (x *Ack) GetWaits() map[string]string {
 	if x != nil {
 		return x.Waits
+	}
+	return nil
+}
+
+func (x *Ack) GetOffline() map[string]string {
+	if x != nil {
+		return x.Offline
 	}
 	return nil
 }
@@ -2140,7 +2167,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\x90\x03\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xbb\x03\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -2158,7 +2185,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\acomment\x18\v \x01(\fR\acomment\x12\x1a\n" +
 	"\bevidence\x18\f \x01(\fR\bevidence\x12\x1f\n" +
 	"\vaccepted_us\x18\r \x01(\x03R\n" +
-	"acceptedUs\x12\x14\n" +
+	"acceptedUs\x12)\n" +
+	"\x10extends_deadline\x18\x0e \x01(\bR\x0fextendsDeadline\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\x12\x16\n" +
 	"\x06credit\x18( \x01(\rR\x06credit\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
@@ -2178,7 +2206,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\x98\x05\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xc3\x05\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -2205,7 +2233,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06rights\x18\x14 \x03(\tR\x06rights\x12\x1a\n" +
 	"\bevidence\x18\x15 \x01(\fR\bevidence\x12\x1f\n" +
 	"\vaccepted_us\x18\x16 \x01(\x03R\n" +
-	"acceptedUs\x12\x14\n" +
+	"acceptedUs\x12)\n" +
+	"\x10extends_deadline\x18\x17 \x01(\bR\x0fextendsDeadline\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\"k\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +
@@ -2215,18 +2244,22 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06Branch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\tR\bmachines\x12/\n" +
-	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xf2\x02\n" +
+	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xfa\x03\n" +
 	"\x03Ack\x122\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1c.dominion.fleet.v1.Ack.StateR\x05state\x12\x12\n" +
 	"\x04jobs\x18\x02 \x03(\fR\x04jobs\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x12\x1d\n" +
 	"\n" +
 	"jobs_below\x18\x04 \x03(\fR\tjobsBelow\x127\n" +
-	"\x05waits\x18\x05 \x03(\v2!.dominion.fleet.v1.Ack.WaitsEntryR\x05waits\x1a8\n" +
+	"\x05waits\x18\x05 \x03(\v2!.dominion.fleet.v1.Ack.WaitsEntryR\x05waits\x12=\n" +
+	"\aoffline\x18\x06 \x03(\v2#.dominion.fleet.v1.Ack.OfflineEntryR\aoffline\x1a8\n" +
 	"\n" +
 	"WaitsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fOfflineEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bRECEIVED\x10\x01\x12\v\n" +
@@ -2237,7 +2270,9 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\n" +
 	"\x06ENDING\x10\x05\x12\v\n" +
 	"\aBACKLOG\x10\x06\x12\t\n" +
-	"\x05WAITS\x10\a\"K\n" +
+	"\x05WAITS\x10\a\x12\n" +
+	"\n" +
+	"\x06WAITED\x10\b\"K\n" +
 	"\x04Open\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\x04R\x06callId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2321,7 +2356,7 @@ func file_fleetpb_fleet_proto_rawDescGZIP() []byte {
 }
 
 var file_fleetpb_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_fleetpb_fleet_proto_goTypes = []any{
 	(Ack_State)(0),         // 0: dominion.fleet.v1.Ack.State
 	(*Hello)(nil),          // 1: dominion.fleet.v1.Hello
@@ -2350,6 +2385,7 @@ var file_fleetpb_fleet_proto_goTypes = []any{
 	(*ClusterHeader)(nil),  // 24: dominion.fleet.v1.ClusterHeader
 	(*ClusterSigned)(nil),  // 25: dominion.fleet.v1.ClusterSigned
 	nil,                    // 26: dominion.fleet.v1.Ack.WaitsEntry
+	nil,                    // 27: dominion.fleet.v1.Ack.OfflineEntry
 }
 var file_fleetpb_fleet_proto_depIdxs = []int32{
 	3,  // 0: dominion.fleet.v1.Hello.log_head:type_name -> dominion.fleet.v1.LogHead
@@ -2359,12 +2395,13 @@ var file_fleetpb_fleet_proto_depIdxs = []int32{
 	9,  // 4: dominion.fleet.v1.Branch.below:type_name -> dominion.fleet.v1.Branch
 	0,  // 5: dominion.fleet.v1.Ack.state:type_name -> dominion.fleet.v1.Ack.State
 	26, // 6: dominion.fleet.v1.Ack.waits:type_name -> dominion.fleet.v1.Ack.WaitsEntry
-	20, // 7: dominion.fleet.v1.RevocationList.entries:type_name -> dominion.fleet.v1.Revoked
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	27, // 7: dominion.fleet.v1.Ack.offline:type_name -> dominion.fleet.v1.Ack.OfflineEntry
+	20, // 8: dominion.fleet.v1.RevocationList.entries:type_name -> dominion.fleet.v1.Revoked
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_fleetpb_fleet_proto_init() }
@@ -2378,7 +2415,7 @@ func file_fleetpb_fleet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fleetpb_fleet_proto_rawDesc), len(file_fleetpb_fleet_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

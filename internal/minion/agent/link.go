@@ -252,7 +252,7 @@ func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	}
 	w := &Work{
 		link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream,
-		timeout: d.timeout, hint: c.Files,
+		timeout: d.timeout, extendsDeadline: c.ExtendsDeadline, hint: c.Files,
 	}
 	if c.AcceptedUs != 0 {
 		w.setDue(c.AcceptedUs)

@@ -158,7 +158,7 @@ func (l *Link) job(args []byte) (session.JobResult, error) {
 	case state == 0: // forgotten since brought found it
 		return session.JobResult{State: session.JobNone}, nil
 	case state != call.Finished:
-		return session.JobResult{State: session.JobRunning, WaitsFor: l.subscribeToWait(id)}, nil
+		return l.subscribeToWait(id), nil
 	}
 	return session.JobResult{State: session.JobFinished, Code: r.Code, Detail: r.Detail, TookUs: r.TookUs, Output: r.Output}, nil
 }

@@ -44,6 +44,9 @@ type Work struct {
 	stream   bool
 	recent   [2]tail.Buffer // of a command's stdout and stderr
 
+	// extendsDeadline reports whether every overlord on the way adds one timeout to its deadline if the call waits.
+	extendsDeadline bool
+
 	turn     turn.Call
 	waitsFor waitNote // See setWaitsFor.
 

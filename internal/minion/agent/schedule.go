@@ -61,6 +61,7 @@ func timedFile(job call.JobID) statefile.File[[]byte] { return dirTimed.In(job.S
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*Work, error) {
 	states := s.agent.states.of(module.Change)
 	w := &Work{overlord: overlord, timed: true, verdict: d, states: states, args: c.Args, timeout: d.timeout}
+	w.extendsDeadline = c.ExtendsDeadline
 	w.setDue(c.AcceptedUs)
 	return w, states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
 }
@@ -196,7 +197,7 @@ func (s *schedule) putBack(w *Work) {
 	// The worker pool may still hold w.
 	s.waiting[w.verdict.order.Job] = &Work{
 		link: w.link, overlord: w.overlord, timed: w.timed, id: w.id, verdict: w.verdict, states: w.states,
-		args: w.args, timeout: w.timeout, stream: w.stream,
+		args: w.args, timeout: w.timeout, extendsDeadline: w.extendsDeadline, stream: w.stream,
 		place: backlog.Place{Due: w.place.Due, Accepted: w.place.Accepted, Signed: w.place.Signed},
 	}
 	time.AfterFunc(timedLook, func() { await.Notify(s.wake) })

@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/wire/session"
 )
 
 // waitDelay is how long a change of a wait must last before the overlord hears of it. It ends halfway between two
@@ -21,6 +22,8 @@ type waitNote struct {
 	shown string      // shown follows text after waitDelay.
 	timer *time.Timer // timer is nil unless shown is about to change.
 	asker *Link       // asker has asked about the job last. The call's own session may be over.
+
+	hasWaited bool // hasWaited reports whether the overlords have to extend their deadlines.
 }
 
 // setWaitsFor notes for what the call waits, such as "job X of ann", or "" if it does not wait. It does not block.
@@ -28,6 +31,11 @@ func (w *Work) setWaitsFor(text string) {
 	n := &w.waitsFor
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
+	if text != "" && w.extendsDeadline && !n.hasWaited {
+		n.hasWaited = true
+		go w.sendAck(cmp.Or(n.asker, w.link), fleetpb.Ack_WAITED)
+	}
 
 	n.text = text
 	switch {
@@ -46,22 +54,27 @@ func (w *Work) announceWait() {
 	l := cmp.Or(n.asker, w.link)
 	n.mu.Unlock()
 
+	w.sendAck(l, fleetpb.Ack_WAITS)
+}
+
+// sendAck does nothing if l is nil.
+func (w *Work) sendAck(l *Link, state fleetpb.Ack_State) {
 	if l != nil {
-		ack := &fleetpb.Ack{State: fleetpb.Ack_WAITS, Jobs: [][]byte{w.verdict.order.Job[:]}}
+		ack := &fleetpb.Ack{State: state, Jobs: [][]byte{w.verdict.order.Job[:]}}
 		_ = l.session.Ack(0, ack) // It fails only if the session is over.
 	}
 }
 
-// subscribeToWait returns what a job's call waits for, and has later changes announced on this session.
-func (l *Link) subscribeToWait(job call.JobID) string {
+// subscribeToWait returns the state of a running job, and has later changes of its wait announced on this session.
+func (l *Link) subscribeToWait(job call.JobID) session.JobResult {
 	w := cmp.Or(l.agent.schedule.find(job), l.agent.workers.find(job))
 	if w == nil {
-		return ""
+		return session.JobResult{State: session.JobRunning}
 	}
 
 	n := &w.waitsFor
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.asker = l
-	return n.shown
+	return session.JobResult{State: session.JobRunning, WaitsFor: n.shown, HasWaited: n.hasWaited}
 }

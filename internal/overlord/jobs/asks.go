@@ -206,6 +206,9 @@ func (a *question) answer(doc []byte, err error) job.Answer {
 	case err == nil && p.State == session.JobRunning:
 		out.State = job.Running
 		a.r.waits.set(a.machine, p.WaitsFor, nil)
+		if p.HasWaited {
+			a.r.Run.NoteWaited(a.machine)
+		}
 	case err == nil && p.State == session.JobFinished:
 		out.State = job.Finished
 		out.Result = a.r.explain(a.machine, call.Result{

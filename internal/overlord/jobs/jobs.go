@@ -55,6 +55,8 @@ type Manager struct {
 	restarts   sync.Map    // each restart, by nameRestart
 	finishing  *semaphore.Weighted
 
+	storedWaited map[string]string // storedWaited is what the task storeWaited, its only user, wrote last.
+
 	watchers sync.Map            // the *liveWatcher of each job that has one, by its id
 	fetching *semaphore.Weighted // pages of recent output
 

@@ -54,15 +54,27 @@ func (t *waitTable) forget(via *hopCall) {
 	maps.DeleteFunc(t.byMachine, func(_ string, w wait) bool { return w.via == via })
 }
 
-// takeWaits handles an ACK with WAITS. A sub-overlord sends the waits themselves, and a machine is asked for its own.
+// takeWaits handles an ACK with WAITS or WAITED. A sub-overlord sends the waits themselves, and a machine is asked for
+// its own.
 func (jm *Manager) takeWaits(s *session.Session, id uint64, a *fleetpb.Ack) {
-	if c := jm.Table.hop(id); c != nil && c.session == s && len(a.Waits) <= maxNotes {
+	switch c := jm.Table.hop(id); {
+	case c == nil || c.session != s:
+	case a.State == fleetpb.Ack_WAITED:
+		c.r.Run.NoteWaitedBelow(c.hop)
+	case len(a.Waits) <= maxNotes:
 		c.replaceWaits(a.Waits)
 	}
-	if len(a.Jobs) == 1 && len(a.Jobs[0]) == len(call.JobID{}) {
-		if r := jm.Table.awaiting(call.JobID(a.Jobs[0]), s.Peer().Name); r != nil {
-			r.Run.Finishing(s.Peer().Name)
-		}
+
+	if len(a.Jobs) != 1 || len(a.Jobs[0]) != len(call.JobID{}) {
+		return
+	}
+	machine := s.Peer().Name
+	switch r := jm.Table.awaiting(call.JobID(a.Jobs[0]), machine); {
+	case r == nil:
+	case a.State == fleetpb.Ack_WAITED:
+		r.Run.NoteWaited(machine)
+	default:
+		r.Run.Finishing(machine)
 	}
 }
 

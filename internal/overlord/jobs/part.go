@@ -28,6 +28,7 @@ func (jm *Manager) Part() core.Part {
 			core.Every(time.Second, "review the open jobs", jm.ReviewChanges),
 			core.Every(RetellEvery, "tell machines to stop", jm.Retell),
 			core.Every(time.Second, "follow the restarts of nodes", jm.followRestarts),
+			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
 		},
 		FromMachines: []session.Route{session.HandleJSON(session.MethodRestart, jm.takeRestart)},
 		FromParent: []session.Route{

@@ -35,6 +35,11 @@ func (jm *Manager) load(ctx context.Context, chosen func(call.JobID) bool) (load
 	if err != nil {
 		return nil, err
 	}
+	waited, _, err := metaWaited.Get(ctx, jm.Storage.DB)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, j := range slices.DeleteFunc(jobs, func(j store.Job) bool { return !chosen(j.ID) }) {
 		r, err := jm.resume(ctx, j)
 		if call.CodeOf(err) == call.Unavailable { // the database is down; the job itself is fine
@@ -47,6 +52,7 @@ func (jm *Manager) load(ctx context.Context, chosen func(call.JobID) bool) (load
 			}
 			continue
 		}
+		r.restoreWaited(waited)
 		jm.Table.resume(ticketOf(r.Run.Plan))
 		jm.Table.add(r)
 		jm.held.Delete(j.ID)

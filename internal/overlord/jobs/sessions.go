@@ -13,7 +13,7 @@ func (jm *Manager) Ack(s *session.Session, id uint64, a *fleetpb.Ack) {
 		jm.takeFinished(s, a.Jobs)
 		return
 	}
-	if a.State == fleetpb.Ack_WAITS {
+	if a.State == fleetpb.Ack_WAITS || a.State == fleetpb.Ack_WAITED {
 		jm.takeWaits(s, id, a)
 		return
 	}

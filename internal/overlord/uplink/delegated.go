@@ -227,13 +227,8 @@ func (l *Link) answerParent(ctx context.Context, d agent.Delegation, r *jobs.Run
 	if r == nil {
 		err = l.Jobs.SendStored(ctx, j.ID, seen, store.MaxGroups, up)
 	} else {
-		go func() { // ends with the answer
-			select {
-			case <-r.Run.AnyEnding():
-				_ = d.Session.Ack(d.ID, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // fails only if the session has ended
-			case <-ctx.Done():
-			}
-		}()
+		go up.relayAck(ctx, r.Run.AnyEnding(), fleetpb.Ack_ENDING)
+		go up.relayAck(ctx, r.Run.AnyWaited(), fleetpb.Ack_WAITED)
 		flowing := make(chan struct{})
 		if live != nil {
 			go func() { // ends with the job, or when the parent stops listening
@@ -302,6 +297,15 @@ type resultSender struct {
 
 	ack   func(*fleetpb.Ack) error
 	waits map[string]string // waits is what the parent was told last.
+}
+
+// relayAck sends the parent an ACK once heard is closed, unless the answer ends first.
+func (u *resultSender) relayAck(ctx context.Context, heard <-chan struct{}, state fleetpb.Ack_State) {
+	select {
+	case <-heard:
+		_ = u.ack(&fleetpb.Ack{State: state}) // It fails only if the session has ended.
+	case <-ctx.Done():
+	}
 }
 
 // Send buffers or sends an event of jobs.Stream.

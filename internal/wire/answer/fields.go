@@ -155,6 +155,7 @@ func declareFields() map[string]fields {
 		"JobNotes": {
 			"waits":    mapOf(text, folded),
 			"warnings": mapOf(text, folded),
+			"offline":  mapOf(text, folded),
 		},
 		"Accepted": {
 			"job":      jobID,

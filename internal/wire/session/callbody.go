@@ -133,5 +133,7 @@ func callNumber(c *fleetpb.Call, num protowire.Number, v uint64) {
 		c.Credit = uint32(v)
 	case 13:
 		c.AcceptedUs = int64(v)
+	case 14:
+		c.ExtendsDeadline = protowire.DecodeBool(v)
 	}
 }

@@ -84,6 +84,8 @@ type JobResult struct {
 
 	// WaitsFor is what a running job waits for, such as "job ID of ann". It is empty if the job does not wait.
 	WaitsFor string `json:"waits_for,omitempty"`
+	// HasWaited repeats an ACK with WAITED for a running job.
+	HasWaited bool `json:"waited,omitempty"`
 }
 
 // MethodGrant passes the request of a new overlord to the parent. The minion's side sends GrantArgs and

@@ -38,7 +38,8 @@ type driver struct {
 	of           []int32   // positions of its machines, ascending; nil: all
 	begun        time.Time // when its calls were sent; in a resumed job, by an earlier process
 	start        time.Time
-	deadline     time.Time // of all calls; zero: none
+	deadline     time.Time // of the calls that have not waited; zero: none
+	nextGiveUp   time.Time // when the next call may have passed its deadline; zero: never
 	expiry       time.Time // for waiting calls to start; zero: no call waits, or it has passed
 	confirm      time.Time // for calls to confirm the cancellation; zero: not cancelled, or it has passed
 	cancelled    time.Time // zero: not cancelled
@@ -50,12 +51,12 @@ type driver struct {
 	moved        map[int16][]int32 // rerouted machines by sub-overlord, until move sends their order
 	part         []byte
 	timer        *time.Timer
-	extended     bool // the deadline has passed once; see endingTime
 }
 
 func (r *Run) newDriver(w wire, of []int32, begun time.Time) *driver {
 	d := &driver{r: r, w: w, of: of, begun: begun, start: time.Now(), retries: make(map[int]*retryState), part: make([]byte, 0, 1024)}
 	d.limits()
+	d.nextGiveUp = d.deadline
 	return d
 }
 
@@ -127,10 +128,18 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
+// pickSooner is earlier for limits, of which zero means none.
+func pickSooner(a, b time.Time) time.Time {
+	if a.IsZero() || b.IsZero() {
+		return later(a, b)
+	}
+	return earlier(a, b)
+}
+
 // untilNextTimer returns the time until the next event is due.
 func (d *driver) untilNextTimer() time.Duration {
 	wait := time.Hour
-	for _, t := range [...]time.Time{d.deadline, d.expiry, d.confirm, d.silenceCheck, d.next} {
+	for _, t := range [...]time.Time{d.nextGiveUp, d.expiry, d.confirm, d.silenceCheck, d.next} {
 		if !t.IsZero() {
 			wait = min(wait, time.Until(t))
 		}
@@ -235,7 +244,7 @@ func (d *driver) send(i int, name string, again bool) {
 	if !r.advance(i, call.Sent) { // before sending: the answer may arrive before Send returns
 		return // cancelled
 	}
-	shared, part := r.Plan.Call(i, r.remaining(d.deadline), d.part)
+	shared, part := r.Plan.Call(i, r.remaining(d.findDeadline(i)), d.part)
 	err := d.w.Send(name, again, shared, part)
 	if err == nil {
 		return
@@ -250,7 +259,7 @@ func (d *driver) send(i int, name string, again bool) {
 	case passing && r.Plan.Wait:
 		until = r.expiry
 	case code == call.NoSession:
-		until = r.findReturnEnd(d.deadline)
+		until = r.findReturnEnd(d.findDeadline(i))
 	}
 	if !time.Now().Before(until) {
 		r.finish(i, call.Result{Machine: name, Code: code, Detail: detail})
@@ -288,9 +297,7 @@ func (d *driver) planAgain(i int, name string) bool {
 
 // wakeAt makes sure that the timer fires no later than t.
 func (d *driver) wakeAt(t time.Time) {
-	if d.next.IsZero() || t.Before(d.next) {
-		d.next = t
-	}
+	d.next = pickSooner(d.next, t)
 }
 
 func (d *driver) retry(l *retryState, t time.Time) {
@@ -334,7 +341,7 @@ func (d *driver) cancel() {
 // handleTimers handles the timers that are due.
 func (d *driver) handleTimers() {
 	now := time.Now()
-	d.deadline, d.confirm = d.r.postpone(d.deadline), d.r.postpone(d.confirm)
+	d.confirm = d.r.postpone(d.confirm)
 	due := func(t *time.Time) bool {
 		if t.IsZero() || now.Before(*t) {
 			return false
@@ -345,8 +352,8 @@ func (d *driver) handleTimers() {
 	if due(&d.expiry) {
 		d.expire()
 	}
-	if due(&d.deadline) {
-		d.giveUp("no answer within " + d.r.Plan.Nominal.String())
+	if due(&d.nextGiveUp) {
+		d.giveUp(now)
 	}
 	if due(&d.confirm) {
 		d.unconfirmed()
@@ -412,18 +419,26 @@ func (d *driver) unconfirmed() {
 	}
 }
 
-// giveUp ends every call that has no result, and tells its machine to stop.
-func (d *driver) giveUp(detail string) {
-	mayExtend := !d.extended
-	d.extended = true
+// giveUp ends every call that has passed its deadline, and tells its machine to stop.
+func (d *driver) giveUp(now time.Time) {
+	detail := "no answer within " + d.r.Plan.Nominal.String()
 	for i, name := range d.machines {
-		if d.r.Routes.isDelegated(i) { // its batch has the same deadline
+		if d.r.callState(i) >= call.Finished {
 			continue
 		}
-		if mayExtend && d.r.endings.takeMark(name) {
-			d.deadline = time.Now().Add(endingTime + d.r.Plan.cleanupTime())
+
+		deadline := d.r.postpone(d.findDeadline(i))
+		if d.r.endings.has(name) {
+			deadline = deadline.Add(endingTime + d.r.Plan.cleanupTime())
+		}
+		if now.Before(deadline) {
+			d.nextGiveUp = pickSooner(d.nextGiveUp, deadline)
 			continue
 		}
+		if d.r.Routes.isDelegated(i) { // Its batch gives up. Until now, it could have handed the call back.
+			continue
+		}
+
 		res := call.Result{Machine: name, Code: call.NoAnswer, Detail: detail}
 		if l := d.retries[i]; l != nil && l.away {
 			res.Code, res.Detail = call.SessionLost, detailLost

@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"strings"
-	"sync"
 	"time"
 
 	"dominion/call"
@@ -14,44 +13,23 @@ import (
 // program that ignores SIGTERM is killed after 5 s, and its output is worth the wait.
 const endingTime = 8 * time.Second
 
-// endings marks the machines and sub-overlords that are stopping a call that timed out.
-type endings struct {
-	first chan struct{} // It is closed with the first mark.
-
-	mu    sync.Mutex
-	peers map[string]bool
-}
-
 // Ending records that a machine, or one behind a sub-overlord, is stopping a call that timed out.
-func (r *Run) Ending(peer string) {
-	e := &r.endings
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.peers == nil {
-		e.peers = make(map[string]bool)
-		close(e.first)
-	}
-	e.peers[peer] = true
-}
+func (r *Run) Ending(peer string) { r.endings.add(peer) }
 
 // AnyEnding returns a channel that the first call of Ending closes.
 func (r *Run) AnyEnding() <-chan struct{} { return r.endings.first }
-
-// takeMark reports whether Ending was called for peer, and clears the mark.
-func (e *endings) takeMark(peer string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	defer delete(e.peers, peer)
-	return e.peers[peer]
-}
 
 // enforceDeadline calls giveUp at the deadline, or endingTime later if calls are being stopped, unless ctx ends.
 func (b *batch) enforceDeadline(ctx context.Context, giveUp context.CancelCauseFunc) {
 	if b.deadline.IsZero() || !b.r.awaitDeadline(ctx, b.deadline) {
 		return
 	}
-	last := b.r.postpone(b.deadline).Add(endingTime + b.r.Plan.cleanupTime())
-	if !b.r.endings.takeMark(b.name) || b.r.awaitDeadline(ctx, last) {
+	if !b.r.awaitDeadline(ctx, b.findDeadline()) { // A call may have waited meanwhile.
+		return
+	}
+
+	last := b.r.postpone(b.findDeadline()).Add(endingTime + b.r.Plan.cleanupTime())
+	if !b.r.endings.take(b.name) || b.r.awaitDeadline(ctx, last) {
 		giveUp(errDeadline)
 	}
 }

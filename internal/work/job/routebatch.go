@@ -29,7 +29,7 @@ type batch struct {
 	reach *fleetpb.Branch
 	left  map[int32]bool // machines of at that were sent another way, even if a later batch brought them back
 
-	deadline  time.Time // zero: none
+	deadline  time.Time // zero: none; see findDeadline
 	made      time.Time // when the batch was created
 	begun     time.Time // when the order was last sent
 	sent      bool      // the sub-overlord may have the order, from this process or an earlier one
@@ -188,7 +188,7 @@ func (b *batch) cancelTimeout(goesOn bool, withdrawn time.Time) time.Duration {
 func (b *batch) paceRetry(ctx context.Context) {
 	wait := minQueryGap - time.Since(b.begun)
 	if !b.deadline.IsZero() {
-		wait = min(wait, time.Until(b.r.postpone(b.deadline)))
+		wait = min(wait, time.Until(b.r.postpone(b.findDeadline())))
 	}
 	if wait > 0 {
 		pause(ctx, wait, nil)
@@ -205,7 +205,7 @@ func (b *batch) withdrawn() {
 func (b *batch) request() *fleetpb.Delegate {
 	d := b.r.Plan.ToDelegate()
 	d.Reach, d.Seen, d.Cancel = b.reach, b.seen, !b.cancelled.IsZero()
-	d.TimeoutMs = uint64(b.r.remaining(b.deadline).Milliseconds())
+	d.TimeoutMs = uint64(b.r.remaining(b.findDeadline()).Milliseconds())
 	return d
 }
 
@@ -231,7 +231,7 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 	var until time.Time // zero: as long as the deadline allows
 	switch {
 	case !b.sent && !p.Wait:
-		until = later(b.lost, b.r.findReturnEnd(b.deadline))
+		until = later(b.lost, b.r.findReturnEnd(b.findDeadline()))
 	case !b.sent:
 		until = b.r.expiry
 	case !b.mayRun && !p.Wait && b.cancelled.IsZero():
@@ -291,7 +291,7 @@ func (b *batch) await(ctx context.Context, until time.Time, code call.Code) even
 	}
 	wait, why := time.Hour, look
 	if !b.deadline.IsZero() {
-		wait, why = time.Until(b.r.postpone(b.deadline)), tooLate
+		wait, why = time.Until(b.r.postpone(b.findDeadline())), tooLate
 	}
 	if d := time.Until(until); !until.IsZero() && d < wait {
 		wait, why = d, nobody

@@ -99,7 +99,8 @@ type Run struct {
 	// does not contend for mu with the goroutines that deliver results.
 	state   []atomic.Uint32
 	inbox   inbox
-	endings endings
+	endings *marks   // endings has the machines and sub-overlords that are stopping a call that timed out.
+	waited  *marks   // waited has the machines whose calls have waited for their turn.
 	overdue sync.Map // overdue has the results of SetOverdue, by machine.
 
 	unstored  chan struct{} // It holds a token while results wait to be stored.
@@ -124,7 +125,8 @@ func NewRun(p *Plan, shared *Shared, log *slog.Logger) *Run {
 		Plan: p, log: log, shared: shared, made: now, expiry: now.Add(p.Order.Expiry.Sub(now)),
 		state:     make([]atomic.Uint32, len(p.Machines())),
 		inbox:     inbox{ready: make(chan struct{}, 1)},
-		endings:   endings{first: make(chan struct{})},
+		endings:   newMarks(),
+		waited:    newMarks(),
 		unstored:  make(chan struct{}, 1),
 		complete:  make(chan struct{}),
 		cancelled: make(chan struct{}),

@@ -36,6 +36,8 @@ type Spec struct {
 	// AcceptedUs is when the first overlord took an order that waits for machines, in Unix microseconds, or zero. A
 	// machine sorts late work by it.
 	AcceptedUs int64
+	// ExtendsDeadline reports whether this overlord and all above it give a call that waits one more timeout.
+	ExtendsDeadline bool
 	// DuringMaintenance gives machines in maintenance the call too.
 	DuringMaintenance bool
 	// Evidence has the personal signature and the approvals, for machines with a roster.
@@ -67,6 +69,7 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 
 		DuringMaintenance: req.DuringMaintenance,
 		Evidence:          req.Evidence,
+		ExtendsDeadline:   true,
 	}, nil
 }
 
@@ -88,6 +91,7 @@ func (s *Spec) ToDelegate() *fleetpb.Delegate {
 		DuringMaintenance: s.DuringMaintenance,
 		Evidence:          s.Evidence,
 		AcceptedUs:        s.AcceptedUs,
+		ExtendsDeadline:   s.ExtendsDeadline,
 	}
 }
 
@@ -107,6 +111,7 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 		DuringMaintenance: d.DuringMaintenance,
 		Evidence:          d.Evidence,
 		AcceptedUs:        d.AcceptedUs,
+		ExtendsDeadline:   d.ExtendsDeadline,
 	}
 }
 
@@ -132,6 +137,8 @@ func (s *Spec) toCall(method string) *fleetpb.Call {
 		Evidence:     s.Evidence,
 		Stream:       s.Stream,
 		AcceptedUs:   s.AcceptedUs,
+
+		ExtendsDeadline: s.ExtendsDeadline,
 	}
 }
 
