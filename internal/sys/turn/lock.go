@@ -71,7 +71,7 @@ func (r *request) awaitGrant(ctx context.Context) error {
 		var look <-chan time.Time
 		if isSure {
 			hasWaited = true
-			c.OnWait(blocker.String())
+			c.noteWait(blocker.String())
 		} else {
 			look = time.After(headStartLook)
 		}
@@ -86,20 +86,21 @@ func (r *request) awaitGrant(ctx context.Context) error {
 		return nil
 	}
 
-	c.OnWait("")
+	c.noteWait("")
 	return c.MayGoOn()
 }
 
 // failWait returns the error of a wait that the end of ctx has stopped, and keeps it for Cause.
 func (c *Call) failWait(ctx context.Context, blockers string) error {
-	c.OnWait("")
+	c.noteWait("")
 	c.stoppedBy = context.Cause(ctx)
-	c.waitError = newWaitError(blockers, c.stoppedBy)
+	c.waitError = NewWaitError(blockers, c.stoppedBy)
 	return c.waitError
 }
 
-// newWaitError keeps the detail of the cause at the end, where an overlord looks for a withdrawal.
-func newWaitError(blockers string, cause error) *call.Error {
+// NewWaitError returns the error of a call that has waited in vain. It keeps the detail of the cause at the end, where
+// an overlord looks for a withdrawal.
+func NewWaitError(blockers string, cause error) *call.Error {
 	err := call.Errorf(call.Cancelled, "it has not started, because it still waited for %s", blockers)
 	if e, ok := errors.AsType[*call.Error](cause); ok {
 		err.Code, err.Detail = e.Code, strings.TrimSuffix(err.Detail+"; "+e.Detail, "; ")
@@ -144,7 +145,7 @@ func findBlocker(r *request, requests []*request, calls []*Call, now time.Time) 
 
 	for _, other := range requests {
 		switch {
-		case other.call == r.call || !overlap(r.things, other.things):
+		case other.call == r.call || !Overlap(r.things, other.things):
 		case other.isHeld:
 			return other.call, true
 		case blocker == nil && isAhead(other.call):
@@ -164,8 +165,8 @@ func findBlocker(r *request, requests []*request, calls []*Call, now time.Time) 
 	return nil, false
 }
 
-// overlap reports whether a thing of one list is a thing of the other, or below one.
-func overlap(some, others []string) bool {
+// Overlap reports whether a thing of one list is a thing of the other, or below one.
+func Overlap(some, others []string) bool {
 	return slices.ContainsFunc(some, func(a string) bool {
 		return slices.ContainsFunc(others, func(b string) bool { return IsWithin(a, b) || IsWithin(b, a) })
 	})

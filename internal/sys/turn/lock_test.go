@@ -134,8 +134,8 @@ func TestWaitErrorKeepsTheCodeAndDetailOfItsCause(t *testing.T) {
 		{call.Errorf(call.Revoked, "withdrawn"), call.Error{Code: call.Revoked, Detail: text + "; withdrawn"}},
 		{context.Canceled, call.Error{Code: call.Cancelled, Detail: text}},
 	} {
-		if got := newWaitError(ann.String(), c.cause); *got != c.want {
-			t.Errorf("newWaitError(%v) = %v; want %v", c.cause, got, &c.want)
+		if got := NewWaitError(ann.String(), c.cause); *got != c.want {
+			t.Errorf("NewWaitError(%v) = %v; want %v", c.cause, got, &c.want)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func (r Reboot) AwaitWork(ctx context.Context) ([]string, error) {
 	for ; len(awaited) > 0; awaited, killed = r.ListWork() {
 		if awaited[0] != told {
 			told = awaited[0]
-			r.OnWait(told)
+			r.noteWait(told)
 		}
 		if await.Sleep(ctx, workLook) != nil {
 			return nil, r.failWait(ctx, strings.Join(awaited, ", "))
@@ -101,7 +101,7 @@ func (r Reboot) AwaitWork(ctx context.Context) ([]string, error) {
 		return killed, nil
 	}
 
-	r.OnWait("")
+	r.noteWait("")
 	return killed, r.MayGoOn()
 }
 
@@ -135,7 +135,7 @@ func (r Reboot) divideWork(t *Table, now time.Time) (awaited, killed []string) {
 func isQueuedList(c *Call, requests []*request) bool {
 	return slices.ContainsFunc(requests, func(r *request) bool {
 		blocker, _ := findBlocker(r, requests, nil, time.Time{})
-		return r.call == c && blocker != nil && overlap(r.things, []string{"list"})
+		return r.call == c && blocker != nil && Overlap(r.things, []string{"list"})
 	})
 }
 

@@ -36,6 +36,8 @@ type Call struct {
 	IsUrgent bool
 	// MayLock marks a call that will probably ask for a lock as soon as it begins. Later calls let it ask first.
 	MayLock bool
+	// PausesTimeout marks a call for which every overlord on its way waits longer after a wait. See WithTimeout.
+	PausesTimeout bool
 	// OnWait gets the name of the job for which the call waits, and "" when the wait is over. It must not block.
 	OnWait func(waitsFor string)
 	// MayGoOn is asked after a wait. Its error fails Lock.
@@ -45,6 +47,7 @@ type Call struct {
 
 	isRebooting bool // isRebooting is true while the call is in reboot.now.
 
+	waits waitClock
 	table *Table
 	rank  uint64    // rank counts the calls in their order of arrival.
 	began time.Time // began is zero until the method begins.

@@ -120,7 +120,7 @@ func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error
 	c := r.calls[i]
 	late := call.Errorf(call.Timeout, "not done within %s; the key timeout gives a step more time",
 		phrase.Duration(c.timeout))
-	ctx, stop := context.WithTimeoutCause(whole, c.timeout, late)
+	ctx, stop := turn.WithTimeout(whole, c.timeout, c.timeout, late)
 	defer stop()
 	keep := func(note []byte) error {
 		if err := r.announceReboot(ctx, i, note); err != nil {

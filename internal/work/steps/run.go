@@ -55,6 +55,8 @@ type Mark struct {
 	Note    []byte    `json:"note,omitempty"`    // That step ends after a reboot.
 	// Spent is the part of CleanupTime that is used up.
 	Spent time.Duration `json:"spent_ns,omitempty"`
+	// Paused is how long the order's timeout has stood still since the list began. Host.Save sets it.
+	Paused time.Duration `json:"paused_ns,omitempty"`
 }
 
 // Stop ends a list early.
