@@ -39,6 +39,33 @@ func listWords(n syntax.Node) (words []string) {
 	return words
 }
 
+// splitPlainCommand returns the words of a script that is one command without expansions, and otherwise nil.
+func splitPlainCommand(script string) (words []string) {
+	isPlain := true
+	walkShell(script, func(n syntax.Node) {
+		if !isPlain {
+			return
+		}
+		switch n := n.(type) {
+		case nil, *syntax.File, *syntax.CallExpr, *syntax.DblQuoted:
+		case *syntax.Stmt:
+			isPlain = words == nil
+		case *syntax.Word:
+			words = append(words, "")
+		case *syntax.Lit:
+			words[len(words)-1] += n.Value
+		case *syntax.SglQuoted:
+			words[len(words)-1] += n.Value
+		default:
+			isPlain = false
+		}
+	})
+	if !isPlain {
+		return nil
+	}
+	return words
+}
+
 func hasReboot(script string) (has bool) {
 	walkShell(script, func(n syntax.Node) { has = has || isReboot(listWords(n)) })
 	return has

@@ -13,7 +13,11 @@ func TestListsShareATurnIfTheyCleanUpAlikeOrBothReboot(t *testing.T) {
 		work    = `{"call":"command.shell","with":{"command":"work"}}`
 		undrain = `{"call":"command.run","with":{"argv":["undrain"],"user":"web"},"always":true}`
 		reboot  = `{"call":"reboot.now","with":{"wait":true}}`
+		words   = `{"call":"command.run","with":{"argv":["undrain","web 1","-v"]},"always":true}`
 	)
+	shell := func(script string) string {
+		return `{"call":"command.shell","with":{"script":"` + script + `"},"always":true}`
+	}
 	listTurns := func(text string) []string {
 		list, err := steps.Parse([]byte(`{"steps":[` + text + `]}`))
 		if err != nil {
@@ -34,6 +38,11 @@ func TestListsShareATurnIfTheyCleanUpAlikeOrBothReboot(t *testing.T) {
 		},
 		{"another cleanup", undrain, `{"call":"command.run","with":{"argv":["unlock"]},"always":true}`, false},
 		{"the call without always", undrain, `{"call":"command.run","with":{"argv":["undrain"],"user":"web"}}`, false},
+		{"a string and its words", shell(`undrain  'web 1' -\"v\" # now\n`), words, true},
+		{"other words", shell(`undrain web 1 -v`), words, false},
+		{"two commands", shell(`undrain; 'web 1' -v`), words, false},
+		{"an expansion", shell(`$undrain 'web 1' -v`), words, false},
+		{"equal scripts", shell(`A=1 undrain >log`), shell(`A=1 undrain >log`), true},
 		{"two reboots", work + "," + reboot, reboot, true},
 		{"one reboot", reboot, undrain, false},
 	} {
