@@ -93,6 +93,21 @@ func (s *systemd) lockUnit(ctx context.Context, name string) (unlock func(), _ e
 	return turn.Lock(ctx, "unit/"+u.name)
 }
 
+// ResolveUnit returns the name by which a unit is locked. If systemd cannot tell, it only completes the suffix.
+func ResolveUnit(ctx context.Context, name string) string {
+	s, err := here.dial(ctx)
+	if err != nil {
+		return fullName(name)
+	}
+	defer s.conn.Close()
+
+	u, err := s.lookUp(ctx, name)
+	if err != nil {
+		return fullName(name)
+	}
+	return u.name
+}
+
 // loadFor loads a unit for an action. A stop uses the settings that systemd has, because a daemon-reload
 // would drop the ExecStop of a removed file.
 func (s *systemd) loadFor(ctx context.Context, name string, a action, dry bool) (*unit, error) {

@@ -33,7 +33,7 @@ const (
 var Module = module.Module{
 	Name: "sysctl",
 	Doc: "Reads and sets kernel parameters. Names are those of sysctl(8): net.ipv4.ip_forward, or with slashes if a part has a dot, as in net/ipv4/conf/eth0.100/forwarding. " +
-		"Persistent values are kept in " + keptFile + ".",
+		"Persistent values are kept in " + KeptFile + ".",
 	Methods: []module.Method{
 		module.Func("get", "Returns the values of parameters.", module.Read, system.get, module.MethodOptions{}),
 		module.Func("list", "Lists parameters and their values.", module.Read, system.list, module.MethodOptions{}),
@@ -44,9 +44,9 @@ var Module = module.Module{
 	},
 }
 
-// keptFile is read after the other files in its directory. They include 99-sysctl.conf, which is often a
+// KeptFile is read after the other files in its directory. They include 99-sysctl.conf, which is often a
 // link to /etc/sysctl.conf.
-const keptFile = "/etc/sysctl.d/99-zz-dominion.conf"
+const KeptFile = "/etc/sysctl.d/99-zz-dominion.conf"
 
 // kernel locates the parameters and the file of persistent values.
 type kernel struct {
@@ -54,7 +54,7 @@ type kernel struct {
 }
 
 // system is the real kernel. Tests use their own files.
-var system = kernel{proc: "/proc/sys", kept: keptFile}
+var system = kernel{proc: "/proc/sys", kept: KeptFile}
 
 // Parameter is a kernel parameter with its value.
 type Parameter struct {

@@ -74,6 +74,15 @@ func (m machine) findKeyring(ctx context.Context, env *module.Env, name string) 
 	return r, nil
 }
 
+// ListKeyFiles returns the paths that a change of a user's keys locks. An unknown user has none.
+func ListKeyFiles(ctx context.Context, name string) []string {
+	r, err := here.findKeyring(ctx, new(module.Env), name)
+	if err != nil {
+		return nil
+	}
+	return r.paths
+}
+
 // isInHome reports whether a path is below an account's home. Many system accounts share "/", so it is only root's.
 func isInHome(u account.User, path string) bool {
 	return strings.HasPrefix(filepath.Clean(path), filepath.Join("/", u.Home)+"/") || u.Home == "/" && u.UID == 0

@@ -23,7 +23,7 @@ func Lock(ctx context.Context, name string, open func(string) (*Place, error)) (
 func LockAll(ctx context.Context, names []string, open func(string) (*Place, error)) (unlock func(), _ error) {
 	resolveAll := func() (paths []string) {
 		for _, name := range names {
-			paths = append(paths, resolvePath(name, open))
+			paths = append(paths, ResolvePath(name, open))
 		}
 		return paths
 	}
@@ -38,9 +38,17 @@ func LockAll(ctx context.Context, names []string, open func(string) (*Place, err
 	}
 }
 
-// resolvePath returns a path without links, as far as the walk gets. So a call that has to create directories locks the
+// ListNames returns absolute paths as they are written, and as Lock resolves them with Open and with Follow.
+func ListNames(paths ...string) (names []string) {
+	for _, name := range paths {
+		names = append(names, name, ResolvePath(name, Open), ResolvePath(name, Follow))
+	}
+	return names
+}
+
+// ResolvePath returns a path without links, as far as the walk gets. So a call that has to create directories locks the
 // first of them.
-func resolvePath(name string, open func(string) (*Place, error)) string {
+func ResolvePath(name string, open func(string) (*Place, error)) string {
 	p, err := open(name)
 	if err == nil {
 		defer p.Close()
