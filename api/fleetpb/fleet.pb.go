@@ -417,6 +417,7 @@ type Call struct {
 	Evidence        []byte                 `protobuf:"bytes,12,opt,name=evidence,proto3" json:"evidence,omitempty"`                                       // an encoded Evidence, for a machine with a roster
 	AcceptedUs      int64                  `protobuf:"varint,13,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`                // an unsigned hint: when the first overlord took an order that waits for machines
 	ExtendsDeadline bool                   `protobuf:"varint,14,opt,name=extends_deadline,json=extendsDeadline,proto3" json:"extends_deadline,omitempty"` // an unsigned hint: after WAITED, each overlord on the way adds one timeout
+	AgeUs           uint64                 `protobuf:"varint,15,opt,name=age_us,json=ageUs,proto3" json:"age_us,omitempty"`                               // an unsigned hint: how long ago a call that has waited was first sent
 	Files           []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                             // an unsigned hint with the manifest and the small files of copy.put
 	Credit          uint32                 `protobuf:"varint,40,opt,name=credit,proto3" json:"credit,omitempty"`                                          // bytes that the callee's streams for this call may send before any CREDIT
 	unknownFields   protoimpl.UnknownFields
@@ -549,6 +550,13 @@ func (x *Call) GetExtendsDeadline() bool {
 		return x.ExtendsDeadline
 	}
 	return false
+}
+
+func (x *Call) GetAgeUs() uint64 {
+	if x != nil {
+		return x.AgeUs
+	}
+	return 0
 }
 
 func (x *Call) GetFiles() []byte {
@@ -2167,7 +2175,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xbb\x03\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xd2\x03\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -2186,7 +2194,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\bevidence\x18\f \x01(\fR\bevidence\x12\x1f\n" +
 	"\vaccepted_us\x18\r \x01(\x03R\n" +
 	"acceptedUs\x12)\n" +
-	"\x10extends_deadline\x18\x0e \x01(\bR\x0fextendsDeadline\x12\x14\n" +
+	"\x10extends_deadline\x18\x0e \x01(\bR\x0fextendsDeadline\x12\x15\n" +
+	"\x06age_us\x18\x0f \x01(\x04R\x05ageUs\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\x12\x16\n" +
 	"\x06credit\x18( \x01(\rR\x06credit\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +

@@ -6,6 +6,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/sys/await"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/backlog"
@@ -28,7 +29,8 @@ func (jm *Manager) sendBacklog(sessions []*session.Session, isPartial, isUpdate 
 	now := time.Now()
 	due := slices.DeleteFunc(jm.Table.All(), func(r *Running) bool {
 		p := r.Run.Plan
-		return !p.Wait || p.Order.Early(now) || r.Run.Cancelled()
+		mayBeQueued := p.Wait || await.Closed(r.Run.AnyWaited())
+		return !mayBeQueued || p.Order.Early(now) || r.Run.Cancelled()
 	})
 
 	for _, s := range sessions {
@@ -49,10 +51,11 @@ func listBacklog(due []*Running, peer string) *fleetpb.Ack {
 		}
 
 		id := r.Run.Plan.Order.Job[:]
-		if r.Run.Pending(peer) && r.Run.NextHop(peer) == peer {
+		mayBeQueued := r.Run.Plan.Wait || r.Run.HasWaited(peer) // An agent that has restarted gets such a call again.
+		if mayBeQueued && r.Run.Pending(peer) && r.Run.NextHop(peer) == peer {
 			ack.Jobs = append(ack.Jobs, id)
 		}
-		if r.Run.Routes.AwaitsHop(peer) {
+		if r.Run.Plan.Wait && r.Run.Routes.AwaitsHop(peer) {
 			ack.JobsBelow = append(ack.JobsBelow, id)
 		}
 	}

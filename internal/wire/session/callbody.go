@@ -135,5 +135,7 @@ func callNumber(c *fleetpb.Call, num protowire.Number, v uint64) {
 		c.AcceptedUs = int64(v)
 	case 14:
 		c.ExtendsDeadline = protowire.DecodeBool(v)
+	case 15:
+		c.AgeUs = v
 	}
 }

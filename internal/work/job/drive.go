@@ -245,7 +245,7 @@ func (d *driver) send(i int, name string, again bool) {
 		return // cancelled
 	}
 	shared, part := r.Plan.Call(i, r.remaining(d.findDeadline(i)), d.part)
-	err := d.w.Send(name, again, shared, part)
+	err := d.w.Send(name, again, shared, d.appendAge(part, name))
 	if err == nil {
 		return
 	}
