@@ -1,6 +1,8 @@
 package minion
 
 import (
+	"context"
+
 	"dominion/internal/minion/observer"
 	"dominion/module"
 )
@@ -10,3 +12,5 @@ import (
 var Builtin []module.Module
 
 func listSources() observer.Sources { return observer.Sources{} }
+
+func resolveSubject(context.Context, string) []string { return nil }

@@ -23,6 +23,7 @@ import (
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/seal"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/backlog"
 	"dominion/internal/work/journal"
 	"dominion/internal/work/steps"
 	"dominion/module"
@@ -99,6 +100,8 @@ type Options struct {
 	MaxQueued int
 	// MaxStreams bounds the open terminals and tunnels.
 	MaxStreams int
+	// Resolve finds the other names of what a queued call changes. By default there are none.
+	Resolve backlog.Resolver
 
 	// Tests set these in place of Dir.
 	save  saveFunc
@@ -228,7 +231,11 @@ func applyOptions(name string, opt Options) *Agent {
 		a.log = slog.New(slog.DiscardHandler)
 	}
 	a.own.tell = a.log
-	a.workers = workerPool{running: opt.MaxRunning, queued: opt.MaxQueued, do: a.work}
+	a.workers = workerPool{running: opt.MaxRunning, queued: opt.MaxQueued, do: a.work, returned: time.Now()}
+	a.workers.resolve = opt.Resolve
+	if opt.Resolve == nil {
+		a.workers.resolve = func(context.Context, string) []string { return nil }
+	}
 	a.workers.running = cmp.Or(a.workers.running, DefaultRunning)
 	a.workers.queued = cmp.Or(a.workers.queued, DefaultQueued)
 	a.verifier.name, a.verifier.trust, a.verifier.methods, a.verifier.jobs = name, opt.Trust, opt.Table, &a.states

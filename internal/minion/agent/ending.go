@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"time"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -104,8 +105,10 @@ func (a *Agent) turnAway(w *Work, why error) {
 	}
 	w.states.Withdraw(w.verdict.order.Job)
 	w.link.forget(w.id)
-	if s := w.verdict.steps; s != nil && len(s.ListTurns()) > 0 && errors.Is(why, errShuttingDown) {
-		return // Another list may be rebooting. Without an answer, the overlord sends this one again after the boot.
+	takesTurns := w.verdict.steps != nil && len(w.verdict.steps.ListTurns()) > 0 // Another list may be rebooting.
+	isHeldByRestart := w.waitedFor != "" && a.workers.turns.HoldsLateWork(time.Now())
+	if (takesTurns || isHeldByRestart) && errors.Is(why, errShuttingDown) {
+		return // Without an answer, the overlord sends the call again after the boot.
 	}
 	r := Failure(why)
 	a.log.Info("call refused", "job", w.verdict.order.Job, "method", w.verdict.order.Method, "code", codeText(r), "detail", r.Detail)

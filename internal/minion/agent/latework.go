@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,9 +15,6 @@ const (
 	sourceSlots = "(slots)"
 	sourceStall = "(stall)"
 )
-
-// turnLook is the pause between two looks at the calls that wait for their turn, since time alone may free them.
-const turnLook = 250 * time.Millisecond
 
 // setDue gives a place to an order that waits for machines or has a time. acceptedUs is the overlord's hint, or zero.
 func (w *Work) setDue(acceptedUs int64) {
@@ -68,6 +63,9 @@ func (c *workerPool) expectLocked(source string, n *backlog.Notice) {
 		c.notices = make(map[string]*backlog.Notice)
 	}
 	c.notices[source] = n
+	if source != sourceSlots && n.IsOpen(time.Now()) { // A missed slot may be spread far beyond the return.
+		c.returned = time.Now()
+	}
 }
 
 // noteArrival takes a job off the notices, whether its call was accepted or not.
@@ -80,109 +78,28 @@ func (c *workerPool) noteArrival(job call.JobID) {
 	c.dispatchLocked()
 }
 
-// placeLocked decides whether a new call with a due time is a part of the backlog.
+// placeLocked decides whether a new call is late, and when it became due.
 func (c *workerPool) placeLocked(w *Work) {
+	p, now := &w.place, time.Now()
 	c.arrivals++
-	p := &w.place
 	p.Arrival = c.arrivals
-	if p.Due.IsZero() {
-		return
-	}
 
-	now := time.Now()
-	hasBacklog := c.readStateLocked(now).Front != nil || len(c.notices) > 0
+	isAnnounced := false
 	for _, n := range c.notices {
-		if n.Names(p.Job.ID) {
-			p.Role = backlog.Late
-			return
-		}
+		isAnnounced = isAnnounced || (n.IsOpen(now) && n.Names(p.Job.ID))
 	}
-	if p.Role == backlog.Late {
-		c.expectLocked(sourceStall, backlog.NewStallNotice(now))
-	} else if hasBacklog {
-		p.Role = backlog.Joined
-	}
-}
-
-// readStateLocked also drops the notices that are no longer open.
-func (c *workerPool) readStateLocked(now time.Time) (s backlog.State) {
-	for _, w := range slices.AppendSeq(slices.Clone(c.waiting), maps.Keys(c.active)) {
-		if w.place.IsInBacklog() {
-			s.Backlog = append(s.Backlog, &w.place)
-		}
-	}
-	s.Front = backlog.FindFront(s.Backlog, now)
-
-	maps.DeleteFunc(c.notices, func(_ string, n *backlog.Notice) bool { return !n.IsOpen(now) })
-	for _, n := range c.notices {
-		s.Hold, s.IsMoreComing = "late work that may still arrive", s.IsMoreComing || n.HasJobs()
-	}
-	if c.turns.HoldsLateWork(now) {
-		s.Hold = "the planned restart"
-	}
-	return s
-}
-
-// dispatchLocked starts the waiting calls that have their turn and a worker, in their order of arrival.
-func (c *workerPool) dispatchLocked() {
-	if len(c.waiting) == 0 {
-		return
-	}
-
-	now := time.Now()
-	state := c.readStateLocked(now)
-	backlog.MarkFront(state, now)
-	isAnyWaiting := false
-	for _, w := range slices.Clone(c.waiting) {
-		v := backlog.Decide(&w.place, state, now)
-		switch {
-		case v.WaitsFor != "" && !v.IsExpired:
-			if w.waitsSince.IsZero() {
-				w.waitsSince = now
-			}
-			w.setWaitsFor(v.WaitsFor)
-		case c.mayStart(w.verdict.operator):
-			c.dequeueLocked(w)
-			c.concludeWaitLocked(w, v, now)
-			w.start()
-			continue
-		}
-		isAnyWaiting = isAnyWaiting || w.place.Role != backlog.Free
-	}
-
-	if isAnyWaiting && c.look == nil {
-		c.look = time.AfterFunc(turnLook, c.lookAgain)
-	}
-}
-
-func (c *workerPool) lookAgain() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.look = nil
-	c.dispatchLocked()
-}
-
-// concludeWaitLocked applies the verdict that lets a call leave the queue.
-func (c *workerPool) concludeWaitLocked(w *Work, v backlog.Verdict, now time.Time) {
-	p := &w.place
-	if !w.waitsSince.IsZero() {
-		w.setWaitsFor("")
-		w.countWait(now.Sub(w.waitsSince))
-	}
-
 	switch {
-	case v.IsExpired:
-		p.Role = backlog.Free
-		w.expired = call.Errorf(call.Expired, "the order expired at %s while it waited for %s",
-			stamp(w.verdict.order.Expiry), v.WaitsFor)
-		return
-	case v.Overtakes != "" && !w.waitsSince.IsZero():
-		w.note = "it ran without waiting any longer for " + v.Overtakes
-		p.Due = cmp.Or(p.Due, now) // So the late work that it has overtaken names it.
-	case p.IsInBacklog() && backlog.IsNewer(&c.newest, p):
-		w.note = "it ran after " + c.newest.Job.String() + ", which became due later"
+	case p.Role == backlog.Free, p.Due.IsZero():
+		p.Due = now.Add(-w.age)
+		p.Accepted = p.Due
+	case isAnnounced:
+		p.Role = backlog.Late
+	case p.Role == backlog.Late:
+		c.expectLocked(sourceStall, backlog.NewStallNotice(now))
+	default:
+		p.Due = now
 	}
-	if w.Slot() == nil && p.Due.After(c.newest.Due) { // A frequent schedule would put a note on all late work.
-		c.newest = *p
-	}
+
+	isSentAgain := p.Role == backlog.OnTime && w.age > 0
+	p.IsQueued = p.Role == backlog.Late || isSentAgain
 }

@@ -253,6 +253,7 @@ func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	w := &Work{
 		link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream,
 		timeout: d.timeout, extendsDeadline: c.ExtendsDeadline, hint: c.Files,
+		age: time.Duration(min(c.AgeUs, uint64(call.MaxLife.Microseconds()))) * time.Microsecond,
 	}
 	if c.AcceptedUs != 0 {
 		w.setDue(c.AcceptedUs)

@@ -15,15 +15,17 @@ import (
 )
 
 // A workerPool runs a bounded number of calls at a time, and queues those that wait for a worker or for late work. It
-// has one goroutine for each running call and none when idle.
+// has one goroutine for each active call and none when idle. An active call that waits for a lock occupies no worker.
 type workerPool struct {
 	running int // limit of running calls
 	queued  int // limit of waiting calls
 	do      func(ctx context.Context, w *Work)
+	resolve backlog.Resolver
 	turns   turn.Table // turns has the running calls.
 
 	mu      sync.Mutex
 	active  map[*Work]struct{}
+	blocked map[*Work]struct{} // blocked has the active calls that wait for a lock, a list or running work.
 	waiting []*Work
 	stopped error // set when no more calls are taken
 	done    chan struct{}
@@ -31,6 +33,8 @@ type workerPool struct {
 	arrivals uint64
 	notices  map[string]*backlog.Notice // notices has the late work that is still to come, by its source.
 	newest   backlog.Place              // newest is the started order with the latest due time.
+	returned time.Time                  // returned is when the agent started, or last heard of late orders.
+	lastLate time.Time                  // lastLate is when late work last finished, or was withdrawn.
 	look     *time.Timer                // look is nil unless a call waits for its turn.
 }
 
@@ -82,7 +86,32 @@ func (c *workerPool) checkQueueLocked(operator string) error {
 }
 
 func (c *workerPool) mayStart(operator string) bool {
-	return hasPlace(maps.Keys(c.active), len(c.active), c.running, operator)
+	hasWorker := hasPlace(c.listWorking, len(c.active)-len(c.blocked), c.running, operator)
+	return hasWorker && hasPlace(maps.Keys(c.active), len(c.active), c.running+c.queued, operator)
+}
+
+// listWorking yields the calls that occupy a worker.
+func (c *workerPool) listWorking(yield func(*Work) bool) {
+	for w := range c.active {
+		if _, isBlocked := c.blocked[w]; !isBlocked && !yield(w) {
+			return
+		}
+	}
+}
+
+// noteWait is turn.Call.OnWait. A call whose wait is over goes on even if no worker is free, since it has its lock.
+func (c *workerPool) noteWait(w *Work, waitsFor string) {
+	w.setWaitsFor(waitsFor)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, wasBlocked := c.blocked[w]
+	if waitsFor == "" {
+		delete(c.blocked, w)
+	} else if !wasBlocked {
+		c.blocked[w] = struct{}{}
+		c.dispatchLocked()
+	}
 }
 
 // hasPlace reports whether an operator may take one of most slots, of which n are taken. Each operator
@@ -106,11 +135,13 @@ func shareOf(most int) int { return most - most/8 }
 func (c *workerPool) startLocked(ctx context.Context, w *Work) {
 	if c.active == nil {
 		c.active = make(map[*Work]struct{})
+		c.blocked = make(map[*Work]struct{})
 	}
 	// A call outlives the session that brought it.
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	c.active[w], w.cancel, w.place.IsRunning = struct{}{}, cancel, true
-	if w.place.IsInBacklog() {
+	w.place.Front = cmp.Or(w.place.Front, time.Now())
+	if w.place.IsQueued && w.mayWaitUntilExpiry() {
 		w.turn.LateSince = cmp.Or(w.waitsSince, time.Now())
 	}
 	ctx = c.turns.Enter(ctx, &w.turn)
@@ -127,12 +158,14 @@ func (c *workerPool) release(ended *Work) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.active, ended)
+	c.leaveQueueLocked(ended)
 	c.dispatchLocked()
 	if len(c.active) > 0 {
 		return
 	}
 
 	c.active = nil
+	c.blocked = nil
 	if c.done != nil {
 		close(c.done)
 		c.done = nil
@@ -148,7 +181,19 @@ func (c *workerPool) dequeueLocked(w *Work) bool {
 	if c.waiting = slices.Delete(c.waiting, at, at+1); len(c.waiting) == 0 {
 		c.waiting = nil
 	}
+	c.leaveQueueLocked(w)
 	return true
+}
+
+// leaveQueueLocked notes that a call has stopped waiting or running.
+func (c *workerPool) leaveQueueLocked(w *Work) {
+	if w.stopLookup != nil {
+		w.stopLookup()
+	}
+	w.place.Relations = nil // It would keep finished calls in memory.
+	if w.place.Role >= backlog.Late {
+		c.lastLate = time.Now()
+	}
 }
 
 // markStarted notes that the method of w is about to begin.
@@ -204,7 +249,7 @@ func (c *workerPool) stop(reason error) (postponed []*Work) {
 	defer c.mu.Unlock()
 	c.stopped = reason
 	for _, w := range slices.Clone(c.waiting) {
-		if w.place.IsInBacklog() || !w.waitsSince.IsZero() {
+		if w.place.IsQueued || w.waitedFor != "" || w.stopLookup != nil {
 			c.dequeueLocked(w)
 			postponed = append(postponed, w)
 		}

@@ -46,13 +46,21 @@ type Work struct {
 
 	// extendsDeadline reports whether every overlord on the way adds one timeout to its deadline if the call waits.
 	extendsDeadline bool
+	age             time.Duration // age is Call.age_us.
+	kind            workKind
+	// isLimitedByTimeout reports whether place.Until comes from the timeout, and not from the order's expiry.
+	isLimitedByTimeout bool
+	// allowance is how long the timeout may stand still after the start.
+	allowance time.Duration
 
 	turn     turn.Call
 	waitsFor waitNote // See setWaitsFor.
 
-	// workerPool.mu guards these until the call runs. See turns.go and latework.go.
+	// workerPool.mu guards these until the call runs. See turns.go, latework.go and dispatch.go.
 	place      backlog.Place
-	waitsSince time.Time // waitsSince is zero unless the call has waited for late work.
+	waitsSince time.Time // waitsSince is zero unless the call has waited in the pool.
+	waitedFor  string    // waitedFor names the last thing of the queue for which the call has waited.
+	stopLookup func()    // stopLookup is nil unless backlog.FindRelations runs for the call.
 	note       string    // note is the detail of a successful result.
 	expired    error     // expired is set if the call has waited in vain.
 
@@ -96,7 +104,7 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 		var stop context.CancelFunc
 		// No detail: the remaining timeout differs on each machine and means nothing to the operator. The
 		// overlord knows the original one.
-		ctx, stop = context.WithTimeoutCause(ctx, w.timeout, &call.Error{Code: call.Timeout})
+		ctx, stop = turn.WithTimeout(ctx, w.timeout, w.allowance, &call.Error{Code: call.Timeout})
 		defer stop()
 		defer context.AfterFunc(ctx, func() {
 			if w.link != nil && call.CodeOf(context.Cause(ctx)) == call.Timeout {

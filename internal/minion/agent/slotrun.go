@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"slices"
 	"time"
 
 	"dominion/api/fleetpb"
@@ -44,8 +45,22 @@ func (a *Agent) StartSteps(
 	w.states = slotStates{useSlot, finish}
 	w.timeout, w.verdict.order.Expiry = w.verdict.steps.Timeout, expiry
 	w.place.Due, w.place.Signed = due, due
+	w.extendsDeadline = true // No overlord has a deadline for it.
 	w.markIfLate(a.now().Sub(due))
 	return a.submit(ctx, w)
+}
+
+// DropQueuedRun makes a scheduled run count as missed if it still waits for the queue, and reports whether it did. The
+// next run replaces it, or one that is made up behind long work would hold up its schedule.
+func (a *Agent) DropQueuedRun(w *Work) bool {
+	c := &a.workers
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.waitedFor == "" || !slices.Contains(c.waiting, w) {
+		return false
+	}
+	c.failUnstartedLocked(w, call.Errorf(call.Expired, "it still waited for %s when the next run was due", w.waitedFor))
+	return true
 }
 
 // findFinisher reports whether a part takes over the run of an earlier process.

@@ -32,6 +32,8 @@ type stepList struct {
 	slot  *SlotRun      // It is nil unless a schedule has started the list.
 	trail *trail        // It is nil before the start.
 	began time.Time
+	// waitOffset turns turn.Call.Waited into the waits since the list began, in all processes.
+	waitOffset time.Duration
 	// resumed says that an earlier process began the list.
 	resumed bool
 	// attached says that only Run.Stop may end the call, since steps may have to follow.
@@ -77,7 +79,7 @@ func (a *Agent) performSteps(ctx context.Context, w *Work) *fleetpb.Result {
 	var output []byte
 	err := a.prepareSteps(ctx, w)
 	if err == nil {
-		defer a.limitSteps(w)()
+		defer a.limitSteps(ctx, w)()
 		output, err = s.Do(ctx)
 	}
 	if errors.Is(err, module.ErrLater) {
@@ -124,9 +126,9 @@ func (a *Agent) awaitNews(ctx context.Context, overlord string) {
 }
 
 // limitSteps ends the list when the order's timeout is over. That counts across a reboot.
-func (a *Agent) limitSteps(w *Work) (release func() bool) {
+func (a *Agent) limitSteps(ctx context.Context, w *Work) (release func()) {
 	if w.timeout == 0 {
-		return func() bool { return false }
+		return func() {}
 	}
 	end := func() {
 		a.StopSteps(w, call.Errorf(call.Timeout, "the job's timeout has expired"), false)
@@ -134,11 +136,28 @@ func (a *Agent) limitSteps(w *Work) (release func() bool) {
 			_ = w.link.session.Ack(w.id, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // It fails only if the session is over.
 		}
 	}
-	left := w.timeout - max(a.now().Sub(w.verdict.steps.began), 0)
-	if left <= 0 { // The next step must not overtake the timer.
+	deadline := time.Now().Add(w.timeout - max(a.now().Sub(w.verdict.steps.began), 0))
+	findLeft := func() time.Duration { return time.Until(deadline) + w.sumPauses() }
+	if findLeft() <= 0 { // The next step must not overtake the timer.
 		end()
+		return func() {}
 	}
-	return time.AfterFunc(left, end).Stop
+
+	ctx, release = context.WithCancel(ctx)
+	go func() {
+		for await.Sleep(ctx, findLeft()) == nil {
+			if findLeft() < time.Millisecond {
+				end()
+				return
+			}
+		}
+	}()
+	return release
+}
+
+// sumPauses returns how long a list's timeout has stood still while its steps waited.
+func (w *Work) sumPauses() time.Duration {
+	return min(w.turn.Waited()+w.verdict.steps.waitOffset, w.allowance)
 }
 
 func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
@@ -152,7 +171,11 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 		}
 	}
 	h := steps.Host{
-		Name: a.name, Room: roomOfSteps, Save: s.trail.add, Leaving: a.draining,
+		Name: a.name, Room: roomOfSteps, Leaving: a.draining,
+		Save: func(m steps.Mark) error {
+			m.Paused = w.sumPauses()
+			return s.trail.add(m)
+		},
 		Progress:   w.recent[0].Tee(session.MaxRecent, nil),
 		Allow:      func() error { return a.mayStart(w) },
 		AllowFirst: func() error { return a.allowFirstStep(w) },
@@ -177,6 +200,10 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 	}
 	if s.slot != nil {
 		h.Room = roomOfRun
+	}
+	s.waitOffset = -w.turn.Waited()
+	if len(marks) > 0 {
+		s.waitOffset = marks[len(marks)-1].Paused
 	}
 	s.hasBegun.Store(slices.ContainsFunc(marks, func(m steps.Mark) bool { return m.Running }))
 	s.Attach(h, marks)

@@ -20,6 +20,7 @@ import (
 	"dominion/internal/sys/fileop"
 	"dominion/internal/trust/roster"
 	"dominion/internal/trust/seal"
+	"dominion/internal/work/backlog"
 	"dominion/internal/work/steps"
 	"dominion/module"
 )
@@ -56,6 +57,9 @@ type StepOrder struct {
 	Timeout  time.Duration `json:"timeout_ns"`
 	Slot     *SlotRun      `json:"slot,omitempty"`
 	Evidence []byte        `json:"evidence,omitempty"`
+
+	Allowance    time.Duration `json:"allowance_ns,omitempty"`
+	IsInSequence bool          `json:"in_sequence,omitempty"`
 }
 
 func (s *schedule) newTrail(job string) *trail {
@@ -74,7 +78,7 @@ func (s *schedule) beginTrail(w *Work) (*trail, error) {
 		err = errors.Join(fileop.SyncDir(t.root.Open, dirSteps.Name), t.write(StepOrder{
 			Order: d.order, Operator: d.operator, Cert: d.cert.Raw, Comment: d.comment, Salt: d.salt,
 			Args: d.steps.call.Args, Overlord: w.overlord, Began: d.steps.began, Timeout: w.timeout, Slot: d.steps.slot,
-			Evidence: d.claim.Keep(),
+			Evidence: d.claim.Keep(), Allowance: w.allowance, IsInSequence: w.place.IsInSequence,
 		}))
 	}
 	if err != nil {
@@ -220,13 +224,19 @@ func (a *Agent) resumeTrail(ctx context.Context, t *trail) error {
 	}
 	s := w.verdict.steps
 	s.trail, s.began, s.resumed = t, h.Began, true
+	w.allowance = h.Allowance
+	w.extendsDeadline = h.Allowance > 0
 	a.attachSteps(w, marks)
 	if t.hadZeros { // A disk that ignores syncs may have lost the start of any further step.
 		a.StopSteps(w, call.Errorf(call.Unknown, "the machine went down, and lost the latest records of its "+
 			"progress"), false)
 	}
-	if a.describeTurn(w) == kindChange {
-		w.place.Resume(time.Now())
+
+	a.describeTurn(w)
+	if w.kind == kindChange {
+		w.place.Role = backlog.Resumed
+		w.place.IsQueued = true
+		w.place.IsInSequence = h.IsInSequence
 	}
 	a.workers.resume(ctx, w)
 	return nil

@@ -22,7 +22,7 @@ type workKind int
 const (
 	kindRead    workKind = iota // A read or a dry run waits for nothing.
 	kindUrgent                  // A terminal, a tunnel, a cancellation or the agent's upkeep never waits for late work.
-	kindCommand                 // A command, a script or a fetch waits only as a part of the late work.
+	kindCommand                 // A command, a signal or a fetch waits only if its order may be late.
 	kindChange
 )
 
@@ -38,7 +38,7 @@ func classifyCall(method string, effect module.Effect, args []byte) workKind {
 		return kindRead
 	case stream.Opens(method), method == "reboot.cancel", strings.HasPrefix(method, "agent."):
 		return kindUrgent
-	case strings.HasPrefix(method, "command."), method == "check.run":
+	case strings.HasPrefix(method, "command."), strings.HasPrefix(method, "process."), method == "check.run":
 		return kindCommand
 	}
 	return kindChange
@@ -57,39 +57,75 @@ func (w *Work) classify() workKind {
 
 // submit gives a call to the worker pool.
 func (a *Agent) submit(ctx context.Context, w *Work) error {
-	kind, p, o := a.describeTurn(w), &w.place, w.verdict.order
+	a.describeTurn(w)
+	p, o := &w.place, w.verdict.order
 	p.Signed, p.Issued = cmp.Or(p.Signed, o.NotBefore), o.IssuedAt
-	switch {
-	case kind < kindCommand:
-		p.Role, p.Due = backlog.Free, time.Time{}
-	case !p.Due.IsZero():
-		p.Until = time.Now().Add(o.Expiry.Sub(a.now()))
-	case kind == kindChange:
-		p.Role, p.Until = backlog.Yielding, time.Now().Add(backlog.Patience(w.timeout))
+	p.IsInSequence = !p.Due.IsZero() && w.Slot() == nil
+
+	isPlainCommand := w.kind == kindCommand && !p.IsInSequence
+	if w.kind < kindCommand || isPlainCommand {
+		p.Role = backlog.Free
+	} else {
+		p.Role = cmp.Or(p.Role, backlog.OnTime)
+	}
+
+	first := time.Now().Add(-w.age)
+	p.Until = time.Now().Add(o.Expiry.Sub(a.now()))
+	w.isLimitedByTimeout = w.timeout > 0 && !w.mayWaitUntilExpiry() && first.Add(w.timeout).Before(p.Until)
+	if w.isLimitedByTimeout {
+		p.Until = first.Add(w.timeout)
+	}
+	p.YieldsUntil = first.Add(backlog.Patience(w.timeout, p.Until.Sub(first)))
+	if w.isLimitedByTimeout && w.age > w.timeout { // The overlord's deadline would cut it short.
+		return w.explainExpiry("its turn when the agent went down")
 	}
 	return a.workers.add(ctx, w)
 }
 
-// describeTurn prepares a call for the table of locks.
-func (a *Agent) describeTurn(w *Work) workKind {
-	kind, o := w.classify(), w.verdict.order
+func (w *Work) mayWaitUntilExpiry() bool { return w.place.IsInSequence || w.Slot() != nil }
+
+// explainExpiry returns the error of a call that has waited in the pool until place.Until.
+func (w *Work) explainExpiry(waitsFor string) error {
+	advice := ""
+	if strings.HasPrefix(waitsFor, "job ") {
+		advice = "; cancel that job or let it finish, and try again"
+	}
+	if w.isLimitedByTimeout {
+		return turn.NewWaitError(waitsFor+advice, &call.Error{Code: call.Timeout})
+	}
+	return call.Errorf(call.Expired, "the order expired at %s while it waited for %s",
+		stamp(w.verdict.order.Expiry), waitsFor+advice)
+}
+
+// describeTurn prepares a call for the queue, and for the table of locks.
+func (a *Agent) describeTurn(w *Work) {
+	o := w.verdict.order
+	w.kind = w.classify()
 	w.place.Job = turn.Job{ID: o.Job, Operator: w.verdict.operator, Method: o.Method}
 	w.turn = turn.Call{
-		Job: w.place.Job, IsRead: kind == kindRead,
-		OnWait: w.setWaitsFor, MayGoOn: func() error { return a.mayStart(w) },
-		IsUrgent: kind == kindUrgent, OnRestartLost: func(why error) { a.failReboot(w, why) },
+		Job: w.place.Job, IsRead: w.kind == kindRead, IsUrgent: w.kind == kindUrgent, PausesTimeout: w.extendsDeadline,
+		OnWait:        func(waitsFor string) { a.workers.noteWait(w, waitsFor) },
+		MayGoOn:       func() error { return a.mayStart(w) },
+		OnRestartLost: func(why error) { a.failReboot(w, why) },
 	}
-	if s := w.verdict.steps; s != nil {
-		w.turn.MayLock = kind == kindChange && len(s.ListTurns()) > 0
-	} else if kind == kindChange {
+
+	switch s := w.verdict.steps; {
+	case w.kind != kindChange:
+	case s == nil:
 		_, w.turn.MayLock = builtin.Find(o.Method)
+		w.place.Subjects = backlog.ListSubjects(o.Method, w.args)
+	default:
+		w.turn.MayLock = len(s.ListTurns()) > 0
+		for _, step := range s.ListChanges() {
+			w.place.Subjects = append(w.place.Subjects, backlog.ListSubjects(step.Call, step.With)...)
+		}
 	}
-	return kind
 }
 
 // awaitTurn lets a list wait for the other lists that clean up alike, or that reboot as it does. The list keeps its
 // locks until it leaves the table. It has not started yet, so after a restart of the agent it is simply sent again.
 func (a *Agent) awaitTurn(ctx context.Context, w *Work) error {
+	defer w.setAllowance()
 	s := w.verdict.steps
 	if w.expired != nil || s == nil || !w.turn.MayLock {
 		return w.expired
@@ -97,7 +133,7 @@ func (a *Agent) awaitTurn(ctx context.Context, w *Work) error {
 
 	waiting, stop := a.limitWait(ctx, w)
 	defer stop()
-	began := time.Now()
+	w.waitsSince = cmp.Or(w.waitsSince, time.Now())
 	_, err := turn.Lock(waiting, s.ListTurns()...)
 	switch {
 	case s.resumed: // Its cleanup must run, even beside another list that a released agent began.
@@ -107,18 +143,17 @@ func (a *Agent) awaitTurn(ctx context.Context, w *Work) error {
 	case await.Closed(a.draining): // The list before it may have left for its reboot.
 		return errShuttingDown
 	}
-	w.countWait(time.Since(began))
 	return err
 }
 
 // limitWait returns the context in which a list waits for another.
 func (a *Agent) limitWait(ctx context.Context, w *Work) (context.Context, context.CancelFunc) {
-	limit, code := w.verdict.order.Expiry.Sub(a.now()), call.Expired
+	limit, code := time.Until(w.place.Until), call.Expired
 	switch {
 	case w.isResumed():
 		limit = newsTime
-	case !w.place.IsInBacklog() && w.timeout > 0 && w.timeout < limit:
-		limit, code = w.timeout, call.Timeout
+	case w.isLimitedByTimeout:
+		code = call.Timeout
 	}
 
 	ctx, stop := context.WithTimeoutCause(ctx, limit, &call.Error{Code: code})
@@ -132,9 +167,20 @@ func (a *Agent) limitWait(ctx context.Context, w *Work) (context.Context, contex
 	return ctx, stop
 }
 
-// countWait takes a wait off the call's timeout. Late work has all of its timeout when its turn comes.
-func (w *Work) countWait(waited time.Duration) {
-	if w.timeout > 0 && !w.place.IsInBacklog() {
+// setAllowance decides how long a call that has its turn may still wait for locks, or for running work.
+func (w *Work) setAllowance() {
+	waited := w.age
+	if !w.waitsSince.IsZero() && !w.mayWaitUntilExpiry() {
+		waited += time.Since(w.waitsSince)
+	}
+
+	switch {
+	case w.timeout == 0, w.isResumed():
+	case !w.extendsDeadline: // A released overlord gives up after the timeout, whatever the call has waited.
 		w.timeout = max(w.timeout-waited, 1)
+	case w.place.IsInSequence:
+		w.allowance = max(w.timeout, time.Until(w.place.Until))
+	default:
+		w.allowance = max(w.timeout-waited, 0)
 	}
 }

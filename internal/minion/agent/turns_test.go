@@ -20,6 +20,7 @@ func TestOnlyChangesAndCommandsWaitForLateWork(t *testing.T) {
 		{"mysite.deploy", module.Change, `{}`, kindChange},
 		{"command.run", module.Change, `{}`, kindCommand},
 		{"command.script", module.Change, `{}`, kindCommand},
+		{"process.kill", module.Destroy, `{}`, kindCommand},
 		{"copy.get", module.Read, `{}`, kindCommand},
 		{"check.run", module.Change, `{}`, kindCommand},
 		{"terminal.open", module.Change, `{}`, kindUrgent},

@@ -134,14 +134,16 @@ func TestLateWorkDelaysOthersOnlyWithinItsBounds(t *testing.T) {
 		write := "call m01 file.write " + s.path("conf") + " new "
 		s.root.do("call m01 test.ping").within(0)
 		s.root.do(write + "--dry-run").within(0)
-		s.root.do("run m01 --shell --", s.ledger("look").Line).within(0).neverTells("it ran")
+		s.root.do("run m01 --shell --", s.ledger("look").Line).within(0).tells("it ran before job " + expiring)
 		s.root.do("job cancel " + cancelled).within(0)
 		s.root.do("operator remove bob")
-		patience := map[string]time.Duration{"": 30 * time.Second, "--timeout 10s": 4500 * time.Millisecond}
-		for flags, want := range patience {
-			c := s.root.do(write + flags + " -o json").within(want).prints("without waiting any longer for " + blocker)
-			if c.took < want-time.Second {
-				t.Errorf("a new change has waited for %s; want %s: %s", c.took, want, c)
+		for _, try := range []struct {
+			flags string
+			until time.Duration
+		}{{"--timeout 10s", 4500 * time.Millisecond}, {"", 30 * time.Second}, {"", 30 * time.Second}} {
+			c := s.root.do(write + try.flags + " -o json").prints("it ran before job " + expiring)
+			if at := time.Since(began); (at - try.until).Abs() > time.Second {
+				t.Errorf("a new change has run %s after the return; want %s: %s", at, try.until, c)
 			}
 		}
 		s.root.ends(3, "job watch -o json "+expiring).prints("expired", "while it waited for "+blocker)
@@ -228,7 +230,7 @@ func TestLateFetchKeepsItsPlace(t *testing.T) {
 	})
 }
 
-func TestOvertakenWorkNamesTheNewerChangeAndDeletesNothingOfIt(t *testing.T) {
+func TestNewerCopyNeverOvertakesAQueuedOne(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(0)
 		s.away("m01")
@@ -243,11 +245,17 @@ func TestOvertakenWorkNamesTheNewerChangeAndDeletesNothingOfIt(t *testing.T) {
 		s.minion("m01")
 		s.Await(1)
 
-		s.root.do("copy v2" + flags).tells("without waiting any longer")
+		s.root.ends(3, "copy v2 --timeout 1m"+flags).tells("not started", "waited for job "+older, "cancel that job")
+		s.wantFile("site/new", "")
+		unrelated := s.root.do("copy v2 --async m01:" + s.path("other")).word()
+		newer := s.root.do("copy v2 --async" + flags).word()
 		s.bubble.Pass(3 * time.Minute)
+		s.wantFile("other/new", "2")
 		slow.Release()
-		s.root.ends(3, "job watch -o json "+older).prints("the newer job")
-		s.root.do("job watch "+write).tells("it ran after job", "which became due later")
+		s.root.do("job watch " + older)
+		s.root.do("job watch " + newer)
+		s.root.do("job watch "+write).tells("it ran after job "+unrelated, "which became due later")
+		s.wantFile("site/old", "")
 		s.wantFile("site/new", "2")
 	})
 }

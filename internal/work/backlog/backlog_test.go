@@ -17,6 +17,7 @@ func minute(n int) time.Time { return noon.Add(time.Duration(n) * time.Minute) }
 func waited(operator string, signed, accepted int) *Place {
 	return &Place{
 		Job: turn.Job{ID: call.NewJobID(minute(signed)), Operator: operator}, Role: Late, Until: minute(600),
+		IsQueued: true, IsInSequence: true,
 		Due: minute(accepted), Accepted: minute(accepted), Signed: minute(signed), Issued: minute(signed),
 	}
 }
@@ -49,28 +50,61 @@ func TestFrontIsTheWorkThatBecameDueFirst(t *testing.T) {
 	} {
 		want := c.backlog[0]
 		for range 2 {
-			if got := FindFront(c.backlog, minute(60)); got != want {
-				t.Errorf("%s: FindFront = %+v; want %+v", c.name, got, want)
+			if got := MarkFront(Sort(c.backlog, minute(60)), minute(60)); got != want {
+				t.Errorf("%s: MarkFront = %+v; want %+v", c.name, got, want)
 			}
 			slices.Reverse(c.backlog)
 		}
 	}
 }
 
+func TestWorkThatIsOnTimeSortsAfterLateWorkWhateverTheClock(t *testing.T) {
+	sentAgain := &Place{Role: OnTime, Due: minute(2), Signed: minute(2)}
+	fresh := &Place{Role: OnTime, Due: minute(4), Signed: minute(9)} // The machine's clock is five minutes behind.
+	want := []*Place{{Role: Resumed}, waited("ann", 1, 1), sentAgain, waited("ann", 8, 8), fresh}
+	mixed := slices.Clone(want)
+	slices.Reverse(mixed)
+	if got := Sort(mixed, minute(3)); !slices.Equal(got, want) {
+		t.Errorf("Sort = %v; want %v", got, want)
+	}
+}
+
 func TestDecideBoundsEveryDelay(t *testing.T) {
-	const hold = "something"
 	now := minute(60)
-	running, stuck := runningSince(waited("ann", 1, 1), 55), runningSince(waited("ann", 1, 1), 50)
-	next, expired, unstarted := waited("bob", 2, 2), waited("bob", 2, 2), waited("bob", 0, 0)
-	expired.Until, unstarted.Front = now, minute(50)
-	joinedBefore, joinedAfter := waited("bob", 2, 2), waited("bob", 2, 2)
-	joinedBefore.Role, joinedBefore.Arrival, joinedAfter.Role, joinedAfter.Arrival = Joined, 4, Joined, 6
-	resumed := &Place{IsRunning: true}
-	resumed.Resume(now)
-	change := &Place{Role: Yielding, Arrival: 5, Until: now.Add(time.Second)}
-	impatient := &Place{Role: Yielding, Arrival: 5, Until: now}
-	of := func(backlog ...*Place) State { return State{Backlog: backlog} }
-	name := func(p *Place) string { return p.Job.String() }
+	with := func(p *Place, change func(*Place)) *Place {
+		changed := *p
+		change(&changed)
+		return &changed
+	}
+	expire := func(p *Place) { p.Until = now }
+	touch := func(p *Place) { p.Subjects = []string{"/etc"} }
+	relate := func(other *Place, isRelated bool) func(*Place) {
+		return func(p *Place) {
+			touch(p)
+			p.Relations = map[*Place]bool{other: isRelated}
+		}
+	}
+
+	running, stuck := runningSince(waited("ann", 1, 1), 55), with(runningSince(waited("ann", 1, 1), 50), touch)
+	next, queued := waited("bob", 2, 2), with(waited("ann", 3, 3), touch)
+	expired, unstarted := with(next, expire), with(next, func(p *Place) { p.Front = minute(50) })
+	relatedToStuck := with(next, relate(stuck, true))
+	resumed := &Place{Role: Resumed, IsQueued: true, IsRunning: true}
+	joined := with(running, func(p *Place) { p.Role = OnTime })
+	change := &Place{Job: turn.Job{Operator: "ann"}, Role: OnTime, YieldsUntil: minute(61), Until: minute(62)}
+	impatient := with(change, func(p *Place) { p.YieldsUntil = now })
+	related := with(change, relate(queued, true))
+	sequel := with(change, func(p *Place) { p.IsInSequence = true })
+
+	after := func(older ...*Place) State {
+		return State{Older: older, IsOpen: true, Returned: now.Add(-30 * time.Second)}
+	}
+	atReturn := func(older ...*Place) State {
+		return State{Older: older, IsOpen: true, Returned: now.Add(-29 * time.Second)}
+	}
+	announced := State{MayMoreCome: true, IsMoreAnnounced: true}
+	waits := func(p *Place) Verdict { return Verdict{WaitsFor: p.Job.String()} }
+	fails := func(p *Place) Verdict { return Verdict{WaitsFor: p.Job.String(), IsExpired: true} }
 
 	for _, c := range []struct {
 		name  string
@@ -78,38 +112,58 @@ func TestDecideBoundsEveryDelay(t *testing.T) {
 		state State
 		want  Verdict
 	}{
-		{"a command", &Place{}, State{Backlog: []*Place{running}, Hold: hold, IsMoreComing: true}, Verdict{}},
-		{"the front", next, of(next), Verdict{}},
-		{"behind running work", next, of(running, next), Verdict{WaitsFor: name(running)}},
-		{"behind stuck work", next, of(stuck, next), Verdict{Overtakes: name(stuck)}},
-		{"behind work that never starts", next, of(unstarted, next), Verdict{Overtakes: name(unstarted)}},
-		{"that work itself", unstarted, of(unstarted, running), Verdict{}},
-		{"behind a resumed list", next, of(next, resumed), Verdict{WaitsFor: name(resumed)}},
-		{"change beside a resumed list", change, of(resumed), Verdict{}},
-		{"held front", next, State{Backlog: []*Place{next}, Hold: hold}, Verdict{WaitsFor: hold}},
-		{"expired behind another", expired, of(running, expired), Verdict{WaitsFor: name(running), IsExpired: true}},
-		{"expired at the front", expired, of(expired), Verdict{}},
-		{"change without a backlog", change, of(), Verdict{}},
-		{"change behind late work", change, of(next, running), Verdict{WaitsFor: name(running)}},
-		{"change behind joined work", change, of(joinedBefore), Verdict{WaitsFor: name(joinedBefore)}},
-		{"change before joined work", change, of(joinedAfter), Verdict{}},
-		{"change behind announced work", change, State{Hold: hold, IsMoreComing: true}, Verdict{WaitsFor: hold}},
-		{"change beside a mere hold", change, State{Hold: hold}, Verdict{}},
-		{"change after its patience", impatient, of(running), Verdict{Overtakes: name(running)}},
+		{"a command", &Place{}, atReturn(running, queued), Verdict{}},
+		{"a command before announced work", &Place{}, announced, Verdict{}},
+
+		{"the front", next, after(), Verdict{}},
+		{"behind running work", next, after(running), waits(running)},
+		{"behind stuck work", next, after(stuck), Verdict{}},
+		{"behind stuck work that is related", relatedToStuck, after(stuck), waits(stuck)},
+		{"behind work that never starts", next, after(unstarted), Verdict{}},
+		{"that work itself", unstarted, after(running), Verdict{}},
+		{"behind a resumed list", next, after(resumed), waits(resumed)},
+		{"front before more work", next, State{MayMoreCome: true}, Verdict{WaitsFor: waitsForArrivals}},
+		{"front before a restart", next, State{IsRestartDue: true}, Verdict{WaitsFor: waitsForRestart}},
+		{"expired behind another", expired, after(running), fails(running)},
+		{"expired at the front", expired, after(), Verdict{}},
+
+		{"change without a queue", with(change, touch), State{}, Verdict{}},
+		{"change before a restart", change, State{IsRestartDue: true}, Verdict{}},
+		{"change at the return", change, atReturn(running, queued), waits(running)},
+		{"change after half its timeout", impatient, atReturn(running), Verdict{}},
+		{"change 30 s later", change, after(running, queued), Verdict{}},
+		{"change beside a resumed list", change, atReturn(resumed), Verdict{}},
+		{"change beside work that was on time", change, atReturn(joined), Verdict{}},
+		{"change behind announced work", with(impatient, touch), announced, Verdict{WaitsFor: waitsForArrivals}},
+		{"change that is related to nothing", impatient, announced, Verdict{}},
+		{"change behind work that may come", with(impatient, touch), State{MayMoreCome: true}, Verdict{}},
+
+		{"unknown relation", with(change, touch), after(queued), Verdict{WaitsFor: queued.Job.String(), NeedsRelations: true}},
+		{"unrelated change", with(change, relate(queued, false)), after(running, queued), Verdict{}},
+		{"related change", related, after(running, queued), waits(queued)},
+		{"related change without time", with(related, expire), after(running, queued), fails(queued)},
+		{"related work has finished", related, after(running), Verdict{}},
+
+		{"sequence", sequel, after(joined), waits(joined)},
+		{"another operator's sequence", sequel, after(next), Verdict{}},
+		{"sequence behind stuck work", sequel, after(stuck), Verdict{}},
+		{"sequence long after the late work", sequel, State{Older: []*Place{joined}}, Verdict{}},
+		{"sequence expires behind running work", with(sequel, expire), after(running), Verdict{}},
+		{"sequence expires behind queued work", with(sequel, expire), after(running, queued), fails(queued)},
 	} {
-		c.state.Front = FindFront(c.state.Backlog, now)
+		c.state.Front = MarkFront(append(slices.Clone(c.state.Older), c.place), now)
 		if got := Decide(c.place, c.state, now); got != c.want {
 			t.Errorf("%s: Decide = %+v; want %+v", c.name, got, c.want)
 		}
 	}
 }
 
-func TestPatienceIsThirtySecondsOrHalfTheTimeout(t *testing.T) {
+func TestPatienceIsHalfOfTheShorterLimit(t *testing.T) {
 	for timeout, want := range map[time.Duration]time.Duration{
-		0: 30 * time.Second, 10 * time.Second: 5 * time.Second, time.Hour: 30 * time.Second,
+		0: 20 * time.Second, 10 * time.Second: 5 * time.Second, time.Hour: 20 * time.Second,
 	} {
-		if got := Patience(timeout); got != want {
-			t.Errorf("Patience(%s) = %s; want %s", timeout, got, want)
+		if got := Patience(timeout, 40*time.Second); got != want {
+			t.Errorf("Patience(%s, 40s) = %s; want %s", timeout, got, want)
 		}
 	}
 }
