@@ -140,11 +140,18 @@ func (t *timetable) startLocked(ctx context.Context, h *heldSchedule, slot, now 
 		return call.Errorf(call.Stopped, "%s", schedules.InMaintenance)
 	case late != nil:
 		return late
-	case slices.ContainsFunc(t.listRunning(), func(w *agent.Work) bool { return w.Slot().Name == h.doc.Name }),
-		slices.ContainsFunc(a.ListCalls(), func(other *agent.Work) bool {
-			return other.Slot() == nil && other.IsRunningStepsOf(w) // That is how dominion schedule run arrives.
-		}):
+	case slices.ContainsFunc(a.ListCalls(), func(other *agent.Work) bool {
+		return other.Slot() == nil && other.IsRunningStepsOf(w) // That is how dominion schedule run arrives.
+	}):
 		return errOverlap
+	}
+	for _, previous := range t.listRunning() {
+		if previous.Slot().Name != h.doc.Name {
+			continue
+		}
+		if isDropped := a.DropQueuedRun(previous); !isDropped {
+			return errOverlap
+		}
 	}
 
 	w.Slot().Began = now.UnixNano()
