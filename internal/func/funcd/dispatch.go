@@ -245,6 +245,11 @@ func (c *running) invoke(args []any) (value any, err error) {
 			value, err = nil, call.Errorf(call.Internal, "%s crashed; the machine's log has the reason under call id %s", c.name, c.record.ID)
 		}
 	}()
+	if !c.record.Reads {
+		if err := c.s.opt.AwaitQueue(ctx, c.name, args); err != nil {
+			return nil, err
+		}
+	}
 	value, err = c.method.Run(ctx, &Env{
 		Machine: c.s.opt.Machine, Version: c.s.opt.Version, Caller: c.peer.String(), ID: c.record.ID, Log: c.log, peer: c.peer, size: c.size, log: c.s.log, book: c.s.catalogue, Facts: c.s.facts,
 	}, args)

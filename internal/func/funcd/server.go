@@ -61,6 +61,8 @@ type Options struct {
 	CallContext func(context.Context) context.Context
 	// Enter adds a call to the agent's table of locks, as turn.Table.Enter does. By default, the server has its own.
 	Enter func(context.Context, *turn.Call) context.Context
+	// AwaitQueue waits for the older work that could undo a change. By default there is none.
+	AwaitQueue func(ctx context.Context, method string, args []any) error
 	// Running bounds the calls that run at a time; zero: 64.
 	Running int
 	Now     func() time.Time // nil: time.Now
@@ -105,6 +107,9 @@ func New(opt Options) (*Server, error) {
 	}
 	if opt.Enter == nil {
 		s.opt.Enter = new(turn.Table).Enter
+	}
+	if opt.AwaitQueue == nil {
+		s.opt.AwaitQueue = func(context.Context, string, []any) error { return nil }
 	}
 	opt.Running = cmp.Or(opt.Running, defaultRunning)
 	s.slots = make(chan struct{}, opt.Running)

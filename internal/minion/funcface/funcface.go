@@ -49,7 +49,7 @@ func (o Options) open(a *agent.Agent) (agent.Hooks, error) {
 	opt := funcd.Options{
 		Machine: a.Name(), Version: a.Version(), Table: a.Table, Modules: oldmodules.All(nil), ACL: acl, Admit: a.AdmitAny,
 		Record: funcRecorder{a, report}, Facts: func() []funcd.Fact { return ListFacts(a) }, Running: o.Running,
-		Now: a.Now, Log: a.Log(), CallContext: o.CallContext, Enter: a.EnterFuncCall,
+		Now: a.Now, Log: a.Log(), CallContext: o.CallContext, Enter: a.EnterFuncCall, AwaitQueue: a.AwaitQueue,
 	}
 	if o.OverlordOverride {
 		opt.Override = a.IsOverlord
