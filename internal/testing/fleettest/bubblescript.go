@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/process"
@@ -21,9 +22,11 @@ type Script struct {
 	Lock string // Lock names a thing whose lock the script takes before it runs. It may be empty.
 
 	released chan struct{}
+	takes    time.Duration // takes is zero unless the script finishes by itself after that time.
 
 	mu          sync.Mutex
 	runs, stops []string
+	starts      []time.Time
 }
 
 // NewScript returns a script that ends at once.
@@ -40,6 +43,32 @@ func (b *Bubble) NewHeldScript(name string) *Script {
 	s := &Script{Line: fmt.Sprintf("echo %s %d; exit 97", name, len(b.scripts)), released: make(chan struct{})}
 	b.scripts[s.Line] = s
 	return s
+}
+
+// NewSlowScript returns a script of which each run takes some time.
+func (b *Bubble) NewSlowScript(name string, takes time.Duration) *Script {
+	s := b.NewHeldScript(name)
+	s.takes = takes
+	return s
+}
+
+// Starts returns the times at which the runs began.
+func (s *Script) Starts() []time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.starts)
+}
+
+// noteStart records a run. The channel is nil unless the script is slow, and then tells when the run is over.
+func (s *Script) noteStart(h *Host) (finished <-chan time.Time) {
+	s.addEntry(&s.runs, h)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.starts = append(s.starts, time.Now())
+	if s.takes == 0 {
+		return nil
+	}
+	return time.After(s.takes)
 }
 
 // Release lets all present and future runs of a held script finish. Call it once.
@@ -91,8 +120,9 @@ func (d *hostedDaemon) Run(ctx context.Context, c process.Command) (*process.Res
 		defer unlock()
 	}
 
-	s.addEntry(&s.runs, d.host)
+	finished := s.noteStart(d.host)
 	select {
+	case <-finished:
 	case <-s.released:
 	case <-d.killed:
 		return nil, errKilled

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"dominion/internal/testing/fleettest"
 )
@@ -18,6 +19,11 @@ func (s *site) ledger(name string) *ledger { return &ledger{s.bubble.NewScript(n
 
 // heldLedger returns a command that runs until Release.
 func (s *site) heldLedger(name string) *ledger { return &ledger{s.bubble.NewHeldScript(name), s.t} }
+
+// slowLedger returns a command that takes some time.
+func (s *site) slowLedger(name string, takes time.Duration) *ledger {
+	return &ledger{s.bubble.NewSlowScript(name, takes), s.t}
+}
 
 // once wants each of n machines to have run the command once.
 func (l *ledger) once(n int) {
