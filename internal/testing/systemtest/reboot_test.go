@@ -126,17 +126,22 @@ func (s rebootSite) bootAgain() {
 
 func startRebootSite(t *testing.T) rebootSite {
 	t.Helper()
-	binary := program.Today(t)
-	s := startSite(t, binary, 0)
-	b := box.New(t, map[string]string{"boot-minion.service": fmt.Sprintf(`[Unit]
+	s := startSite(t, program.Today(t), 0)
+	return rebootSite{s, s.startBox("m01")}
+}
+
+// startBox starts the only machine of a site, with systemd.
+func (s *site) startBox(name string) *box.Box {
+	s.t.Helper()
+	b := box.New(s.t, map[string]string{"boot-minion.service": fmt.Sprintf(`[Unit]
 ConditionPathExists=/srv/dominion
 [Service]
-ExecStart=/srv/dominion minion --state /srv/minion --name m01 --overlord %s --pin %s
-`, s.address, s.pin)})
-	b.Copy(binary, "dominion")
+ExecStart=/srv/dominion minion --state /srv/minion --name %s --overlord %s --pin %s
+`, name, s.address, s.pin)})
+	b.Copy(s.binary, "dominion")
 	b.Do("systemctl", "start", "boot-minion.service")
 	s.await(1)
-	return rebootSite{s, b}
+	return b
 }
 
 func TestFleetRoutineRebootWaitsForABackup(t *testing.T) {
