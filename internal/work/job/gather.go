@@ -120,6 +120,8 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) (*End, error) {
 	for _, g := range groups {
 		counts.Add(g.Status, len(g.Names))
 	}
+	r.stopWaitingRollouts(ctx, groups)
+
 	var end *End
 	var cut int64
 	whole, began := groups, time.Now()

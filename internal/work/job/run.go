@@ -102,6 +102,9 @@ type Run struct {
 	endings *marks   // endings has the machines and sub-overlords that are stopping a call that timed out.
 	waited  *marks   // waited has the machines whose calls have waited for their turn.
 	overdue sync.Map // overdue has the results of SetOverdue, by machine.
+	offline sync.Map // offline has the times of noteOffline, by position.
+
+	uncleaned *marks // uncleaned has the machines on which a rollout has left a cleanup missing.
 
 	unstored  chan struct{} // It holds a token while results wait to be stored.
 	complete  chan struct{} // It is closed when every result is known.
@@ -127,6 +130,7 @@ func NewRun(p *Plan, shared *Shared, log *slog.Logger) *Run {
 		inbox:     inbox{ready: make(chan struct{}, 1)},
 		endings:   newMarks(),
 		waited:    newMarks(),
+		uncleaned: newMarks(),
 		unstored:  make(chan struct{}, 1),
 		complete:  make(chan struct{}),
 		cancelled: make(chan struct{}),

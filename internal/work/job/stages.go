@@ -55,7 +55,7 @@ type rolling struct {
 	over     []chan struct{} // by stage, closed when awaited reaches 0
 	failed   []int32         // places of the failed machines, as in folder
 	refused  int             // stored results that fail without counting as failures; see IsRefused
-	left     bool            // machines were left out because of the failures
+	leftWhy  string          // leftWhy is the detail of the machines that were left out, if there are any.
 	exceeded chan struct{}   // closed when the failures exceed the tolerance
 	steered  chan struct{}   // capacity 1: an operator changed state, or a rollout ahead has left the queue
 	waitsFor string          // waitsFor names the rollout whose turn it is, while the next stage waits.
@@ -86,7 +86,9 @@ func (r *Run) countFailuresLocked(at []int32, code call.Code, detail string, sta
 	if ro == nil {
 		return
 	}
-	ro.left = ro.left || code == call.Stopped
+	if code == call.Stopped {
+		ro.leftWhy = detail
+	}
 	rules := &r.Plan.Rollout.Rules
 	if !rules.Fails(status) || IsRefused(code, detail) {
 		return
@@ -133,6 +135,7 @@ func (r *Run) restoreLocked(g Group) {
 	}
 	r.countFailuresLocked(at, g.Code, g.Detail, g.Status)
 	r.countStoredLocked(g)
+	r.noteCleanup(g)
 }
 
 // rollingLocked returns the rollout's progress according to the stored results; nil without a rollout.
@@ -352,6 +355,9 @@ func (r *Run) whereLocked() string {
 	if r.rolling.state.Begun == 0 {
 		return "stopped before its first stage"
 	}
+	if !await.Closed(r.rolling.exceeded) {
+		return fmt.Sprintf("stopped after stage %d of %d", r.rolling.state.Begun, len(r.rolling.over))
+	}
 	return fmt.Sprintf("stopped in stage %d of %d", r.rolling.state.Begun, len(r.rolling.over))
 }
 
@@ -379,9 +385,13 @@ const maxFailed = 50 // names in a reason
 // stoppedLocked explains why the rollout stopped. It returns "" if no machine was left out.
 func (r *Run) stoppedLocked() string {
 	ro := r.rolling
-	if ro == nil || !ro.left {
+	if ro == nil || ro.leftWhy == "" {
 		return ""
 	}
+	if !await.Closed(ro.exceeded) { // Another rollout has stopped it.
+		return "the rollout " + ro.leftWhy
+	}
+
 	names := make([]string, len(ro.failed))
 	for k, at := range ro.failed {
 		if m := r.Plan.Machines(); int(at) < len(m) {

@@ -81,11 +81,32 @@ func (q *turnQueue) leave(r *Run) {
 	}
 }
 
+// listWaiting returns the rollouts whose next stage waits for r.
+func (q *turnQueue) listWaiting(r *Run) []*Run {
+	var behind []*Run
+	q.mu.Lock()
+	if at := slices.Index(q.runs, r); at >= 0 {
+		behind = slices.Clone(q.runs[at+1:])
+	}
+	q.mu.Unlock()
+
+	return slices.DeleteFunc(behind, func(other *Run) bool {
+		_, isRunning := other.readStage()
+		return isRunning || other.Plan.Rollout.Rules.NoTurn || findBlocker(other, []*Run{r}) == nil
+	})
+}
+
+func (r *Run) describe() string { return turn.Job{ID: r.Plan.ID, Operator: r.Plan.Operator}.String() }
+
 // claimTurn reports whether the next stage may begin. If not, it keeps its place, and watchers see for whom it waits.
+// Behind a rollout that has left a cleanup missing, it stops instead.
 func (r *Run) claimTurn() bool {
 	waitsFor := ""
 	if blocker := r.shared.turns.join(r, r.Plan.Rollout.Rules.NoTurn); blocker != nil {
-		waitsFor = turn.Job{ID: blocker.Plan.ID, Operator: blocker.Plan.Operator}.String()
+		waitsFor = blocker.describe()
+		if blocker.hasMissingCleanup() {
+			r.stopBehind(blocker)
+		}
 	}
 
 	r.mu.Lock()
