@@ -172,6 +172,7 @@ func (v *View) event(job *client.Job, e client.Event) error {
 		}
 		v.problem = e.Problem
 		v.tellWaits(e.Notes.GetWaits())
+		v.Bar.SetSuffix(describeOffline(document.ListOffline(e.Notes)))
 		if v.question == nil {
 			v.Bar.Show(e.Counts, target.Readable(e.Waiting))
 		}

@@ -3,8 +3,11 @@ package jobview
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"dominion/client"
+	"dominion/internal/front/document"
+	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -30,6 +33,26 @@ func (v *View) tellWaits(waits map[string]string) {
 			v.Tell("%s: waits for %s", phrase.ReadableNames(names), text)
 		}
 	}
+}
+
+// describeOffline returns the end of the progress line, with the latest of the times. It is no message of its own,
+// because machines also go offline in every reboot.
+func describeOffline(list []document.Offline) string {
+	if len(list) == 0 {
+		return ""
+	}
+
+	var machines []string
+	for _, offline := range list {
+		names, _ := target.Unfold(offline.Machines) // The client has validated them.
+		machines = append(machines, names...)
+	}
+	until := list[len(list)-1].Until.Local()
+	layout := time.TimeOnly
+	if time.Until(until) > 12*time.Hour {
+		layout = time.DateTime
+	}
+	return "; " + ui.Shorten(phrase.ReadableNames(machines), 20) + " offline, awaited until " + until.Format(layout)
 }
 
 // keepWarning folds equal warnings, even if the outputs differ.

@@ -169,6 +169,9 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	add("machines", phrase.CountedNames(d.Machines))
 	add("unknown", phrase.CountedNames(d.Unknown))
 	add("waiting for", d.Waiting)
+	for _, offline := range d.Offline {
+		add("offline", phrase.CountedNames(offline.Machines)+": awaited until "+phrase.StampOf(&offline.Until))
+	}
 	for _, text := range slices.Sorted(maps.Keys(d.WaitsFor)) {
 		add("turn", phrase.CountedNames(d.WaitsFor[text])+": waits for "+text)
 	}

@@ -2,6 +2,8 @@ package document
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,6 +87,24 @@ type JobDetail struct {
 	// WaitsFor and Warnings have the folded machines of each text.
 	WaitsFor map[string]string `json:"waits_for,omitempty"`
 	Warnings map[string]string `json:"warnings,omitempty"`
+	// Offline has the machines that went offline during their calls.
+	Offline []Offline `json:"offline,omitempty"`
+}
+
+// Offline says until when a job awaits some offline machines, which are folded.
+type Offline struct {
+	Machines string    `json:"machines"`
+	Until    time.Time `json:"awaited_until"`
+}
+
+// ListOffline returns the offline machines of a job's notes, the earliest time first. It leaves out invalid times.
+func ListOffline(notes *apipb.JobNotes) (list []Offline) {
+	for _, text := range slices.Sorted(maps.Keys(notes.GetOffline())) {
+		if until, err := time.Parse(time.RFC3339, text); err == nil {
+			list = append(list, Offline{Machines: notes.Offline[text], Until: until.UTC()})
+		}
+	}
+	return list
 }
 
 // JobDetailOf converts a job in full.
@@ -92,6 +112,7 @@ func JobDetailOf(i *client.JobInfo) JobDetail {
 	d := JobDetail{
 		JobSummary: JobSummaryOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Held: i.Held, Stages: RolloutOf(i.Rollout),
 		DuringMaintenance: i.DuringMaintenance, WaitsFor: i.Notes.GetWaits(), Warnings: i.Notes.GetWarnings(),
+		Offline: ListOffline(i.Notes),
 	}
 	verb := "results"
 	switch {

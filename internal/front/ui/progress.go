@@ -18,11 +18,12 @@ type Progress struct {
 
 	More func() string // extra text after the counts; may be nil
 
-	mu    sync.Mutex // guards the fields below, and writes to w
-	shown bool
-	last  time.Time
-	line  string // as last drawn
-	above int    // lines that are shown above it
+	mu     sync.Mutex // guards the fields below, and writes to w
+	shown  bool
+	last   time.Time
+	line   string // as last drawn
+	above  int    // lines that are shown above it
+	suffix string // See SetSuffix.
 }
 
 // NewProgress returns a line on the terminal w, which has width() columns. w may be nil.
@@ -34,11 +35,21 @@ func (p *Progress) IsVisible() bool { return p.w != nil }
 // Show replaces the line with the counts of a job.
 func (p *Progress) Show(c call.Counts, waiting string) {
 	p.draw(func() string {
+		width := p.width() - 1
+		line := progressLine(c, waiting, width)
 		if p.More != nil {
-			return Shorten(progressLine(c, "", p.width())+p.More(), p.width()-1)
+			line = progressLine(c, "", width) + p.More()
 		}
-		return progressLine(c, waiting, p.width()-1)
+		room := max(width-len(p.suffix), width/4)
+		return Shorten(Shorten(line, room)+p.suffix, width)
 	})
+}
+
+// SetSuffix sets an escaped text that Show appends from now on. The rest of the line is shortened to make room for it.
+func (p *Progress) SetSuffix(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.suffix = text
 }
 
 // ShowText shows a line that is not about a job.

@@ -232,7 +232,7 @@ func (w StreamOptions) quiet(r *Running) <-chan struct{} {
 func progress(r *Running, snap job.Snapshot) *apipb.CallEvent {
 	return &apipb.CallEvent{Event: &apipb.CallEvent_Progress{Progress: &apipb.Progress{
 		Counts: CountsPB(snap.Counts), Waiting: target.Fold(r.Run.Waiting(maxWaiting)), Problem: snap.Problem,
-		Rolling: rollingPB(snap.Rolling), Notes: newNotes(r.listWaits(), nil),
+		Rolling: rollingPB(snap.Rolling), Notes: newNotes(r, nil),
 	}}}
 }
 

@@ -64,6 +64,7 @@ type Running struct {
 	steering sync.Mutex // held while an operator's pause or resume is stored
 	unsent   unsent
 	waits    waitTable
+	offline  waitTable // offline has the times until which sub-overlords await their offline machines.
 
 	unheard map[string]bool // machines that the job gave up on; owned by the goroutine of Run.Do
 }

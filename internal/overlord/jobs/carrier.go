@@ -281,6 +281,7 @@ func (c *hopCall) end() {
 	c.session.Forget(c.id)
 	c.r.jm.Table.removeHop(c)
 	c.r.waits.forget(c)
+	c.r.offline.forget(c)
 	select {
 	case st := <-c.events:
 		st.CloseWithReason("not awaited any more")

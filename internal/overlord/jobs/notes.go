@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
@@ -61,8 +62,9 @@ func (jm *Manager) takeWaits(s *session.Session, id uint64, a *fleetpb.Ack) {
 	case c == nil || c.session != s:
 	case a.State == fleetpb.Ack_WAITED:
 		c.r.Run.NoteWaitedBelow(c.hop)
-	case len(a.Waits) <= maxNotes:
-		c.replaceWaits(a.Waits)
+	case len(a.Waits) <= maxNotes && len(a.Offline) <= maxNotes:
+		c.r.waits.replace(c, a.Waits)
+		c.r.offline.replace(c, a.Offline)
 	}
 
 	if len(a.Jobs) != 1 || len(a.Jobs[0]) != len(call.JobID{}) {
@@ -78,25 +80,26 @@ func (jm *Manager) takeWaits(s *session.Session, id uint64, a *fleetpb.Ack) {
 	}
 }
 
-func (c *hopCall) replaceWaits(waits map[string]string) {
+// replace takes all that a sub-overlord now says in one call.
+func (t *waitTable) replace(c *hopCall, waits map[string]string) {
 	run := c.r.Run
-	c.r.waits.forget(c)
+	t.forget(c)
 	for text, folded := range waits {
 		at, _, _ := run.Plan.Scope.Find(folded) // A malformed list shows nothing.
 		for _, i := range at {
 			if machine := run.Plan.Machines()[i]; run.Routes.Through(machine, c.hop) {
-				c.r.waits.set(machine, text, c)
+				t.set(machine, text, c)
 			}
 		}
 	}
 }
 
-// listWaits returns the machines without a result, by what they wait for.
-func (r *Running) listWaits() map[string][]string {
-	r.waits.mu.Lock()
-	defer r.waits.mu.Unlock()
+// list returns the machines without a result, by their texts.
+func (t *waitTable) list(r *Running) map[string][]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	machines := make(map[string][]string)
-	for machine, w := range r.waits.byMachine {
+	for machine, w := range t.byMachine {
 		if r.Run.Awaits(machine) {
 			machines[w.text] = append(machines[w.text], machine)
 		}
@@ -106,14 +109,10 @@ func (r *Running) listWaits() map[string][]string {
 
 // readNotes returns the notes of a job. Warnings are a part of results, so they need the right to read outputs.
 func (jm *Manager) readNotes(ctx context.Context, j store.Job) (*apipb.JobNotes, error) {
-	var waits map[string][]string
-	if r := jm.Table.job(j.ID); r != nil {
-		waits = r.listWaits()
-	}
-
+	r := jm.Table.job(j.ID)
 	groups, err := jm.Storage.DB.Warnings(ctx, j.ID)
 	if len(groups) == 0 || jm.checkOutputs(ctx, j, jm.findView(ctx, j)) != nil {
-		return newNotes(waits, nil), err
+		return newNotes(r, nil), err
 	}
 	warnings := make(map[string][]string)
 	for _, g := range groups {
@@ -121,15 +120,36 @@ func (jm *Manager) readNotes(ctx context.Context, j store.Job) (*apipb.JobNotes,
 		text := truncate.Line(g.Detail, maxNote)
 		warnings[text] = append(warnings[text], names...)
 	}
-	return newNotes(waits, warnings), err
+	return newNotes(r, warnings), err
 }
 
-// newNotes returns nil if there are no notes.
-func newNotes(waits, warnings map[string][]string) *apipb.JobNotes {
-	if len(waits)+len(warnings) == 0 {
+// newNotes returns nil if there are no notes. r is nil if the job is closed.
+func newNotes(r *Running, warnings map[string][]string) *apipb.JobNotes {
+	var waits, offline map[string][]string
+	if r != nil {
+		waits = r.waits.list(r)
+		offline = groupOffline(r.Run.ListOffline(), r.offline.list(r))
+	}
+	if len(waits)+len(warnings)+len(offline) == 0 {
 		return nil
 	}
-	return &apipb.JobNotes{Waits: foldNotes(waits), Warnings: foldNotes(warnings)}
+	return &apipb.JobNotes{Waits: foldNotes(waits), Warnings: foldNotes(warnings), Offline: foldNotes(offline)}
+}
+
+// groupOffline adds the machines that this overlord awaits to those that sub-overlords await, by time. If there are too
+// many times, the machines of the later ones count under the last.
+func groupOffline(own map[string]time.Time, byTime map[string][]string) map[string][]string {
+	for machine, until := range own {
+		key := until.UTC().Format(time.RFC3339)
+		byTime[key] = append(byTime[key], machine)
+	}
+
+	times := slices.Sorted(maps.Keys(byTime))
+	for i := maxNotes - 1; i < len(times)-1; i++ {
+		byTime[times[i+1]] = append(byTime[times[i]], byTime[times[i+1]]...)
+		delete(byTime, times[i])
+	}
+	return byTime
 }
 
 func foldNotes(machines map[string][]string) map[string]string {

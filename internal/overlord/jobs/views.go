@@ -71,10 +71,12 @@ func (v *jobView) narrowGroup(g *apipb.ResultGroup) bool {
 }
 
 // narrowNotes cuts the machines of each text to the view, and removes the texts that have none left.
-func (v *jobView) narrowNotes(notes map[string]string) {
-	for text, machines := range notes {
-		if notes[text], _ = v.keep(machines); notes[text] == "" {
-			delete(notes, text)
+func (v *jobView) narrowNotes(all *apipb.JobNotes) {
+	for _, notes := range []map[string]string{all.GetWaits(), all.GetWarnings(), all.GetOffline()} {
+		for text, machines := range notes {
+			if notes[text], _ = v.keep(machines); notes[text] == "" {
+				delete(notes, text)
+			}
 		}
 	}
 }
@@ -152,8 +154,7 @@ func (jm *Manager) narrowJob(ctx context.Context, j store.Job, out *apipb.Job) e
 	out.Line, out.Comment, out.Unknown, out.Rollout, out.Groups, out.Late = "", "", "", nil, 0, 0
 	out.Waiting, _ = v.keep(out.Waiting)
 	out.Held, _ = v.keep(out.Held)
-	v.narrowNotes(out.Notes.GetWaits())
-	v.narrowNotes(out.Notes.GetWarnings())
+	v.narrowNotes(out.Notes)
 	counts := call.Counts{Targeted: len(v.machines)}
 	for g, err := range jm.Storage.DB.Results(ctx, j.ID, 0) {
 		if err != nil {
@@ -210,7 +211,7 @@ func (s *viewSender) narrowEvent(ev *apipb.CallEvent) (isLeft bool) {
 	case *apipb.CallEvent_Progress:
 		e.Progress.Counts, e.Progress.Rolling = CountsPB(s.counts), nil
 		e.Progress.Waiting, _ = s.view.keep(e.Progress.Waiting)
-		s.view.narrowNotes(e.Progress.Notes.GetWaits())
+		s.view.narrowNotes(e.Progress.Notes)
 	case *apipb.CallEvent_Recent:
 		e.Recent.Machines, _ = s.view.keep(e.Recent.Machines)
 		return e.Recent.Machines != ""

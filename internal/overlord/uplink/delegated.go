@@ -4,9 +4,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"maps"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apierr"
 	"dominion/api/apipb"
@@ -296,7 +297,7 @@ type resultSender struct {
 	held []byte
 
 	ack   func(*fleetpb.Ack) error
-	waits map[string]string // waits is what the parent was told last.
+	notes *apipb.JobNotes // notes is what the parent was told last.
 }
 
 // relayAck sends the parent an ACK once heard is closed, unless the answer ends first.
@@ -310,10 +311,11 @@ func (u *resultSender) relayAck(ctx context.Context, heard <-chan struct{}, stat
 
 // Send buffers or sends an event of jobs.Stream.
 func (u *resultSender) Send(ev *apipb.CallEvent) error {
-	if p := ev.GetProgress(); p != nil && !maps.Equal(p.Notes.GetWaits(), u.waits) {
-		u.waits = p.Notes.GetWaits()
+	if p := ev.GetProgress(); p != nil && !proto.Equal(p.Notes, u.notes) {
+		u.notes = p.Notes
 		// A released parent would count an event against the order's machines, but it ignores an unknown ACK.
-		_ = u.ack(&fleetpb.Ack{State: fleetpb.Ack_WAITS, Waits: u.waits}) // The results must not depend on a note.
+		ack := &fleetpb.Ack{State: fleetpb.Ack_WAITS, Waits: p.Notes.GetWaits(), Offline: p.Notes.GetOffline()}
+		_ = u.ack(ack) // The results must not depend on a note.
 	}
 	if ev.GetResults() == nil {
 		return nil

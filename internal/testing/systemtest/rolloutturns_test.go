@@ -87,3 +87,83 @@ func TestFleetStageAwaitsAMachineThatIsOfflineForLong(t *testing.T) {
 	s.root.do("job watch " + job)
 	l.once(2)
 }
+
+func TestFleetJobNamesItsOfflineMachines(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	low := s.sub(s, "low")
+	direct, below := s.minion("m01"), low.minion("low-1")
+	low.minion("low-2")
+	s.await(2)
+	low.await(2)
+	s.root.do("map build")
+
+	work := s.ledger("work")
+	defer work.release()
+	terminal := s.root.onTerminal("run", "m01,low-*", "--delegate", "--timeout", "1h", "--shell", "--", work.held())
+	s.until("all machines work", func() bool { return len(work.lines()) == 3 })
+	job := s.newest()
+	s.root.do("job show " + job).lacks("offline")
+
+	for i, dying := range []*daemon{direct, below, low.overlord} {
+		dying.kill()
+		terminal.shows([]string{"m01", "low-1,m01", "low-[1,2],m01"}[i] + " offline, awaited until ")
+		s.root.do("job show "+job).prints("offline", ": awaited until 2")
+	}
+	s.root.do("job show -o jsonl "+job).prints(`"offline":[{"machines":"`, `"awaited_until":"2`)
+
+	get, stop := s.root.openConsole(t)
+	defer stop()
+	if page := get("/jobs/" + job); !strings.Contains(page, "offline, awaited until <time") {
+		t.Errorf("the console names no offline machine: %s", page)
+	}
+}
+
+func TestFleetMissingCleanupStopsTheWaitingRollout(t *testing.T) {
+	t.Parallel()
+	for way, prefix := range map[string]string{"direct": "m0", "below a sub-overlord": "low-"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			s := startSite(t, program.Today(t), 0)
+			home := s
+			if way != "direct" {
+				home = s.sub(s, "low")
+			}
+			drained := home.minion(prefix + "1")
+			home.minion(prefix + "2")
+			home.await(2)
+			s.root.do("map build")
+
+			const format = "- {run: '%s', timeout: 1h}\n- {always: true, run: '%s', timeout: 5s}\n"
+			next := s.ledger("next")
+			nextFile := s.write("next.yaml", fmt.Sprintf(format, next.command(0), "true"))
+			stopNext := func(name string, fail func(job string, work *ledger)) (stopped string) {
+				work := s.ledger(name)
+				defer work.release()
+				file := s.write(name+".yaml", fmt.Sprintf(format, work.held(), "false"))
+				first := s.root.do("steps --batch 1 --delegate --async " + file + " " + prefix + "*").word()
+				s.until("the first rollout works", func() bool { return len(work.lines()) == 1 })
+				second := s.root.start("steps", "--batch", "1", "--delegate", nextFile, prefix+"2")
+				second.awaitTells("waits for job " + first)
+				fail(first, work)
+				second.exits(3).tells("the cleanup of job " + first + " of root is missing on " + prefix + "1")
+				s.root.run("job", "watch", first)
+				return s.newest()
+			}
+
+			stopNext("fails", func(_ string, work *ledger) { work.release() })
+			stopped := stopNext("dies", func(job string, _ *ledger) {
+				drained.kill()
+				s.root.run("job", "cancel", job)
+			})
+
+			s.overlord.kill()
+			s.up()
+			s.await(1)
+			s.root.run("job", "watch", stopped).exits(3).tells("is missing on " + prefix + "1")
+			next.once(0)
+			s.root.do("job rerun " + stopped + " --steps " + nextFile)
+			next.once(1)
+		})
+	}
+}

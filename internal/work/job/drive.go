@@ -331,7 +331,7 @@ func (d *driver) cancel() {
 		case l == nil || l.mute || !l.orphan && !l.away && l.retry.IsZero():
 			d.w.Cancel(name)
 		case l.away:
-			d.endAt(l, d.r.awaitedUntil(l.lost, d.cancelled))
+			d.goneAway(i, l)
 		default: // the call came on an earlier session, or was refused
 			d.ask(i, l)
 		}

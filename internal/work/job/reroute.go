@@ -45,6 +45,7 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 			b.left = make(map[int32]bool)
 		}
 		b.left[i] = true
+		r.forgetOffline(i)
 		r.Routes.via[i].Store(int32(h)) // only this batch moves the machines that it holds
 		if h == direct {
 			r.inbox.postUpdate(int(i), func(u *callUpdate) { u.rerouted = true })

@@ -42,7 +42,7 @@ func (d *driver) ask(i int, l *retryState) {
 	l.asked, l.more, l.heard, l.retry = d.asks, false, time.Now(), time.Time{}
 	err := d.w.Ask(d.r.name(i), l.asked, !d.cancelled.IsZero())
 	if call.CodeOf(err) == call.NoSession {
-		d.goneAway(l)
+		d.goneAway(i, l)
 		return
 	}
 	if err != nil {
@@ -56,6 +56,7 @@ func (d *driver) ask(i int, l *retryState) {
 		d.endAt(l, earlier(l.heard.Add(confirmTime), d.cancelled.Add(2*returnGrace)).Add(d.r.Plan.cleanupTime()))
 	}
 	l.away = false
+	d.r.forgetOffline(int32(i))
 	d.scheduleSilenceCheck()
 }
 
@@ -66,12 +67,13 @@ func (d *driver) scheduleSilenceCheck() {
 	}
 }
 
-func (d *driver) goneAway(l *retryState) {
+func (d *driver) goneAway(i int, l *retryState) {
 	l.asked = 0
 	if !l.away {
 		l.away, l.lost = true, time.Now()
 	}
 	d.endAt(l, d.r.awaitedUntil(l.lost, d.cancelled))
+	d.r.noteOffline(l.end, d.findDeadline(i), int32(i))
 }
 
 // awaitedUntil returns how long to wait for a machine or sub-overlord that has the call and lost its session; zero: the

@@ -239,12 +239,17 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 	default:
 		until = b.r.awaitedUntil(b.lost, b.cancelled)
 	}
+
 	for {
 		if rest = b.reroute(ctx, rest, true); len(rest) == 0 {
 			return false
 		}
+		if code == call.SessionLost {
+			b.r.noteOffline(until, b.findDeadline(), rest...)
+		}
 		switch b.await(ctx, until, code) {
 		case arrived:
+			b.r.forgetOffline(rest...)
 			if code == call.NoSession || code == call.SessionLost {
 				b.lost = time.Time{}
 			}

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// NoteWaited records that a machine's call waits for its turn, or has waited. Its timeout stands still meanwhile, for at
-// most its own length. So its deadline moves by one timeout, however often it waits.
+// NoteWaited records that a machine's call waits for its turn, or has waited. Its timeout stands still meanwhile, for
+// at most its own length. So its deadline moves by one timeout, however often it waits.
 func (r *Run) NoteWaited(machine string) {
 	if r.Plan.ExtendsDeadline && r.Awaits(machine) {
 		r.waited.add(machine)
