@@ -175,7 +175,7 @@ func (r *Restore) listOldState(foreign bool) ([]string, error) {
 		var moves bool
 		switch name := f.Name(); name {
 		case fileLock, statedir.Mark, statedir.Address, backups.FileRestoring, keysDir, provisionDir, cacheDir:
-		case statedir.Agent, fileRevocations, statedir.Policy, backups.FileHistory:
+		case statedir.Agent, fileRevocations, statedir.Policy, backups.FileHistory, statedir.Stops:
 			moves = foreign
 		case statedir.Checkpoint: // it proves how far the store that stays has come
 			moves = foreign || !r.To.KeepStore

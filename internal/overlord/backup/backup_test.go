@@ -208,6 +208,26 @@ func TestRestoreReplacesOnlyOnRequest(t *testing.T) {
 	}
 }
 
+func TestUnstoredStopsAreInNoArchiveAndOutlastARestore(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, t.TempDir(), "")
+	write(t, h.State+"/stops", "older", 0o600)
+	h.mustBackUp()
+	h.Down()
+
+	write(t, h.State+"/stops", "newer", 0o600)
+	must(t, h.restore(backup.RestoreOptions{Replace: true}))
+	if got := h.files()["/state/stops"]; !strings.HasSuffix(got, "newer") {
+		t.Errorf("after a restore in place the stops are %q; want them kept", got)
+	}
+
+	must(t, os.RemoveAll(h.State))
+	must(t, h.restore(backup.RestoreOptions{}))
+	if fleettest.Exists(h.State + "/stops") {
+		t.Error("the archive has the stops")
+	}
+}
+
 func TestAnotherFleetMovesAsideAsAWhole(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, t.TempDir(), "")
@@ -215,10 +235,14 @@ func TestAnotherFleetMovesAsideAsAWhole(t *testing.T) {
 	other := fleettest.Start(t, fleettest.Config())
 	other.Down()
 	write(t, other.State+"/revocations", "of another root key", 0o600)
+	write(t, other.State+"/stops", "[]", 0o600)
 	r, err := h.restoreWith(t.Context(), backup.RestoreOptions{State: other.State, Replace: true})
 	must(t, err)
 	if fleettest.Exists(other.State+"/revocations") || !fleettest.Exists(r.Aside+"/revocations") {
 		t.Error("the other fleet's revocations were kept")
+	}
+	if fleettest.Exists(other.State + "/stops") {
+		t.Error("the other fleet's stops were kept")
 	}
 	cfg, err := settings.LoadConfig(other.State + "/overlord.yaml")
 	if err != nil || cfg.State != other.State || cfg.Policy != h.config().Policy {

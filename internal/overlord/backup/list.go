@@ -38,7 +38,7 @@ const maxPlainFile = 64 << 20
 func isOfThisHost(name string) bool {
 	return strings.HasPrefix(name, ".") || slices.Contains([]string{
 		statedir.Address, "boot_address", "legacy_address", statedir.Socket, fileLock, statedir.Mark,
-		statedir.StoreLost, "store.reserve",
+		statedir.StoreLost, "store.reserve", statedir.Stops, statedir.DamagedStops,
 		statedir.Store + "-wal", statedir.Store + "-shm", statedir.Store + "-journal",
 		backups.FilePlaces, backups.FileHistory, backups.FileRestoring, "had-policy",
 	}, name)

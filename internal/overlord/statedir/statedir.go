@@ -28,6 +28,12 @@ const (
 	Policy                    = "policy.yaml"
 )
 
+// Files that exist only after an outage of the store. No backup contains them.
+const (
+	Stops        = "stops"         // JSON: the storage.StopNote of each stop that is in force, but not stored yet
+	DamagedStops = "stops.damaged" // such a file that could not be applied
+)
+
 // Additional files of a sub-overlord.
 const (
 	Parent  = "parent"  // JSON: core.Parent
