@@ -3,6 +3,7 @@ package overlord
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -167,6 +168,15 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
 	defer endLife()
 	o.Life = life
+	err := o.Storage.RedoStops(life, o.redoStop)
+	if err != nil {
+		o.hosts.Standby.Leave()
+		closeAll(ln, sock, boot, legacy)
+		endLife()
+		o.Background.Wait()
+		return fmt.Errorf("apply the unstored stops: %w", err)
+	}
+
 	o.jobs.ResumeAll()
 	waited := o.hosts.Standby.Admit()
 	split := o.newListener(ln)
@@ -208,7 +218,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 		endLife()
 		return nil
 	})
-	err := g.Wait()
+	err = g.Wait()
 	if errors.Is(err, hosts.ErrCutOff) {
 		o.alerts.SendLastAlert(ctx, err)
 	}

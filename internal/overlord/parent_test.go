@@ -211,7 +211,7 @@ func TestListIsStoredLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	hangs, release := make(chan struct{}), make(chan struct{})
-	mid.Storage.StoreStop(func(context.Context, *store.Tx) error {
+	mid.Storage.StoreStop(nil, func(context.Context, *store.Tx) error {
 		close(hangs)
 		<-release
 		return nil

@@ -52,6 +52,7 @@ func (o *Overlord) listParts() []core.Part {
 		o.alerts.Part(),
 		o.jobs.Cleanups.Part(),
 		o.jobs.Part(),
+		{Notices: o.warnOfDamagedStops},
 		o.machines.Part(),
 		o.certs.Part(),
 		o.hosts.Part(),

@@ -34,6 +34,15 @@ func (c Caller) Actor() string {
 	return c.Identity.String()
 }
 
+// ParseActor is the inverse of Actor. The result only names a caller, and must not be used to admit anything.
+func ParseActor(actor string) Caller {
+	role, name, _ := strings.Cut(actor, "/")
+	if role == "local" {
+		return Caller{Identity: pki.Identity{Role: pki.Operator, Name: name}, Local: true}
+	}
+	return Caller{Identity: pki.Identity{Role: pki.Role(role), Name: name}}
+}
+
 type contextKey struct{}
 
 // With returns a context that carries c.

@@ -52,7 +52,12 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 			return answer, err
 		}
 	}
-	return cm.revokeUnstored(ctx, c, id, r.Msg)
+
+	note := cm.Storage.NewStopNote(storage.CertRevoke, c.Actor(), name)
+	note.Role = role
+	note.Reason = mask.Text(r.Msg.Reason)
+	note.IsRemoval = r.Msg.Forget
+	return cm.revokeUnstored(ctx, note, cm.Jobs.Table.All())
 }
 
 // revoke carries out an admitted request. It needs the store.

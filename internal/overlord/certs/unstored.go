@@ -2,12 +2,14 @@ package certs
 
 import (
 	"context"
+	"strings"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -30,24 +32,52 @@ func (cm *Manager) mayRevokeUnstored(id pki.Identity, r *apipb.RevokeCertRequest
 	return isMember && id.Role != pki.Issuing && state.Sub == (id.Role == pki.Overlord)
 }
 
-// revokeUnstored locks a name out now, and revokes it when the store is back.
+// RedoRevocation revokes a name before any session begins; see Storage.RedoStops. It spares a successor.
+func (cm *Manager) RedoRevocation(ctx context.Context, note *storage.StopNote) error {
+	certs, err := cm.Storage.DB.CertsOf(ctx, string(note.Role), note.Object)
+	if err != nil {
+		return err
+	}
+
+	var hasOld, hasNew bool
+	for _, c := range certs {
+		isOld := c.NotBefore.Add(pki.Backdate).Before(note.At)
+		hasOld = hasOld || (isOld && c.Revoked.IsZero() && c.NotAfter.After(note.At))
+		hasNew = hasNew || !isOld
+	}
+	id := pki.Identity{Role: note.Role, Name: note.Object}
+	wasRevoked := note.HasLater(strings.TrimPrefix(id.String(), "minion/"), "revoked", "cert.revoke")
+	isSettled := !hasOld && (wasRevoked || hasNew)
+	if !isSettled {
+		// Each cancellation has a note of its own. The queue repeats and logs a write that fails.
+		_, _ = cm.revokeUnstored(ctx, note, nil)
+	}
+	return nil
+}
+
+// revokeUnstored locks a name out now, and revokes it when the store is back. The removal of an operator cancels that
+// operator's jobs among open.
 //
 //nolint:contextcheck,nolintlint // The revocation outlives its request.
 func (cm *Manager) revokeUnstored(
-	ctx context.Context, c caller.Caller, id pki.Identity, r *apipb.RevokeCertRequest,
+	ctx context.Context, note *storage.StopNote, open []*jobs.Running,
 ) (*connect.Response[apipb.RevokeCertResponse], error) {
+	c := caller.From(ctx)
+	id := pki.Identity{Role: note.Role, Name: note.Object}
+	r := &apipb.RevokeCertRequest{Reason: note.Reason, Forget: note.IsRemoval}
+
 	life := caller.With(cm.Life, c)
 	release := cm.Access.LockOut(id, "revoked by "+c.Actor())
 	cm.Background.Go(cm.CutRevoked)
 	if id.Role == pki.Operator {
-		cm.stopWorkOf(life, id, r.Forget)
+		cm.stopWorkOf(life, id, r.Forget, open)
 	}
 
 	// It has a queue of its own, because a revocation waits for the writes of other stops.
 	var answer *connect.Response[apipb.RevokeCertResponse]
-	err := cm.Storage.QueueStop(new(storage.StopQueue), func(context.Context) (err error) {
+	err := cm.Storage.QueueStop(new(storage.StopQueue), note, func(context.Context) (err error) {
 		answer, err = cm.revoke(life, c, id, r)
-		if !storage.IsFault(err) && call.CodeOf(err) != call.Busy { // A full list must let nobody back in.
+		if !storage.IsStopPending(err) {
 			release()
 		}
 		return err
@@ -64,7 +94,7 @@ func (cm *Manager) revokeUnstored(
 
 // stopWorkOf stops an operator's schedules. For a removal it also cancels the jobs, as the command would
 // after a successful answer.
-func (cm *Manager) stopWorkOf(ctx context.Context, id pki.Identity, isRemoval bool) {
+func (cm *Manager) stopWorkOf(ctx context.Context, id pki.Identity, isRemoval bool, open []*jobs.Running) {
 	cm.Background.Go(func() {
 		if isRemoval {
 			cm.Schedules.Halt(id)
@@ -72,7 +102,7 @@ func (cm *Manager) stopWorkOf(ctx context.Context, id pki.Identity, isRemoval bo
 		cm.Schedules.Revoke(ctx, cm.Schedules.SignedBy(id.Name, enrol.Revocation{}))
 	})
 
-	for _, job := range cm.Jobs.Table.All() {
+	for _, job := range open {
 		if p := job.Run.Plan; isRemoval && p.Operator == id.Name {
 			request := connect.NewRequest(&apipb.CancelRequest{Job: p.ID.String()})
 			cm.Background.Go(func() { _, _ = cm.Jobs.Cancel(ctx, request) }) // The repeated command reports a denial.

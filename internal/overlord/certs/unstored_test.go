@@ -70,7 +70,7 @@ func TestRenewalGivesUpOnAHungStoreWithinASecond(t *testing.T) {
 		var hung sync.WaitGroup
 		hung.Add(1)
 		defer hung.Done()
-		o.Storage.StoreStop(func(context.Context, *store.Tx) error { hung.Wait(); return nil })
+		o.Storage.StoreStop(nil, func(context.Context, *store.Tx) error { hung.Wait(); return nil })
 		settle()
 
 		began, request := time.Now(), &apipb.RenewOperatorRequest{Csr: o.newRequest("operator/alice")}
@@ -89,7 +89,7 @@ func TestRevocationAfterAStallNamesTheSchedulesThatMayRun(t *testing.T) {
 		web1.Close(call.OK, "switched off")
 		settle()
 
-		o.Storage.StoreStop(func(context.Context, *store.Tx) error { time.Sleep(2 * time.Second); return nil })
+		o.Storage.StoreStop(nil, func(context.Context, *store.Tx) error { time.Sleep(2 * time.Second); return nil })
 		synctest.Wait()
 		for _, attempt := range []string{"first", "repeated"} {
 			out := o.revoke(&revocation{Name: "bob", Role: "operator", Forget: true})

@@ -189,7 +189,7 @@ func TestConfirmedMachineCountsAsReachedAlthoughItAnnouncesTheJobDuringTheSave(t
 		g.reviewClosed(row, "m1")
 		g.stops.confirm(row.ID, "m1")
 
-		g.Storage.RetryStop(func(context.Context) error {
+		g.Storage.RetryStop(nil, func(context.Context) error {
 			time.Sleep(time.Second)
 			g.reviewClosed(row, "m1")
 			return nil

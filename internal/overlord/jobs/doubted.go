@@ -12,6 +12,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/wire/session"
 )
 
@@ -36,12 +37,17 @@ func (jm *Manager) cancelLost(ctx context.Context, id call.JobID, notFound error
 		return nil, cmp.Or(err, notFound)
 	}
 
-	record := &auditpb.Record{Actor: c.Actor(), Action: "job.cancel", Subject: id.String(), Detail: "lost in a restore"}
-	return had, jm.auditStop(ctx, record)
+	return had, jm.auditLostCancel(ctx, id)
 }
 
-func (jm *Manager) auditStop(ctx context.Context, record *auditpb.Record) error {
-	return jm.Storage.RetryStop(func(ctx context.Context) error { return jm.Storage.Record(ctx, record) })(ctx)
+func (jm *Manager) auditLostCancel(ctx context.Context, id call.JobID) error {
+	note := jm.Storage.NewStopNote(storage.JobCancel, caller.From(ctx).Actor(), id.String())
+	record := &auditpb.Record{Actor: note.Actor, Action: "job.cancel", Subject: id.String(), Detail: "lost in a restore"}
+	return jm.auditStop(ctx, note, record)
+}
+
+func (jm *Manager) auditStop(ctx context.Context, note *storage.StopNote, record *auditpb.Record) error {
+	return jm.Storage.RetryStop(note, func(ctx context.Context) error { return jm.Storage.Record(ctx, record) })(ctx)
 }
 
 // answerStop is StopForParent, unless the order is doubted. It records new refusals, so that machines witness them.
@@ -61,7 +67,7 @@ func (jm *Manager) answerStop(ctx context.Context, raw []byte) (out session.Stop
 	}
 	if countRefused() > before && !isCancellation(in.Refused) {
 		record := &auditpb.Record{Actor: jm.Actor(), Action: "parent.refusal", Subject: id.String()}
-		if err := jm.auditStop(ctx, record); err != nil {
+		if err := jm.auditStop(ctx, nil, record); err != nil {
 			return out, err
 		}
 	}

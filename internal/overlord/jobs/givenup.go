@@ -152,7 +152,8 @@ func (jm *Manager) withdrawClosed(ctx context.Context, order call.JobID, parent 
 
 // stopClosed stores the cancellation of a closed job, and tells the machines even if that fails.
 func (jm *Manager) stopClosed(ctx context.Context, by caller.Caller, j store.Job, machines []string) error {
-	awaitStored := jm.Storage.RetryStop(func(ctx context.Context) error {
+	note := jm.Storage.NewStopNote(storage.JobCancel, by.Actor(), j.ID.String())
+	awaitStored := jm.Storage.RetryStop(note, func(ctx context.Context) error {
 		return jm.Storage.CancelClosedJob(ctx, by, j.ID)
 	})
 	if err := jm.tellGivenUp(j, machines); err != nil {

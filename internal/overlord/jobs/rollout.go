@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
@@ -192,8 +193,14 @@ func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now
 	case now.PausedBy != "":
 		return call.Errorf(call.Conflict, "job %s is paused already, by %s", id, now.PausedBy)
 	}
+	return jm.holdRollout(ctx, c, run)
+}
+
+func (jm *Manager) holdRollout(ctx context.Context, c caller.Caller, run *Running) error {
+	id := run.Run.Plan.ID
+	note := jm.Storage.NewStopNote(storage.JobPause, c.Actor(), id.String())
 	run.Run.Hold(c.Name)
-	return jm.Storage.RetryStop(func(ctx context.Context) error {
+	return jm.Storage.RetryStop(note, func(ctx context.Context) error {
 		return jm.Storage.SteerRollout(ctx, c, "job.pause", id, c.Name, 0)
 	})(ctx)
 }

@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/wire/session"
@@ -333,7 +334,15 @@ func (jm *Manager) saveStops() {
 		return
 	}
 
-	jm.Storage.StoreStop(func(ctx context.Context, tx *store.Tx) (err error) {
+	note := jm.Storage.NewStopNote(storage.JobRefusals, jm.Actor(), "")
+	note.Refusals = make(map[string][]session.Refusal)
+	for st, row := range rows {
+		if row != nil {
+			note.Refusals[st.Job] = row.Refused
+		}
+	}
+
+	jm.Storage.StoreStop(note, func(ctx context.Context, tx *store.Tx) (err error) {
 		for st, row := range rows {
 			if row == nil {
 				err = errors.Join(err, metaStops.At(st.Job).Delete(ctx, tx))

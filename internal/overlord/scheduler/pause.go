@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"
@@ -25,18 +26,22 @@ func (k *Keeper) PauseSchedule(
 		return nil, err
 	}
 
-	c, reason := caller.From(ctx), truncate.Line(mask.Text(r.Msg.Reason), call.MaxComment)
-	return k.applyStop(ctx, r.Msg.Name, seen, func(d *draft, e *entry) {
-		next := pause{By: c.Name, At: time.Now(), Reason: reason}
-		switch {
-		case e.Pause == nil, k.Storage.Held(): // A pause of the backup may have been lifted since.
-		case reason != "" && k.Access.Policy().FindApprovalsLine(c.Subject()) == 0: // A person's reason stays.
-			next.At = e.Pause.At
-		default:
-			next = *e.Pause
-		}
-		d.pauseEntry(e, next, c.Actor(), reason)
-	})
+	note := k.Storage.NewStopNote(storage.SchedulePause, caller.From(ctx).Actor(), r.Msg.Name)
+	note.Reason = truncate.Line(mask.Text(r.Msg.Reason), call.MaxComment)
+	return k.applyStop(ctx, note, seen)
+}
+
+// choosePause returns the pause that a version has after a command to pause it.
+func (k *Keeper) choosePause(e *entry, c caller.Caller, note *storage.StopNote) pause {
+	next := pause{By: c.Name, At: note.At, Reason: note.Reason}
+	switch {
+	case e.Pause == nil, k.Storage.Held(): // A pause of the backup may have been lifted since.
+	case note.Reason != "" && k.Access.Policy().FindApprovalsLine(c.Subject()) == 0: // A person's reason stays.
+		next.At = e.Pause.At
+	default:
+		next = *e.Pause
+	}
+	return next
 }
 
 func (d *draft) pauseEntry(e *entry, next pause, actor, reason string) {

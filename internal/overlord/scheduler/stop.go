@@ -7,8 +7,10 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -21,15 +23,34 @@ func (k *Keeper) StopSchedule(
 	if err != nil {
 		return nil, err
 	}
-	return k.applyStop(ctx, r.Msg.Name, seen, func(d *draft, e *entry) {
-		d.endEntry(e, stopped, caller.From(ctx).Actor())
-	})
+	return k.applyStop(ctx, k.Storage.NewStopNote(storage.ScheduleRemove, caller.From(ctx).Actor(), r.Msg.Name), seen)
+}
+
+// RedoStop pauses or removes a schedule before any is offered; see Storage.RedoStops. A new version supersedes a
+// removal, but inherits a pause.
+func (k *Keeper) RedoStop(ctx context.Context, note *storage.StopNote) {
+	e := k.plan.Load().findEntry(note.Object)
+	if e == nil || e.State == stopped {
+		return
+	}
+
+	subject := "schedule/" + e.Name
+	isSettled := note.HasLater(subject, "schedule.set")
+	if note.Kind == storage.SchedulePause {
+		isRemoval := func(r *auditpb.Record) bool { return r.Subject == subject && r.Detail == stopped }
+		wasRemoved := slices.ContainsFunc(note.Later, isRemoval)
+		isSettled = wasRemoved || note.HasLater(subject, "schedule.pause", "schedule.resume")
+	}
+	if !isSettled {
+		_, _ = k.applyStop(ctx, note, e) // The queue repeats and logs a write that fails.
+	}
 }
 
 // applyStop puts a stop in force, and tells the machines while it is being stored. The caller was admitted for seen.
 func (k *Keeper) applyStop(
-	ctx context.Context, name string, seen *entry, stop func(*draft, *entry),
+	ctx context.Context, note *storage.StopNote, seen *entry,
 ) (_ *connect.Response[apipb.Schedule], err error) {
+	name := note.Object
 	k.change(func(d *draft) {
 		e := d.findEntry(name)
 		if e == nil || e.Operator() != seen.Operator() {
@@ -39,13 +60,17 @@ func (k *Keeper) applyStop(
 		if k.Storage.Held() { // A version from after the backup may have any target.
 			e.Machines = fold(append(unfold(e.Machines), k.peers.findUnasked(k.plan.Load())...))
 		}
-		stop(d, e)
+		if note.Kind == storage.SchedulePause {
+			d.pauseEntry(e, k.choosePause(e, caller.From(ctx), note), note.Actor, note.Reason)
+		} else {
+			d.endEntry(e, stopped, note.Actor)
+		}
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	awaitStored := k.saveStops()
+	awaitStored := k.Storage.RetryStop(note, k.lockAndSave)
 	out, err := k.awaitSchedule(ctx, name)
 	if err := awaitStored(ctx); err != nil {
 		return nil, err

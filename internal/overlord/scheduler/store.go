@@ -125,7 +125,7 @@ func (k *Keeper) lockAndSave(ctx context.Context) error {
 
 // saveStops begins an urgent save, which is repeated until it succeeds. await tells the user if it has not yet.
 func (k *Keeper) saveStops() (await func(context.Context) error) {
-	return k.Storage.RetryStop(k.lockAndSave)
+	return k.Storage.RetryStop(nil, k.lockAndSave)
 }
 
 // write stores what would be in force after an edit, in one transaction with all records that are due.

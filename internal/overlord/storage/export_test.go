@@ -5,3 +5,8 @@ import "sync"
 var ReadMembers = (*Storage).readMembers
 
 func (k *Storage) GroupsLock() *sync.Mutex { return &k.Groups.reading }
+
+var (
+	DecodeNotes     = decodeNotes
+	ErrDamagedStops = errDamagedStops
+)

@@ -2,12 +2,14 @@ package storage
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/store"
 	"dominion/internal/work/maintenance"
+	"dominion/target"
 )
 
 // maintenanceChange is one transaction on the periods.
@@ -43,15 +45,45 @@ func (k *Storage) EnforceMaintenance(
 		return nil, err
 	}
 
+	note := k.NewStopNote(MaintenanceSet, actor, target.Fold(machines))
+	note.Period = *p
+
 	c := &k.maintenance
 	c.publish(func() { c.unstored = c.unstored.With(change.added) })
-	return k.QueueStop(&c.queue, func(context.Context) error {
+	return k.QueueStop(&c.queue, note, func(context.Context) error {
 		_, err := k.BeginMaintenance(ctx, actor, machines, *p) // It is not urgent, because scripts repeat it.
 		if !IsFault(err) {
 			c.publish(func() { c.unstored = c.unstored.Without(change.added) })
 		}
 		return err
 	}), nil
+}
+
+// RedoMaintenance is EnforceMaintenance for RedoStops. It leaves out the machines for which the period was stored, and
+// those whose maintenance the same operator has removed or set anew since.
+func (k *Storage) RedoMaintenance(ctx context.Context, note *StopNote) error {
+	machines, err := target.Unfold(note.Object)
+	if err != nil {
+		return err
+	}
+
+	p := note.Period
+	for _, r := range note.Later {
+		isSettled := r.Detail == p.String() || r.Action == "maintenance.end"
+		if isSettled && r.Actor == note.Actor {
+			machines = slices.DeleteFunc(machines, func(name string) bool { return target.Contains(r.Subject, name) })
+		}
+	}
+	newer := k.Maintenance().periods.FindReplaced(machines, p).Select(func(_ string, own maintenance.Period) bool {
+		return !own.IsPlanned && own.Since.After(p.Since)
+	})
+	machines = slices.DeleteFunc(machines, func(name string) bool { return len(newer[name]) > 0 })
+
+	await, err := k.EnforceMaintenance(ctx, note.Actor, machines, &p)
+	if err == nil {
+		_ = await(ctx) // The queue repeats and logs a write that fails.
+	}
+	return err
 }
 
 // planMaintenance returns the change that adds p, and lets p inherit a reason.

@@ -15,7 +15,7 @@ import (
 )
 
 func (s *site) queueStop(subject string) func(context.Context) error {
-	return s.StoreStop(func(_ context.Context, tx *store.Tx) error {
+	return s.StoreStop(nil, func(_ context.Context, tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{Action: "stop", Subject: subject})
 		return err
 	})
@@ -26,7 +26,7 @@ func TestStopsAreStoredInOrderOnceTheStoreIsBack(t *testing.T) {
 		s := newSite(t)
 		s.faults.FailAll("overlord/storage.")
 		s.queueStop("first")
-		refused := s.StoreStop(func(context.Context, *store.Tx) error { return call.Errorf(call.NotFound, "no job") })
+		refused := s.StoreStop(nil, func(context.Context, *store.Tx) error { return call.Errorf(call.NotFound, "no job") })
 		second := s.queueStop("second")
 		wantError(t, second(t.Context()), "not stored yet: "+faulttest.Text)
 

@@ -89,6 +89,8 @@ type Storage struct {
 	mark     mark
 	restores restores
 	writers  stopWriters
+	stopFile stopFile
+	isShared bool // isShared reports whether standby hosts can use the store.
 
 	mu   sync.Mutex
 	seen witnesses // They remember a checkpoint of this epoch or a later one that the log lacks.
@@ -100,7 +102,7 @@ type Storage struct {
 // Open opens the store and certifies the log key. While another host holds the store, Open waits and
 // passes the reason to standby. If standby is nil, it fails instead.
 func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.Keys, log *slog.Logger, standby func(why string)) (*Storage, error) {
-	k := &Storage{dir: dir, root: keys.Root, log: log, seen: witnesses{}, late: witnesses{}}
+	k := &Storage{dir: dir, root: keys.Root, log: log, seen: witnesses{}, late: witnesses{}, isShared: cfg.Store != ""}
 	k.restores.changed = make(chan struct{}, 1)
 	k.Changes.added = make(chan struct{}, 1)
 	k.writers.life, k.writers.cancel = context.WithCancel(store.Urgent(context.WithoutCancel(ctx)))
@@ -159,7 +161,7 @@ func (k *Storage) Close() error {
 	defer k.mark.freeze()
 	defer k.writers.Wait()
 
-	_ = k.Stops.Await(k.writers.life) // Each write that is lost gets logged.
+	_ = k.Stops.Await(k.writers.life) // The stops that are left stay in their file.
 	k.writers.cancel()
 	return k.DB.Close()
 }

@@ -207,7 +207,7 @@ func (s *site) hangAWriter() {
 	s.root.sees("maintenance list", "hanging")
 }
 
-func TestFleetRestartUndoesAnUnstoredRevocationWithoutAHold(t *testing.T) {
+func TestFleetRestartUndoesARevocationThatNoFileTookWithoutAHold(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
 	bob := s.login("bob")
@@ -216,12 +216,15 @@ func TestFleetRestartUndoesAnUnstoredRevocationWithoutAHold(t *testing.T) {
 	mend := hang()
 	defer mend()
 
-	s.root.ends(1, "cert revoke operator/bob").tells("not stored yet", "only this overlord refuses operator/bob")
+	s.shell("mkdir overlord/stops")
+	s.root.ends(1, "cert revoke operator/bob").
+		tells("not stored yet", "a restart before that would undo it", "only this overlord refuses operator/bob")
 	s.awaitDrop("m01", job)
 	bob.run("ping", "m01").tells("was revoked")
 	s.root.sees("status", "database is locked")
 
 	s.overlord.kill()
+	s.shell("rmdir overlord/stops")
 	mend()
 	s.up()
 	s.await(1)
