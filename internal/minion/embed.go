@@ -130,3 +130,6 @@ func (m *Embedded) Addresses() []string { return m.d.identity.Addresses() }
 
 // TellEvents signals that Embed.Events has new events for the parent.
 func (m *Embedded) TellEvents() { events.Tell(m.d.agent) }
+
+// IsBarred reports whether the parent has cancelled an order before sending it.
+func (m *Embedded) IsBarred(job call.JobID) bool { return m.d.agent.IsBarred(m.parent, job) }

@@ -158,6 +158,7 @@ type Agent struct {
 	leaving  bool                // Drain was called: no new sessions
 
 	dismissed map[string]string // by overlord: the reason of a revocation; guarded by mu; see Dismiss
+	barred    []barredOrder     // barred is replaced under mu, and never changed.
 
 	beginning sync.Mutex // beginning is held while the parts decide whether a list may begin.
 }

@@ -25,6 +25,8 @@ var (
 	FileCheckpoints = statefile.Declare[audit.Memories]("checkpoints", statefile.StartAfresh, statefile.OfRoot)
 	// fileSharers has the overlords that share a store with the machine's own overlords.
 	fileSharers = statefile.DeclareJSON[map[string][]sharer]("sharers", statefile.StartAfresh, statefile.OfRoot)
+	// fileBarred has the orders that were cancelled before they came.
+	fileBarred = statefile.DeclareJSON[[]barredOrder]("barred", statefile.StartAfresh, statefile.OfRoot)
 	// fileLater has the notes of calls that end after a restart of the agent.
 	fileLater = statefile.DeclareJSON[map[string]note]("later", statefile.StartAfresh, statefile.OfIdentity)
 	// filesDamaged are the copies that setAside keeps.
@@ -57,7 +59,7 @@ func ListFiles() []statefile.Entry {
 	return []statefile.Entry{
 		FileRevocations.Entry, fileOtherLists.Entry, FileCheckpoints.Entry, fileSharers.Entry, fileLater.Entry,
 		filesDamaged.Entry, FileRoster.Entry, fileRosterDigest.Entry, fileMaintenance.Entry, dirTimed.Entry,
-		dirSteps.Entry, dirIncoming.Entry, DirJournal.Entry, DirLog.Entry, FileKey.Entry,
+		dirSteps.Entry, dirIncoming.Entry, DirJournal.Entry, DirLog.Entry, FileKey.Entry, fileBarred.Entry,
 	}
 }
 
@@ -89,6 +91,7 @@ func readSaved(dir *pki.Dir) (savedFiles, error) {
 	}
 	for _, name := range []string{
 		FileRevocations.Name, fileOtherLists.Name, FileCheckpoints.Name, fileSharers.Name, fileLater.Name,
+		fileBarred.Name,
 	} {
 		content, err := dir.ReadFile(name)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -238,6 +238,9 @@ func (l *Link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 // accept claims the job and hands it to the worker pool.
 func (l *Link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) error {
 	a := l.agent
+	if a.IsBarred(l.peer, d.order.Job) {
+		return errWithdrawnCall
+	}
 	if a.schedule != nil && d.order.Early(now) {
 		c.Files = nil // The call is written to the disk, and its files are fetched when it runs.
 		return a.schedule.accept(l, id, c, d)

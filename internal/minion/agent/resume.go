@@ -137,7 +137,7 @@ func (l *Link) withdraw(args []byte) {
 	}
 }
 
-// job returns the state of a job; see withdraw.
+// job returns the state of a job, and first bars it if args ask for that; see also withdraw.
 func (l *Link) job(args []byte) (session.JobResult, error) {
 	var in session.JobArgs
 	if err := DecodeArgs(args, &in); err != nil {
@@ -147,6 +147,10 @@ func (l *Link) job(args []byte) (session.JobResult, error) {
 	if err != nil {
 		return session.JobResult{}, call.Errorf(call.Invalid, "%v", err)
 	}
+	if in.Bar {
+		l.agent.barOrder(l.peer, id)
+	}
+
 	k := l.brought(id)
 	if k == nil {
 		return session.JobResult{State: session.JobNone}, nil

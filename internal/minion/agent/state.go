@@ -59,6 +59,10 @@ func (a *Agent) restore(opt Options) (err error) {
 		a.later.notes = nil
 		a.setAside(fileLater.Name, saved, err)
 	}
+	a.barred, err = fileBarred.Read(saved)
+	if err != nil {
+		a.setAside(fileBarred.Name, saved, err)
+	}
 	if a.sharers, err = fileSharers.Read(saved); err != nil {
 		a.setAside(fileSharers.Name, saved, err)
 	}

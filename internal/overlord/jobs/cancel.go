@@ -115,13 +115,17 @@ func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error
 
 	early, stop := context.WithTimeout(r.jm.Life, headStart)
 	defer stop()
-	if err := awaitStored(early); call.CodeOf(err) == call.NotFound {
+	err = awaitStored(early)
+	if call.CodeOf(err) == call.NotFound {
 		return nil, nil, err
 	}
 
 	again := r.Run.Cancelled()
 	isHeld := r.jm.cancelHeld(id, again && r.Run.Plan.Steps != nil)
 	running, skipped = r.Run.Cancel()
+	if err != nil && r.Run.Plan.Rollout != nil {
+		r.barLaterStages(skipped)
+	}
 	if isHeld {
 		running, skipped = slices.Sorted(slices.Values(slices.Concat(running, skipped))), nil
 	}

@@ -5,7 +5,10 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/text/nameset"
+	"dominion/internal/wire/session"
 )
 
 // RedoStop cancels or pauses a job before it resumes; see Storage.RedoStops. It returns no error of a write, because
@@ -59,5 +62,28 @@ func (jm *Manager) redoCancelOfClosed(ctx context.Context, id call.JobID) error 
 func (jm *Manager) RedoRefusals(note *storage.StopNote) {
 	for _, r := range jm.listReviewed() {
 		r.Inherit(refusalsPB(note.Refusals[r.Run.Plan.ID.String()]))
+	}
+}
+
+// barLaterStages makes the connected peers refuse a cancelled rollout, because a standby host does not know of an
+// unstored cancellation. skipped is sorted. A sub-overlord refuses the order for all machines below it.
+//
+//nolint:contextcheck,nolintlint // A stop must arrive even if the request that caused it ends.
+func (r *Running) barLaterStages(skipped []string) {
+	args := session.JobArgs{Job: r.Run.Plan.Order.Job.String(), Bar: true}
+	for _, peer := range nameset.Sort(peersOf(r.Run.Plan)) {
+		if !r.jm.Fleet.IsSub(peer) && !nameset.Contains(skipped, peer) {
+			continue
+		}
+		for _, s := range r.jm.Fleet.AllSessionsOf(peer) {
+			r.jm.Background.Go(func() {
+				ctx, end := context.WithTimeout(r.jm.Life, sessiontable.CallTimeout)
+				defer end()
+				err := s.Ask(ctx, session.MethodJob, args, nil)
+				if err != nil {
+					r.jm.Log.Warn("later stage not cancelled", "machine", peer, "job", args.Job, "error", err)
+				}
+			})
+		}
 	}
 }

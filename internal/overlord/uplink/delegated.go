@@ -88,6 +88,7 @@ func (l *Link) serveDelegation(ctx context.Context, d agent.Delegation) (events 
 	}
 	l.Files.KeepHint(reading, p, req.Files)
 	d.Args, req.Files = nil, nil // free the memory: the job may run for long
+	req.Cancel = req.Cancel || l.Parent.Agent.IsBarred(p.Order.Job)
 	r, stored, live, err := l.takeDelegated(answering, d.Parent, p, req.Cancel || withdrawn(ctx))
 	l.Jobs.NoteFromParent(p.Order.Job)
 	if err != nil {

@@ -61,6 +61,8 @@ type JobArgs struct {
 	Refuse *Refusal `json:"refuse,omitempty"`
 	// Cleanup lets the steps with always follow Cancel or Refuse, for ten minutes in all. It needs FeatureCleanup.
 	Cleanup bool `json:"cleanup,omitempty"`
+	// Bar makes the peer refuse the order if it comes later, also as a delegation. Releases up to 0.5.0 ignore it.
+	Bar bool `json:"bar,omitempty"`
 }
 
 // JobState is the state of a job on a machine.
