@@ -105,8 +105,13 @@ func (b *workingTree) listWork() (work []string) {
 	if len(b.findCommands()) > 0 {
 		work = append(work, "commands")
 	}
-	for machine, s := range map[string]*site{"m01": b.top, "low-1": b.low} {
-		if s.keepsTimed(machine, b.timed) {
+	return append(work, listKeptWork(map[string]*site{"m01": b.top, "low-1": b.low}, b.timed)...)
+}
+
+// listKeptWork reads from the machines' files whether they would start a timed order, and each of their schedules.
+func listKeptWork(machines map[string]*site, timed string) (work []string) {
+	for machine, s := range machines {
+		if s.keepsTimed(machine, timed) {
 			work = append(work, machine+":order")
 		}
 
