@@ -26,7 +26,9 @@ func TestStopsAreStoredInOrderOnceTheStoreIsBack(t *testing.T) {
 		s := newSite(t)
 		s.faults.FailAll("overlord/storage.")
 		s.queueStop("first")
-		refused := s.StoreStop(nil, func(context.Context, *store.Tx) error { return call.Errorf(call.NotFound, "no job") })
+		refused := s.StoreStop(nil, func(context.Context, *store.Tx) error {
+			return call.Errorf(call.NotFound, "no job")
+		})
 		second := s.queueStop("second")
 		wantError(t, second(t.Context()), "not stored yet: "+faulttest.Text)
 

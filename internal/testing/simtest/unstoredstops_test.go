@@ -21,8 +21,9 @@ func (s *site) leaveUnstored(line string) {
 // An overlord that runs without the file stands in for another host.
 func TestUnstoredStopIsSkippedOnlyIfStoredOrSuperseded(t *testing.T) {
 	const (
-		set         = "schedule set x m01 --every 12h -- true"
-		maintenance = "maintenance set m01 --for 3h"
+		set   = "schedule set x m01 --every 12h -- true"
+		pause = "schedule pause x"
+		rest  = "maintenance set m01 --for 3h"
 	)
 	for _, c := range []struct {
 		stop, action string
@@ -32,14 +33,14 @@ func TestUnstoredStopIsSkippedOnlyIfStoredOrSuperseded(t *testing.T) {
 		{stop: "job cancel JOB", action: "job.cancel", meanwhile: []string{"job cancel JOB"}},
 		{stop: "job cancel JOB", action: "job.cancel", meanwhile: []string{"job pause JOB"}, isRedone: true},
 		{stop: "job pause JOB", action: "job.pause", meanwhile: []string{"job pause JOB", "job resume JOB"}},
-		{stop: "schedule pause x", action: "schedule.pause", meanwhile: []string{"schedule pause x", "schedule resume x"}},
-		{stop: "schedule pause x", action: "schedule.pause", meanwhile: []string{"schedule remove x", set}},
-		{stop: "schedule pause x", action: "schedule.pause", meanwhile: []string{set}, isRedone: true},
+		{stop: pause, action: "schedule.pause", meanwhile: []string{pause, "schedule resume x"}},
+		{stop: pause, action: "schedule.pause", meanwhile: []string{"schedule remove x", set}},
+		{stop: pause, action: "schedule.pause", meanwhile: []string{set}, isRedone: true},
 		{stop: "schedule remove x", action: "schedule.end", meanwhile: []string{set}},
 		{stop: "schedule remove x", action: "schedule.end", isRedone: true},
-		{stop: maintenance, action: "maintenance.begin", meanwhile: []string{maintenance, "maintenance remove m01"}},
-		{stop: maintenance, action: "maintenance.begin", meanwhile: []string{"maintenance set m01 --for 9h"}},
-		{stop: maintenance, action: "maintenance.begin", meanwhile: []string{"maintenance set m02 --for 1h"}, isRedone: true},
+		{stop: rest, action: "maintenance.begin", meanwhile: []string{rest, "maintenance remove m01"}},
+		{stop: rest, action: "maintenance.begin", meanwhile: []string{"maintenance set m01 --for 9h"}},
+		{stop: rest, action: "maintenance.begin", meanwhile: []string{"maintenance set m02 --for 1h"}, isRedone: true},
 		{stop: "operator remove bob", action: "revoked", meanwhile: []string{"operator remove bob", "LOGIN"}},
 		{stop: "machines remove m02", action: "revoked", isRedone: true},
 	} {
@@ -78,7 +79,7 @@ func TestUnstoredStopIsSkippedOnlyIfStoredOrSuperseded(t *testing.T) {
 					s.write("overlord/stops", string(notes))
 					s.Up()
 					if got := countRecords(); got != want || fleettest.Exists(s.path("overlord/stops.damaged")) {
-						t.Errorf("the %s start with the file leaves %d records; want %d, and no damage", start, got, want)
+						t.Errorf("the %s start leaves %d records; want %d, and no damage", start, got, want)
 					}
 				}
 			})
