@@ -84,7 +84,8 @@ type Config struct {
 	// Format of the log: text (key=value) or json. The configuration file of a new installation sets this key to text.
 	// Default: text on a terminal, else json. Example: `text`.
 	LogFormat config.LogFormat `yaml:"log_format"`
-	// Maximum number of calls that the agent runs at the same time, up to 10,000.
+	// Maximum number of calls that the agent runs at the same time, up to 10,000. A call that waits for a lock does not
+	// count, and goes on as soon as it has the lock.
 	// Default: `64`. Example: `8`.
 	MaxRunning int `yaml:"max_running"`
 	// Maximum number of calls that wait for their turn, up to 100,000. The agent refuses further calls as busy.
