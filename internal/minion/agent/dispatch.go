@@ -105,7 +105,7 @@ func (c *workerPool) dispatchCallLocked(w *Work, state backlog.State, now time.T
 		w.start()
 		return false
 	case v.NeedsRelations:
-		c.findRelationsLocked(w, state.Older)
+		w.lookUp(state.Older)
 	case waitsForQueue:
 		w.waitedFor = v.WaitsFor
 		p.IsQueued = p.IsQueued || state.IsOpen
@@ -124,12 +124,12 @@ func (c *workerPool) failUnstartedLocked(w *Work, why error) {
 }
 
 // findRelationsLocked asks the machine in the background, since a file system or systemd may hang.
-func (c *workerPool) findRelationsLocked(w *Work, older []*backlog.Place) {
+func (c *workerPool) findRelationsLocked(ctx context.Context, w *Work, older []*backlog.Place) {
 	if w.stopLookup != nil {
 		return
 	}
 
-	ctx, stop := context.WithCancel(context.Background()) // Like the call, it outlives the session.
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx)) // Like the call, it outlives the session.
 	w.stopLookup = stop
 	go func() {
 		defer stop()

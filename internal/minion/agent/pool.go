@@ -48,6 +48,7 @@ func (c *workerPool) add(ctx context.Context, w *Work) error {
 
 	errFull := c.checkQueueLocked(w.verdict.operator)
 	w.start = func() { c.startLocked(ctx, w) }
+	w.lookUp = func(older []*backlog.Place) { c.findRelationsLocked(ctx, w, older) }
 	c.placeLocked(w)
 	c.waiting = append(c.waiting, w)
 	c.dispatchLocked()

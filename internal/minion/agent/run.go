@@ -65,6 +65,7 @@ type Work struct {
 	expired    error     // expired is set if the call has waited in vain.
 
 	start   func()                  // start is called with workerPool.mu held, when the call leaves the queue.
+	lookUp  func([]*backlog.Place)  // lookUp is findRelationsLocked for this call.
 	cancel  context.CancelCauseFunc // set when it runs
 	started bool                    // its method has begun; guarded by workerPool.mu
 }

@@ -2,7 +2,6 @@ package turn
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"dominion/internal/sys/await"
@@ -11,44 +10,37 @@ import (
 // timeoutLook is the shortest pause between two looks at a timeout that stands still.
 const timeoutLook = 10 * time.Millisecond
 
-// waitClock sums the waits of a call for locks and for running work.
-type waitClock struct {
-	mu    sync.Mutex
-	sum   time.Duration
-	since time.Time // since is zero unless the call waits.
-}
-
-func (k *waitClock) read() (waited time.Duration, isWaiting bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.since.IsZero() {
-		return k.sum, false
-	}
-	return k.sum + time.Since(k.since), true
-}
-
-func (k *waitClock) set(isWaiting bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if !k.since.IsZero() {
-		k.sum += time.Since(k.since)
-	}
-	k.since = time.Time{}
-	if isWaiting {
-		k.since = time.Now()
-	}
-}
-
 // noteWait gets the name of the job for which the call waits, and "" when the wait is over.
 func (c *Call) noteWait(waitsFor string) {
-	c.waits.set(waitsFor != "")
+	waited := c.Waited()
+	c.table.mu.Lock()
+	c.waited = waited
+	c.waitsSince = time.Time{}
+	if waitsFor != "" {
+		c.waitsSince = time.Now()
+	}
+	c.table.mu.Unlock()
+
 	c.OnWait(waitsFor)
 }
 
-// Waited returns how long the call has waited since it entered the table.
+// Waited returns how long the call has waited for locks and for running work.
 func (c *Call) Waited() time.Duration {
-	waited, _ := c.waits.read()
+	waited, _ := c.readWaits()
 	return waited
+}
+
+func (c *Call) readWaits() (waited time.Duration, isWaiting bool) {
+	if c.table == nil { // It has yet to enter.
+		return 0, false
+	}
+
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	if c.waitsSince.IsZero() {
+		return c.waited, false
+	}
+	return c.waited + time.Since(c.waitsSince), true
 }
 
 // pausingContext ends after a timeout that stands still while its call waits.
@@ -82,7 +74,7 @@ func WithTimeout(ctx context.Context, timeout, allowance time.Duration, cause er
 	go func() {
 		defer cancel(cause)
 		for ctx.Err() == nil {
-			waited, isWaiting := c.waits.read()
+			waited, isWaiting := c.readWaits()
 			workLeft := time.Until(end.Add(waited))
 			waitLeft := allowance - (waited - before)
 			hasWaitedInVain := isWaiting && waitLeft <= 0

@@ -47,7 +47,9 @@ type Call struct {
 
 	isRebooting bool // isRebooting is true while the call is in reboot.now.
 
-	waits waitClock
+	waited     time.Duration // waited is the sum of the waits before waitsSince.
+	waitsSince time.Time     // waitsSince is zero unless the call waits.
+
 	table *Table
 	rank  uint64    // rank counts the calls in their order of arrival.
 	began time.Time // began is zero until the method begins.

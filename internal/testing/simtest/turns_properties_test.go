@@ -157,7 +157,9 @@ func (h *history) giveWaitingCommand() {
 
 func (h *history) giveWaitingAppend() { h.giveAppendWith("--wait-for 1h") }
 
-func (h *history) giveAppend() { h.giveAppendWith(pick(h.shuffle, "", "--timeout 10s", "--timeout 4m")) }
+func (h *history) giveAppend() {
+	h.giveAppendWith(pick(h.shuffle, "", "--timeout 10s", "--timeout 4m"))
+}
 
 func (h *history) giveAppendWith(flags string) {
 	o := new(givenOrder)
