@@ -3,7 +3,7 @@ GO ?= go
 VERSION ?= $(shell tools/version.sh --dirty 2>/dev/null || echo unknown)
 
 # The commits that count as released, the oldest first. The tests read this line too.
-RELEASES = ae6d57e 428b84a 77fadbc 8543cf8
+RELEASES = ae6d57e 428b84a 77fadbc 8543cf8 d4904436
 
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
 # has compiled. Without cgo the program is static, and runs with any C library.

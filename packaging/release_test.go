@@ -32,15 +32,16 @@ func createSigningKey(t *testing.T) string {
 	return prepare
 }
 
-// packageRelease040 packs that release's program with its own scripts and units, and returns the deb.
-func packageRelease040(t *testing.T) string {
+// packageRelease packs a release's program with its own scripts and units, and returns the deb.
+func packageRelease(t *testing.T, commit, version string) string {
 	t.Helper()
 	dir, programs := t.TempDir(), "bin/linux-"+runtime.GOARCH
-	here(t, "git -C .. archive "+program.Release040+" | tar -xC "+dir+"; cd "+dir+`
+	here(t, "git -C .. archive "+commit+" | tar -xC "+dir+"; cd "+dir+`
 		mkdir -p `+programs+`; touch bin/THIRD-PARTY-LICENCES `+programs+`/provisiond
-		for to in bin `+programs+`; do ln -s `+program.Release(t, program.Release040)+` $to/dominion; done
-		MACOS= PACKAGE_VERSION=0.4.0 SOURCE_DATE_EPOCH=$(date +%s) packaging/packages.sh dist `+runtime.GOARCH)
-	return dir + "/dist/dominion_0.4.0_" + runtime.GOARCH + ".deb"
+		for to in bin `+programs+`; do ln -s `+program.Release(t, commit)+` $to/dominion; done
+		MACOS= PACKAGE_VERSION=`+version+` SOURCE_DATE_EPOCH=$(date +%s) \
+			packaging/packages.sh dist `+runtime.GOARCH)
+	return dir + "/dist/dominion_" + version + "_" + runtime.GOARCH + ".deb"
 }
 
 // changeFile replaces the first occurrence of a text in a file, until the returned function is called.
@@ -129,13 +130,13 @@ func (r servedRelease) installWithDnf() machine {
 	return m
 }
 
-// upgradeFleet starts an overlord and the agent old1 from the deb of 0.4.0, and upgrades both.
+// upgradeFleet starts an overlord and the agent old1 from the deb of a release, and upgrades both.
 // A job runs during the overlord's upgrade.
-func (r servedRelease) upgradeFleet() machine {
-	server, agent, released := r.addClient("dc1"), r.addClient("old1"), packageRelease040(r.t)
+func (r servedRelease) upgradeFleet(commit, version string) machine {
+	server, agent, released := r.addClient("dc1"), r.addClient("old1"), packageRelease(r.t, commit, version)
 	for _, m := range []machine{server, agent} {
 		m.Copy(released, "released.deb")
-		m.run("sudo apt install ./released.deb; dominion version", program.Release040)
+		m.run("sudo apt install ./released.deb; dominion version", commit)
 	}
 	server.run("sudo dominion setup overlord")
 	agent.run(server.line("sudo dominion token create --install"))
@@ -144,7 +145,7 @@ func (r servedRelease) upgradeFleet() machine {
 	agent.await("test -e /run/ran")
 
 	upgrade := func(m machine, unit string) {
-		m.run(r.readCommands("apt"), "over (0.4.0)")
+		m.run(r.readCommands("apt"), "over ("+version+")")
 		m.await("sudo test /usr/bin/dominion -ef /proc/$(systemctl show -P MainPID " + unit + ")/exe")
 		server.await("sudo dominion ping old1")
 	}
@@ -160,7 +161,7 @@ func TestRepositoryInstallsAndUpgradesOnlyWhatWasSigned(t *testing.T) {
 	r := serveRelease(t)
 	r.checkSumsAndSBOM()
 	fresh := []machine{r.installWithApt(), r.installWithDnf()}
-	server := r.upgradeFleet()
+	server := r.upgradeFleet(program.Release050, "0.5.0")
 
 	for _, m := range fresh {
 		m.run(server.line("sudo dominion token create --install"))

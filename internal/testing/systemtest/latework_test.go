@@ -112,10 +112,14 @@ func TestFleetLateWorkRunsInItsOrder(t *testing.T) {
 	s.root.do("audit verify --fleet")
 }
 
-// With a released program on its way, late work runs in any order, as it did. But it still runs, and only once.
+// With a program before 0.5.0 on its way, late work runs in any order. But it still runs, and only once.
 func TestFleetLateWorkRunsInAMixedFleet(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.NewestByDay(t, program.Release040)
+	program.EachRelease(t, testLateWorkBesideRelease)
+}
+
+func testLateWorkBesideRelease(t *testing.T, commit string) {
+	today, released := program.Today(t), program.Release(t, commit)
 	for _, c := range []struct{ name, top, sub, agent string }{
 		{"released agent", today, today, released},
 		{"released sub-overlord", today, released, today},

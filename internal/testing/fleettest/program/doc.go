@@ -26,6 +26,9 @@
 //   - So do labels, maintenances, inventory, schedules and the roster: TestFleetUpgradeKeepsState
 //   - So do waiting requests, queued alerts, logins and archives: TestFleetUpgradeKeepsState
 //   - So do ephemeral machines, planned maintenances, pauses and steps that delete: TestFleetUpgradeKeepsPlans
+//   - So do the machines of a silent site, and the holders of names: TestFleetUpgradeKeepsDirectory
+//   - So does the sequence of waiting and timed orders: TestFleetUpgradeKeepsQueue
+//   - So do the kernels of capsules, and their arguments: TestFleetUpgradeKeepsCapsules
 //   - State directories and databases open. Released agents work with a newer overlord: TestFleetUpgradeKeepsFleet
 //   - Newer agents work with a released overlord: TestFleetReleased/*/AgentsFirst
 //
@@ -53,6 +56,18 @@
 //   - an agent's directory: copies, witnessed, and incoming/ with parts of copies that can be fetched again
 //   - an agent's journal: the memo, which is the result of the zero job
 //   - beside the logins: known_providers, signed_versions
+//
+// Version 6 adds the following. Release 0.4.0 ignores all but --no-turn: it closes such a rollout if that is still
+// open.
+//
+//   - the table meta: booted/, holder/, restart/, served_above, site/; holds_name in ephemeral/
+//   - a job, and a timed order on a machine: accepted_us
+//   - the rules of a rollout: --no-turn
+//   - a capsule: kernel_args
+//   - the history of backups: daily
+//   - schedule_tree, and an agent's schedules/state: planned
+//   - an agent's directory: running; late in copies; kills in the note of a reboot
+//   - an ephemeral machine's directory: token, and install.sh from the user data
 //
 // # What to expect of old releases
 //

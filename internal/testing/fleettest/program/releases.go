@@ -18,6 +18,7 @@ const (
 	Release020 = "428b84a"
 	Release030 = "77fadbc"
 	Release040 = "8543cf8"
+	Release050 = "d4904436"
 )
 
 // AllReleases returns the commits that count as released, the oldest first: RELEASES of the Makefile.
