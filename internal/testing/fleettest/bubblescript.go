@@ -125,6 +125,7 @@ func (d *hostedDaemon) Run(ctx context.Context, c process.Command) (*process.Res
 	case <-finished:
 	case <-s.released:
 	case <-d.killed:
+		time.Sleep(time.Millisecond) // The agent stops first, or it would start the next call of its queue.
 		return nil, errKilled
 	case <-ctx.Done():
 		s.addEntry(&s.stops, d.host)
