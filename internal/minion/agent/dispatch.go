@@ -100,7 +100,7 @@ func (c *workerPool) dispatchCallLocked(w *Work, state backlog.State, now time.T
 	w.setWaitsFor(v.WaitsFor)
 	switch {
 	case v.WaitsFor == "":
-		w.note = c.noteOrderLocked(w, state)
+		c.noteOrderLocked(w, state, now)
 		c.dequeueLocked(w)
 		w.start()
 		return false
@@ -143,20 +143,25 @@ func (c *workerPool) findRelationsLocked(ctx context.Context, w *Work, older []*
 	}()
 }
 
-// noteOrderLocked returns the warning for a call that starts out of its order, or "".
-func (c *workerPool) noteOrderLocked(w *Work, state backlog.State) (warning string) {
+// noteOrderLocked gives a warning to a call that starts out of its order.
+func (c *workerPool) noteOrderLocked(w *Work, state backlog.State, now time.Time) {
 	p := &w.place
-	isOrder := w.Slot() == nil // A frequent schedule would warn all the time.
-	mayBeUndone := w.kind >= kindCommand || p.Job.Method == "reboot.cancel"
-	if isOrder && mayBeUndone {
-		warning = backlog.DescribeOvertaking(state, w.waitedFor)
-	}
-	if p.Role == backlog.Late && backlog.IsNewer(&c.newest, p) {
-		return cmp.Or(warning, "it ran after "+c.newest.Job.String()+", which became due later")
+	if p.HasUnknownEffect { // Otherwise no related change has passed it since its arrival.
+		c.warnIfOvertakenLocked(w)
 	}
 
-	if isOrder && p.Role != backlog.Free && p.Due.After(c.newest.Due) {
+	mayBeUndone := w.kind >= kindCommand || p.Job.Method == "reboot.cancel"
+	if !mayBeUndone || w.Slot() != nil { // A frequent schedule would warn all the time.
+		return
+	}
+	w.note = cmp.Or(backlog.DescribeOvertaking(p, state, w.waitedFor, now), w.note)
+	if p.Role != backlog.Free && p.Due.After(c.newest.Due) {
 		c.newest = backlog.Place{Job: p.Job, Due: p.Due, Signed: p.Signed, Issued: p.Issued}
 	}
-	return warning
+}
+
+func (c *workerPool) warnIfOvertakenLocked(w *Work) {
+	if w.place.Role == backlog.Late && backlog.IsNewer(&c.newest, &w.place) {
+		w.note = "it ran after " + c.newest.Job.String() + ", which became due later"
+	}
 }

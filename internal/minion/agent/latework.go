@@ -102,4 +102,5 @@ func (c *workerPool) placeLocked(w *Work) {
 
 	isSentAgain := p.Role == backlog.OnTime && w.age > 0
 	p.IsQueued = p.Role == backlog.Late || isSentAgain
+	c.warnIfOvertakenLocked(w)
 }

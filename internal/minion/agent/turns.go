@@ -75,7 +75,7 @@ func (a *Agent) submit(ctx context.Context, w *Work) error {
 	if w.isLimitedByTimeout {
 		p.Until = first.Add(w.timeout)
 	}
-	p.YieldsUntil = first.Add(backlog.Patience(w.timeout, p.Until.Sub(first)))
+	p.YieldsUntil = time.Now().Add(backlog.Patience(w.timeout, time.Until(p.Until)))
 	if w.isLimitedByTimeout && w.age > w.timeout { // The overlord's deadline would cut it short.
 		return w.explainExpiry("its turn when the agent went down")
 	}
@@ -111,13 +111,14 @@ func (a *Agent) describeTurn(w *Work) {
 
 	switch s := w.verdict.steps; {
 	case w.kind != kindChange:
+		w.place.HasUnknownEffect = true
 	case s == nil:
 		_, w.turn.MayLock = builtin.Find(o.Method)
-		w.place.Subjects = backlog.ListSubjects(o.Method, w.args)
+		w.place.AddChange(o.Method, w.args)
 	default:
 		w.turn.MayLock = len(s.ListTurns()) > 0
 		for _, step := range s.ListChanges() {
-			w.place.Subjects = append(w.place.Subjects, backlog.ListSubjects(step.Call, step.With)...)
+			w.place.AddChange(step.Call, step.With)
 		}
 	}
 }

@@ -242,6 +242,7 @@ func TestNewerCopyNeverOvertakesAQueuedOne(t *testing.T) {
 		s.root.giveWaiting("run m01 --timeout 1h --shell", "--", slow.Line)
 		older := s.root.giveWaiting("copy v1" + flags)
 		write := s.root.giveWaiting("call m01 file.write " + s.path("conf") + " old")
+		command := s.root.giveWaiting("run m01 --shell", "--", s.ledger("command").Line)
 		s.minion("m01")
 		s.Await(1)
 
@@ -254,7 +255,9 @@ func TestNewerCopyNeverOvertakesAQueuedOne(t *testing.T) {
 		slow.Release()
 		s.root.do("job watch " + older)
 		s.root.do("job watch " + newer)
-		s.root.do("job watch "+write).tells("it ran after job "+unrelated, "which became due later")
+		s.root.do("job watch " + unrelated).tells("it ran before job " + command)
+		s.root.do("job watch " + write).neverTells("it ran")
+		s.root.do("job watch "+command).tells("it ran after job", "which became due later")
 		s.wantFile("site/old", "")
 		s.wantFile("site/new", "2")
 	})

@@ -53,6 +53,22 @@ func TestChangeWaitsForWorkBehindAQueuedLink(t *testing.T) {
 	})
 }
 
+func TestChangeWarnsWhileALateCommandRuns(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		s.away("m01")
+		late := s.root.giveWaiting("run m01 --shell", "--", s.slowLedger("deploy", 48*time.Second).Line)
+		s.minion("m01")
+		s.bubble.Pass(35 * time.Second)
+
+		write := "call m01 file.write " + s.path("conf") + " new"
+		s.root.do(write).within(0).tells("without waiting any longer for job " + late)
+		s.root.do("run m01 --shell --", s.ledger("look").Line).neverTells("it ran")
+		s.root.do("job watch " + late)
+		s.root.do(write).neverTells("it ran")
+	})
+}
+
 func TestResumedListDelaysOnlyWhatItsRemainingStepsWouldUndo(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(0)

@@ -44,6 +44,8 @@ type Place struct {
 	IsInSequence bool
 	// Subjects is the result of ListSubjects, for all steps.
 	Subjects []string
+	// HasUnknownEffect marks a call that may change more than its subjects, as a command does.
+	HasUnknownEffect bool
 
 	Due      time.Time // Due is a late order's own time, or else Accepted. Work that is on time is due at its arrival.
 	Accepted time.Time // Accepted is when an overlord took the order, as it says. It may be zero.

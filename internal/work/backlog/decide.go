@@ -92,19 +92,23 @@ func decideByRelations(p *Place, older []*Place, now time.Time) (v Verdict) {
 	return v
 }
 
-// DescribeOvertaking returns the warning for a call that starts although older work has not finished, or "". Running
-// work is like any other job, unless the call has waited for it.
-func DescribeOvertaking(s State, waitedFor string) string {
+// DescribeOvertaking returns the warning for a call that starts although older work could still undo it, or "".
+// waitedFor is the last WaitsFor of the call.
+func DescribeOvertaking(p *Place, s State, waitedFor string, now time.Time) (warning string) {
+	if s.IsMoreAnnounced {
+		warning = "it ran before " + waitsForArrivals
+	}
+
 	for _, other := range s.Older {
-		if other.IsQueued && !other.IsRunning {
-			return "it ran before " + other.Job.String() + ", which is older and still queued"
+		isKnownUnrelated := !p.HasUnknownEffect && !other.HasUnknownEffect
+		isAtTheFront := other.Role == Late && !other.hasOverstayed(now)
+		switch job := other.Job.String(); {
+		case isKnownUnrelated, !other.IsQueued:
+		case !other.IsRunning:
+			return "it ran before " + job + ", which is older and still queued"
+		case job == waitedFor, isAtTheFront && p.Role == OnTime:
+			warning = "it ran without waiting any longer for " + job
 		}
 	}
-	if s.IsMoreAnnounced {
-		return "it ran before " + waitsForArrivals
-	}
-	if slices.ContainsFunc(s.Older, func(other *Place) bool { return other.Job.String() == waitedFor }) {
-		return "it ran without waiting any longer for " + waitedFor
-	}
-	return ""
+	return warning
 }

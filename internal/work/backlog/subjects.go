@@ -23,6 +23,13 @@ const (
 // Resolver returns the names that a subject has on this machine now. It may block.
 type Resolver func(ctx context.Context, subject string) []string
 
+// AddChange notes what the call, or one of its steps, changes.
+func (p *Place) AddChange(method string, args []byte) {
+	subjects := ListSubjects(method, args)
+	p.Subjects = append(p.Subjects, subjects...)
+	p.HasUnknownEffect = p.HasUnknownEffect || len(subjects) == 0
+}
+
 // ListSubjects returns what a call of a built-in method changes, as its arguments say. Commands have no subjects.
 func ListSubjects(method string, args []byte) []string {
 	var in struct {
