@@ -45,6 +45,23 @@ func TestRolloutsTakeTurnsAcrossARestart(t *testing.T) {
 	})
 }
 
+func TestMissingCleanupStopsARolloutInItsPause(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(5)
+		begin := func(l drainList, machines string) string {
+			return s.root.do("steps --async --batch 1 --pause 1m " + l.path + " " + machines).word()
+		}
+		sharing, apart := s.writeDrainList("a", 0, s.ledger("undrain")), s.writeDrainList("b", 0, s.ledger("undrain"))
+		stopped, finishing := begin(sharing, "m02,m03"), begin(apart, "m04,m05")
+		s.bubble.Pass(10 * time.Second)
+
+		s.root.ends(3, "steps --batch 1 "+s.write("bad.yaml", "- run: 'true'\n- {run: 'false', always: true}")+" m01,m02")
+		s.root.ends(3, "job watch "+stopped).tells("is missing on m01")
+		s.root.do("job watch " + finishing)
+		sharing.drain.once(1)
+	})
+}
+
 func TestStageIsNotOverWhileAnOfflineMachineMayWork(t *testing.T) {
 	for _, link := range []string{"machine", "sub-overlord"} {
 		t.Run(link, func(t *testing.T) {

@@ -170,6 +170,9 @@ func (r *Run) readStage() (now *rollout.Progress, isRunning bool) {
 
 // roll runs the stages in order, until all are done or the remaining machines are left out.
 func (r *Run) roll(ctx context.Context, w wire, k keeper) {
+	r.shared.turns.open.Store(r, nil)
+	defer r.shared.turns.open.Delete(r)
+
 	var back time.Time // after a restart, machines have until then to reconnect
 	if r.earlier.resumed {
 		back = time.Now().Add(returnTime)

@@ -17,6 +17,8 @@ import (
 type turnQueue struct {
 	mu   sync.Mutex
 	runs []*Run
+
+	open sync.Map // open has each *Run that is going through its stages, with or without a place.
 }
 
 // takesTurns reports whether the order is a rollout that takes machines out of service.
@@ -81,7 +83,7 @@ func (q *turnQueue) leave(r *Run) {
 	}
 }
 
-// listWaiting returns the rollouts whose next stage waits for r.
+// listWaiting returns the rollouts whose next stage waits for r, or would follow it by itself after a pause.
 func (q *turnQueue) listWaiting(r *Run) []*Run {
 	var behind []*Run
 	q.mu.Lock()
@@ -90,6 +92,13 @@ func (q *turnQueue) listWaiting(r *Run) []*Run {
 	}
 	q.mu.Unlock()
 
+	for key := range q.open.Range {
+		other := key.(*Run)
+		now, _ := other.readStage()
+		if other != r && now.Step == rollout.Rest && other.Plan.takesTurns() {
+			behind = append(behind, other)
+		}
+	}
 	return slices.DeleteFunc(behind, func(other *Run) bool {
 		_, isRunning := other.readStage()
 		return isRunning || other.Plan.Rollout.Rules.NoTurn || findBlocker(other, []*Run{r}) == nil
