@@ -136,8 +136,19 @@ func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error
 		running = slices.Concat(running, r.stopGivenUp())
 		slices.Sort(running)
 		running = slices.Compact(running)
+	} else if list := r.Run.Plan.Steps; list != nil && list.HasCleanup() {
+		err = warnOfCleanup(err, again)
 	}
 	return running, skipped, err
+}
+
+// warnOfCleanup adds to the error of an unstored cancellation, since people repeat a command that has failed.
+func warnOfCleanup(err error, isSecond bool) error {
+	warning := "the cleanup steps (always) still run, but cancelling the job again on this host would stop them"
+	if isSecond {
+		warning = "NO CLEANUP: a second cancellation also stops the cleanup steps (always)"
+	}
+	return call.Errorf(call.CodeOf(err), "%s; %s", call.DetailOf(err), warning)
 }
 
 // Withdraw cancels a job on behalf of an overlord, regardless of that overlord's session.

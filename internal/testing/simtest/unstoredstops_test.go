@@ -105,6 +105,19 @@ func TestUnstoredStopsApplyToARestoredStore(t *testing.T) {
 	})
 }
 
+func TestUnstoredCancellationSaysWhatASecondOneDoes(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		list := s.beginHeldSteps("m01")
+		s.Faults.FailAll("store.(*DB).Update")
+		defer s.Faults.Mend()
+		s.root.ends(1, "job cancel "+list.job).tells("not stored yet", "again on this host would stop them")
+		list.last.once(1)
+		s.root.ends(1, "job cancel "+list.job).tells("not stored yet", "NO CLEANUP")
+		s.Until("the cleanup is stopped", func() bool { return len(list.last.Stops()) == 1 })
+	})
+}
+
 func TestStatusWarnsOfStopsThatWereNotApplied(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(0)
