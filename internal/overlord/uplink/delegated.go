@@ -88,9 +88,13 @@ func (l *Link) serveDelegation(ctx context.Context, d agent.Delegation) (events 
 	}
 	l.Files.KeepHint(reading, p, req.Files)
 	d.Args, req.Files = nil, nil // free the memory: the job may run for long
-	req.Cancel = req.Cancel || l.Parent.Agent.IsBarred(p.Order.Job)
+	isBarred := !req.Cancel && l.Parent.Agent.IsBarred(p.Order.Job)
+	req.Cancel = req.Cancel || isBarred
 	r, stored, live, err := l.takeDelegated(answering, d.Parent, p, req.Cancel || withdrawn(ctx))
 	l.Jobs.NoteFromParent(p.Order.Job)
+	if isBarred && errors.Is(err, jobs.ErrNotBegun) { // The parent does not believe a cancellation that it has not sent.
+		return nil, call.Errorf(call.Denied, "%s", call.DetailOf(err))
+	}
 	if err != nil {
 		return nil, err
 	}
