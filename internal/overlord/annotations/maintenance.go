@@ -104,6 +104,10 @@ func (s *Service) EndMaintenance(
 		p.IsPlanned = p.IsPlanned || r.Msg.Planned // It may have begun in this instant.
 		return slices.Contains(ended[machine], p)
 	})
+	if err == nil {
+		without := slices.DeleteFunc(names, func(name string) bool { return len(ended[name]) > 0 })
+		err = s.Storage.RecordNoMaintenance(ctx, c.Actor(), without)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -95,6 +95,8 @@ func (k *Keeper) resumeVersion(ctx context.Context, seen *entry) error {
 			e.moveTo(active)
 			e.setCursor(time.Now().Add(confirmTime))
 			d.addRecord(caller.From(ctx).Actor(), "schedule.resume", e, "")
+		case k.Storage.IsShared():
+			d.addRecord(caller.From(ctx).Actor(), "schedule.resume", e, "it was not paused")
 		}
 		return nil
 	})

@@ -121,6 +121,16 @@ func (k *Storage) EndMaintenance(
 	return k.changeMaintenanceLocked(ctx, actor, maintenanceChange{ended: ended, why: why})
 }
 
+// RecordNoMaintenance audits that an operator has found no maintenance to remove; see IsShared.
+func (k *Storage) RecordNoMaintenance(ctx context.Context, actor string, machines []string) error {
+	if !k.isShared || len(machines) == 0 {
+		return nil
+	}
+	return k.DB.Update(ctx, func(tx *store.Tx) error {
+		return auditMachines(tx, actor, "maintenance.end", machines, "there was none")
+	})
+}
+
 // AdvanceMaintenance begins the planned periods that are due, and removes those whose time is over. It reports whether
 // any has begun.
 func (k *Storage) AdvanceMaintenance(ctx context.Context, actor string, now time.Time) (hasBegun bool, _ error) {

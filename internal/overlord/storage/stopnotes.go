@@ -72,6 +72,10 @@ func (n *StopNote) HasLater(subject string, actions ...string) bool {
 	})
 }
 
+// IsShared reports whether standby hosts can use the store. A command that finds no stop to lift then leaves a record
+// all the same, because another host may have that stop in its file.
+func (k *Storage) IsShared() bool { return k.isShared }
+
 // stopFile mirrors the notes of the queued stops in statedir.Stops.
 type stopFile struct {
 	saving    sync.Mutex  // saving is held across the disk, so no stop may wait for it.

@@ -197,6 +197,8 @@ func TestFleetStandbyRunsNoStageOfACancelledRollout(t *testing.T) {
 		jobs[machine] = first.beginRestingRollout("m01,"+machine, l)
 	}
 
+	first.root.do("schedule set lifted m01 --every 24h -- true")
+
 	// The active host exits soon after it has lost the database, unless it knows of no standby.
 	standby.overlord.kill()
 	first.overlord.kill()
@@ -206,6 +208,8 @@ func TestFleetStandbyRunsNoStageOfACancelledRollout(t *testing.T) {
 	for _, job := range jobs {
 		first.root.ends(1, "job cancel --no-wait "+job).tells("a standby host that takes over does not know of it")
 	}
+	first.root.ends(1, "schedule pause lifted").tells("not stored yet")
+	first.root.ends(1, "maintenance set m01 --for 3h").tells("not stored yet")
 	first.awaitInFile("m02/barred", jobs["m02"])
 	sub.awaitInFile("overlord/minion/barred", jobs["sub-1"])
 
@@ -217,13 +221,17 @@ func TestFleetStandbyRunsNoStageOfACancelledRollout(t *testing.T) {
 	standby.await(3)
 	for machine, job := range jobs {
 		standby.resultsOf(job)
-		standby.root.try("job results -o jsonl " + job).prints("withdrawn")
+		standby.root.try("job results -o jsonl " + job).prints("withdrawn").lacks("unreachable")
 		ledgers[machine].once(1)
 	}
+	standby.root.do("schedule resume lifted")
+	standby.root.do("maintenance remove m01")
 
 	standby.overlord.kill()
 	first.up()
 	for _, job := range jobs {
 		first.wantAudited("local/root", "job.cancel", job)
 	}
+	first.root.do("schedule list").prints("active").lacks("paused")
+	first.root.do("maintenance list").lacks("m01")
 }
