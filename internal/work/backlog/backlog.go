@@ -21,7 +21,7 @@ const (
 	// LateAfter is the longest delay that does not make a call late.
 	LateAfter = 5 * time.Second
 
-	// returnTime is how long after the machine's return all late work goes first.
+	// returnTime is how long after the machine's return the whole queue goes first.
 	returnTime = 30 * time.Second
 )
 

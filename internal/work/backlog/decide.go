@@ -63,7 +63,7 @@ func Decide(p *Place, s State, now time.Time) Verdict {
 	for _, other := range s.Older {
 		switch {
 		case other.hasOverstayed(now):
-		case yieldsToAll && other.Role == Late:
+		case yieldsToAll && other.IsQueued && other.Role != Resumed: // Calls that have yielded must not all start at once.
 			return Verdict{WaitsFor: other.Job.String()}
 		case !s.IsOpen || !sharesSequence(p, other):
 		case isOver && other.IsRunning: // The two still start in sequence.
