@@ -155,6 +155,8 @@ func (a *Agent) limitWait(ctx context.Context, w *Work) (context.Context, contex
 		limit = newsTime
 	case w.isLimitedByTimeout:
 		code = call.Timeout
+	case w.Slot() != nil && !w.place.IsQueued && w.timeout < limit:
+		limit, code = w.timeout, call.Timeout
 	}
 
 	ctx, stop := context.WithTimeoutCause(ctx, limit, &call.Error{Code: code})

@@ -138,6 +138,22 @@ func TestNothingWaitsOnAMachineThatWasNeverAway(t *testing.T) {
 	})
 }
 
+func TestScheduledRunWaitsForAListOnlyAsLongAsItsTimeout(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		patch, work := s.writePatchFile("patch"), s.ledger("work")
+		job := s.root.do("steps --async " + patch.path + " m01").word()
+		list := s.write("list.yaml", fmt.Sprintf("- run: %s\n- {always: true, run: '%s'}\n", work.Line, patch.undrain.Line))
+		s.root.do("schedule set noon m01 --steps "+list+" --zone UTC --cron", "1 12 * * *")
+		s.bubble.Pass(5 * time.Minute)
+
+		patch.patch.Release()
+		s.root.do("job watch " + job)
+		s.root.sees("schedule show noon", "1 failed")
+		work.once(0)
+	})
+}
+
 func TestWaitingCallsOccupyNoWorker(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(0)
