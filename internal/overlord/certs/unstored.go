@@ -42,7 +42,8 @@ func (cm *Manager) RedoRevocation(ctx context.Context, note *storage.StopNote) e
 	var hasOld, hasNew bool
 	for _, c := range certs {
 		isOld := c.NotBefore.Add(pki.Backdate).Before(note.At)
-		hasOld = hasOld || (isOld && c.Revoked.IsZero() && c.NotAfter.After(note.At))
+		isValid := c.Revoked.IsZero() && c.NotAfter.After(note.At)
+		hasOld = hasOld || (isOld && isValid)
 		hasNew = hasNew || !isOld
 	}
 	id := pki.Identity{Role: note.Role, Name: note.Object}
