@@ -1,4 +1,4 @@
-// Package backlog decides when the work of a machine starts after an outage. DESIGN.md has the properties that it keeps.
+// Package backlog decides when the work of a machine starts after an outage. DESIGN.md has its properties.
 //
 // Work is late if it waited for an offline machine, or if its time passed while the agent was down. The agent's worker
 // pool calls [Sort], [MarkFront] and [Decide] after each change. An overlord only tells it what is still to come: see

@@ -139,7 +139,10 @@ func TestDecideBoundsEveryDelay(t *testing.T) {
 		{"change that is related to nothing", impatient, announced, Verdict{}},
 		{"change behind work that may come", with(impatient, touch), State{MayMoreCome: true}, Verdict{}},
 
-		{"unknown relation", with(change, touch), after(queued), Verdict{WaitsFor: queued.Job.String(), NeedsRelations: true}},
+		{
+			"unknown relation", with(change, touch), after(queued),
+			Verdict{WaitsFor: queued.Job.String(), NeedsRelations: true},
+		},
 		{"unrelated change", with(change, relate(queued, false)), after(running, queued), Verdict{}},
 		{"related change", related, after(running, queued), waits(queued)},
 		{"related change without time", with(related, expire), after(running, queued), fails(queued)},

@@ -47,7 +47,7 @@ func (d *driver) findDeadline(i int) time.Time { return d.r.extendDeadline(d.dea
 
 func (b *batch) findDeadline() time.Time { return b.r.extendDeadline(b.deadline, b.at...) }
 
-// appendAge adds Call.age_us to the own part of a call that has waited. An agent that has restarted needs it to keep the
+// appendAge adds Call.age_us to the own part of a call that has waited. A restarted agent needs it to keep the
 // call's place, and to limit its further waits. An order that waits for machines has times of its own for that.
 func (d *driver) appendAge(part []byte, machine string) []byte {
 	if d.r.Plan.Wait || !d.r.HasWaited(machine) {
