@@ -149,3 +149,19 @@ func TestFleetListThatHasWaitedGetsItsWholeTimeout(t *testing.T) {
 		w.want("log", "a.b.")
 	})
 }
+
+func TestFleetRebootThatHasWaitedGetsItsWholeTimeout(t *testing.T) {
+	forEachLevel(t, func(t *testing.T, s, home *site, machine string) {
+		m := rebootSite{home, home.startBox(machine)}
+		s.root.do("map build")
+		const work = "touch /run/reboot-required; echo work >/srv/ledger; sleep 25"
+		s.root.do("run --delegate --async "+machine+" --shell --", work)
+		s.until("the work runs", func() bool { return m.readLedger() == "work" })
+
+		const line = " reboot.now if_wanted=true wait=true --timeout 30s --delegate --yes-count 1"
+		job, given := s.root.do("call --async "+machine+line).word(), time.Now()
+		s.until("the first timeout has passed", func() bool { return time.Since(given) > 31*time.Second })
+		m.bootAgain()
+		s.root.do("job watch " + job).prints("back: true")
+	})
+}
