@@ -122,7 +122,7 @@ func (x SetGroupRequest_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetGroupRequest_Mode.Descriptor instead.
 func (SetGroupRequest_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{50, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{51, 0}
 }
 
 type EnrolRequest struct {
@@ -478,7 +478,8 @@ type StatusResponse struct {
 	SubOverlords  uint64 `protobuf:"varint,61,opt,name=sub_overlords,json=subOverlords,proto3" json:"sub_overlords,omitempty"` // the number of sub-overlords directly below this overlord
 	// the configuration key strict_orders: clients refuse a change with a likely mistake, unless the operator forces it
 	StrictOrders bool     `protobuf:"varint,62,opt,name=strict_orders,json=strictOrders,proto3" json:"strict_orders,omitempty"`
-	Hosts        []string `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"` // HOST:PORT of each host of this overlord, if it has standby hosts
+	OneFleet     bool     `protobuf:"varint,64,opt,name=one_fleet,json=oneFleet,proto3" json:"one_fleet,omitempty"` // the configuration key one_fleet: a tree of overlords behaves as one fleet
+	Hosts        []string `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"`                        // HOST:PORT of each host of this overlord, if it has standby hosts
 	// The answer to StatusRequest.census. It is absent if the API level is below 4, if the caller may not list machines,
 	// or if counting failed. In that case call Minions of FleetService or TreeService, which returns the machines or an
 	// error with the reason.
@@ -744,6 +745,13 @@ func (x *StatusResponse) GetSubOverlords() uint64 {
 func (x *StatusResponse) GetStrictOrders() bool {
 	if x != nil {
 		return x.StrictOrders
+	}
+	return false
+}
+
+func (x *StatusResponse) GetOneFleet() bool {
+	if x != nil {
+		return x.OneFleet
 	}
 	return false
 }
@@ -1544,7 +1552,8 @@ type ResolveResponse struct {
 	// (folded, as in web[1-3])
 	Silent string `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`
 	// with where: machines that the target matches, but for which the condition could not be evaluated, usually because
-	// facts are missing (folded, as in web[1-3])
+	// facts are missing (folded, as in web[1-3]). With delegate it also has the machines that may match, but whose
+	// sub-overlord did not answer. Those are in unknown too, so an order counts them as unreachable
 	Unjudged      string   `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`
 	UnjudgedCount uint64   `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
 	WhereMistakes []string `protobuf:"bytes,20,rep,name=where_mistakes,json=whereMistakes,proto3" json:"where_mistakes,omitempty"` // the entries of label_hints that are likely mistakes
@@ -1735,6 +1744,7 @@ type Maintenance struct {
 	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	Operator      string                 `protobuf:"bytes,4,opt,name=operator,proto3" json:"operator,omitempty"`
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Site          string                 `protobuf:"bytes,6,opt,name=site,proto3" json:"site,omitempty"` // the sub-overlord at which it was set; empty if it was set here
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1800,6 +1810,13 @@ func (x *Maintenance) GetOperator() string {
 func (x *Maintenance) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *Maintenance) GetSite() string {
+	if x != nil {
+		return x.Site
 	}
 	return ""
 }
@@ -4363,7 +4380,8 @@ type GroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// the group to return; empty means all. SOURCE/GROUP names a group that an external program (a source) provides
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Sources       bool   `protobuf:"varint,2,opt,name=sources,proto3" json:"sources,omitempty"` // if name is empty: also list the sources of external groups, and their groups
+	Sources       bool   `protobuf:"varint,2,opt,name=sources,proto3" json:"sources,omitempty"`   // if name is empty: also list the sources of external groups, and their groups
+	Delegate      bool   `protobuf:"varint,3,opt,name=delegate,proto3" json:"delegate,omitempty"` // from API level 5 on: cover the machines and groups of sub-overlords too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4412,14 +4430,25 @@ func (x *GroupsRequest) GetSources() bool {
 	return false
 }
 
+func (x *GroupsRequest) GetDelegate() bool {
+	if x != nil {
+		return x.Delegate
+	}
+	return false
+}
+
 type Group struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Members string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // the members, as a target expression without groups (folded, as in web[1-3])
 	Count   uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// for a dynamic group: the target expression that is evaluated each time the group is used; empty for a static group
-	Live          string `protobuf:"bytes,4,opt,name=live,proto3" json:"live,omitempty"`
-	Where         string `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // for a dynamic group: a condition on facts and labels that its members must meet
+	Live        string   `protobuf:"bytes,4,opt,name=live,proto3" json:"live,omitempty"`
+	Where       string   `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"`                                   // for a dynamic group: a condition on facts and labels that its members must meet
+	Sites       []string `protobuf:"bytes,6,rep,name=sites,proto3" json:"sites,omitempty"`                                   // with delegate: the sub-overlords that have a group of this name, sorted
+	OnlyAtSites bool     `protobuf:"varint,7,opt,name=only_at_sites,json=onlyAtSites,proto3" json:"only_at_sites,omitempty"` // with delegate: true if this overlord has no group of this name
+	// with delegate: machines that may be members, but whose sub-overlord did not answer (folded, as in web[1-3])
+	Undecided     string `protobuf:"bytes,8,opt,name=undecided,proto3" json:"undecided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4489,10 +4518,32 @@ func (x *Group) GetWhere() string {
 	return ""
 }
 
+func (x *Group) GetSites() []string {
+	if x != nil {
+		return x.Sites
+	}
+	return nil
+}
+
+func (x *Group) GetOnlyAtSites() bool {
+	if x != nil {
+		return x.OnlyAtSites
+	}
+	return false
+}
+
+func (x *Group) GetUndecided() string {
+	if x != nil {
+		return x.Undecided
+	}
+	return ""
+}
+
 type GroupsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Groups        []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	Sources       []*GroupSource         `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
+	Coverage      *Coverage              `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4541,6 +4592,67 @@ func (x *GroupsResponse) GetSources() []*GroupSource {
 	return nil
 }
 
+func (x *GroupsResponse) GetCoverage() *Coverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
+}
+
+// Coverage says what a list of labels, groups or maintenances lacks. Its names are folded, as in web[1-3].
+type Coverage struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	LeftOut string                 `protobuf:"bytes,1,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // without delegate: the direct sub-overlords, whose entries the list leaves out
+	// with delegate: the sub-overlords that did not answer. The list has their last known entries, if there are any
+	Silent        string `protobuf:"bytes,2,opt,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Coverage) Reset() {
+	*x = Coverage{}
+	mi := &file_apipb_api_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Coverage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Coverage) ProtoMessage() {}
+
+func (x *Coverage) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
+func (*Coverage) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *Coverage) GetLeftOut() string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return ""
+}
+
+func (x *Coverage) GetSilent() string {
+	if x != nil {
+		return x.Silent
+	}
+	return ""
+}
+
 // GroupSource is a program on the overlord's host that lists the members of external groups.
 type GroupSource struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -4555,7 +4667,7 @@ type GroupSource struct {
 
 func (x *GroupSource) Reset() {
 	*x = GroupSource{}
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +4679,7 @@ func (x *GroupSource) String() string {
 func (*GroupSource) ProtoMessage() {}
 
 func (x *GroupSource) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +4692,7 @@ func (x *GroupSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSource.ProtoReflect.Descriptor instead.
 func (*GroupSource) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupSource) GetName() string {
@@ -4625,7 +4737,7 @@ type SetGroupRequest struct {
 
 func (x *SetGroupRequest) Reset() {
 	*x = SetGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4637,7 +4749,7 @@ func (x *SetGroupRequest) String() string {
 func (*SetGroupRequest) ProtoMessage() {}
 
 func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4650,7 +4762,7 @@ func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetGroupRequest) GetName() string {
@@ -4702,7 +4814,7 @@ type SetGroupResponse struct {
 
 func (x *SetGroupResponse) Reset() {
 	*x = SetGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4714,7 +4826,7 @@ func (x *SetGroupResponse) String() string {
 func (*SetGroupResponse) ProtoMessage() {}
 
 func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4727,7 +4839,7 @@ func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetGroupResponse) GetGroup() *Group {
@@ -4774,7 +4886,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4786,7 +4898,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4799,7 +4911,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -4817,7 +4929,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4829,7 +4941,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4842,7 +4954,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 type BuildMapRequest struct {
@@ -4857,7 +4969,7 @@ type BuildMapRequest struct {
 
 func (x *BuildMapRequest) Reset() {
 	*x = BuildMapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +4981,7 @@ func (x *BuildMapRequest) String() string {
 func (*BuildMapRequest) ProtoMessage() {}
 
 func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +4994,7 @@ func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapRequest.ProtoReflect.Descriptor instead.
 func (*BuildMapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BuildMapRequest) GetAppend() bool {
@@ -4926,7 +5038,7 @@ type BuildMapEvent struct {
 
 func (x *BuildMapEvent) Reset() {
 	*x = BuildMapEvent{}
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4938,7 +5050,7 @@ func (x *BuildMapEvent) String() string {
 func (*BuildMapEvent) ProtoMessage() {}
 
 func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4951,7 +5063,7 @@ func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapEvent.ProtoReflect.Descriptor instead.
 func (*BuildMapEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BuildMapEvent) GetLine() string {
@@ -4983,7 +5095,7 @@ type MapRequest struct {
 
 func (x *MapRequest) Reset() {
 	*x = MapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4995,7 +5107,7 @@ func (x *MapRequest) String() string {
 func (*MapRequest) ProtoMessage() {}
 
 func (x *MapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5008,7 +5120,7 @@ func (x *MapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapRequest.ProtoReflect.Descriptor instead.
 func (*MapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 type MapResponse struct {
@@ -5021,7 +5133,7 @@ type MapResponse struct {
 
 func (x *MapResponse) Reset() {
 	*x = MapResponse{}
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5033,7 +5145,7 @@ func (x *MapResponse) String() string {
 func (*MapResponse) ProtoMessage() {}
 
 func (x *MapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5046,7 +5158,7 @@ func (x *MapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapResponse.ProtoReflect.Descriptor instead.
 func (*MapResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MapResponse) GetMap() *FleetMap {
@@ -5075,7 +5187,7 @@ type FleetMap struct {
 
 func (x *FleetMap) Reset() {
 	*x = FleetMap{}
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5087,7 +5199,7 @@ func (x *FleetMap) String() string {
 func (*FleetMap) ProtoMessage() {}
 
 func (x *FleetMap) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5100,7 +5212,7 @@ func (x *FleetMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FleetMap.ProtoReflect.Descriptor instead.
 func (*FleetMap) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FleetMap) GetRoot() *MapNode {
@@ -5139,7 +5251,7 @@ type MapNode struct {
 
 func (x *MapNode) Reset() {
 	*x = MapNode{}
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5263,7 @@ func (x *MapNode) String() string {
 func (*MapNode) ProtoMessage() {}
 
 func (x *MapNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5276,7 @@ func (x *MapNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapNode.ProtoReflect.Descriptor instead.
 func (*MapNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MapNode) GetName() string {
@@ -5219,7 +5331,7 @@ type MapConflict struct {
 
 func (x *MapConflict) Reset() {
 	*x = MapConflict{}
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5231,7 +5343,7 @@ func (x *MapConflict) String() string {
 func (*MapConflict) ProtoMessage() {}
 
 func (x *MapConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5244,7 +5356,7 @@ func (x *MapConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapConflict.ProtoReflect.Descriptor instead.
 func (*MapConflict) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MapConflict) GetName() string {
@@ -5273,7 +5385,7 @@ type ClusterChanged struct {
 
 func (x *ClusterChanged) Reset() {
 	*x = ClusterChanged{}
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5397,7 @@ func (x *ClusterChanged) String() string {
 func (*ClusterChanged) ProtoMessage() {}
 
 func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5410,7 @@ func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChanged.ProtoReflect.Descriptor instead.
 func (*ClusterChanged) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ClusterChanged) GetSerial() uint64 {
@@ -5330,7 +5442,7 @@ type ClusterShowRequest struct {
 
 func (x *ClusterShowRequest) Reset() {
 	*x = ClusterShowRequest{}
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5454,7 @@ func (x *ClusterShowRequest) String() string {
 func (*ClusterShowRequest) ProtoMessage() {}
 
 func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5467,7 @@ func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 type ClusterShowResponse struct {
@@ -5381,7 +5493,7 @@ type ClusterShowResponse struct {
 
 func (x *ClusterShowResponse) Reset() {
 	*x = ClusterShowResponse{}
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +5505,7 @@ func (x *ClusterShowResponse) String() string {
 func (*ClusterShowResponse) ProtoMessage() {}
 
 func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +5518,7 @@ func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowResponse.ProtoReflect.Descriptor instead.
 func (*ClusterShowResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterShowResponse) GetExists() bool {
@@ -5525,7 +5637,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5537,7 +5649,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5550,7 +5662,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterNode) GetName() string {
@@ -5627,7 +5739,7 @@ type ClusterCandidate struct {
 
 func (x *ClusterCandidate) Reset() {
 	*x = ClusterCandidate{}
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5751,7 @@ func (x *ClusterCandidate) String() string {
 func (*ClusterCandidate) ProtoMessage() {}
 
 func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5764,7 @@ func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCandidate.ProtoReflect.Descriptor instead.
 func (*ClusterCandidate) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterCandidate) GetName() string {
@@ -5713,7 +5825,7 @@ type ClusterSetMasterRequest struct {
 
 func (x *ClusterSetMasterRequest) Reset() {
 	*x = ClusterSetMasterRequest{}
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5837,7 @@ func (x *ClusterSetMasterRequest) String() string {
 func (*ClusterSetMasterRequest) ProtoMessage() {}
 
 func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5850,7 @@ func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetMasterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetMasterRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterSetMasterRequest) GetNode() string {
@@ -5758,7 +5870,7 @@ type ClusterSetCandidatesRequest struct {
 
 func (x *ClusterSetCandidatesRequest) Reset() {
 	*x = ClusterSetCandidatesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5770,7 +5882,7 @@ func (x *ClusterSetCandidatesRequest) String() string {
 func (*ClusterSetCandidatesRequest) ProtoMessage() {}
 
 func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5783,7 +5895,7 @@ func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetCandidatesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetCandidatesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{67}
+	return file_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterSetCandidatesRequest) GetNodes() []string {
@@ -5812,7 +5924,7 @@ type ClusterSetNodeRequest struct {
 
 func (x *ClusterSetNodeRequest) Reset() {
 	*x = ClusterSetNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5936,7 @@ func (x *ClusterSetNodeRequest) String() string {
 func (*ClusterSetNodeRequest) ProtoMessage() {}
 
 func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +5949,7 @@ func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{68}
+	return file_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClusterSetNodeRequest) GetNode() string {
@@ -5877,7 +5989,7 @@ type ClusterRemoveNodeRequest struct {
 
 func (x *ClusterRemoveNodeRequest) Reset() {
 	*x = ClusterRemoveNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +6001,7 @@ func (x *ClusterRemoveNodeRequest) String() string {
 func (*ClusterRemoveNodeRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +6014,7 @@ func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{69}
+	return file_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClusterRemoveNodeRequest) GetNode() string {
@@ -5921,7 +6033,7 @@ type ClusterInstancesRequest struct {
 
 func (x *ClusterInstancesRequest) Reset() {
 	*x = ClusterInstancesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5933,7 +6045,7 @@ func (x *ClusterInstancesRequest) String() string {
 func (*ClusterInstancesRequest) ProtoMessage() {}
 
 func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5946,7 +6058,7 @@ func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{70}
+	return file_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClusterInstancesRequest) GetName() string {
@@ -5966,7 +6078,7 @@ type ClusterInstancesResponse struct {
 
 func (x *ClusterInstancesResponse) Reset() {
 	*x = ClusterInstancesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5978,7 +6090,7 @@ func (x *ClusterInstancesResponse) String() string {
 func (*ClusterInstancesResponse) ProtoMessage() {}
 
 func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5991,7 +6103,7 @@ func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesResponse.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{71}
+	return file_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterInstancesResponse) GetInstances() []*ClusterInstance {
@@ -6024,7 +6136,7 @@ type ClusterInstance struct {
 
 func (x *ClusterInstance) Reset() {
 	*x = ClusterInstance{}
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6148,7 @@ func (x *ClusterInstance) String() string {
 func (*ClusterInstance) ProtoMessage() {}
 
 func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6161,7 @@ func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstance.ProtoReflect.Descriptor instead.
 func (*ClusterInstance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{72}
+	return file_apipb_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClusterInstance) GetName() string {
@@ -6118,7 +6230,7 @@ type ClusterNIC struct {
 
 func (x *ClusterNIC) Reset() {
 	*x = ClusterNIC{}
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6130,7 +6242,7 @@ func (x *ClusterNIC) String() string {
 func (*ClusterNIC) ProtoMessage() {}
 
 func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6143,7 +6255,7 @@ func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNIC.ProtoReflect.Descriptor instead.
 func (*ClusterNIC) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{73}
+	return file_apipb_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClusterNIC) GetIp() string {
@@ -6176,7 +6288,7 @@ type ClusterInstanceRequest struct {
 
 func (x *ClusterInstanceRequest) Reset() {
 	*x = ClusterInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6188,7 +6300,7 @@ func (x *ClusterInstanceRequest) String() string {
 func (*ClusterInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6201,7 +6313,7 @@ func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{74}
+	return file_apipb_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterInstanceRequest) GetName() string {
@@ -6269,7 +6381,7 @@ type ClusterRemoveInstanceRequest struct {
 
 func (x *ClusterRemoveInstanceRequest) Reset() {
 	*x = ClusterRemoveInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6281,7 +6393,7 @@ func (x *ClusterRemoveInstanceRequest) String() string {
 func (*ClusterRemoveInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6294,7 +6406,7 @@ func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{75}
+	return file_apipb_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClusterRemoveInstanceRequest) GetName() string {
@@ -6317,7 +6429,7 @@ type ClusterImportRequest struct {
 
 func (x *ClusterImportRequest) Reset() {
 	*x = ClusterImportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6329,7 +6441,7 @@ func (x *ClusterImportRequest) String() string {
 func (*ClusterImportRequest) ProtoMessage() {}
 
 func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6342,7 +6454,7 @@ func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterImportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterImportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{76}
+	return file_apipb_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ClusterImportRequest) GetData() []byte {
@@ -6374,7 +6486,7 @@ type ClusterExportRequest struct {
 
 func (x *ClusterExportRequest) Reset() {
 	*x = ClusterExportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6498,7 @@ func (x *ClusterExportRequest) String() string {
 func (*ClusterExportRequest) ProtoMessage() {}
 
 func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6511,7 @@ func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{77}
+	return file_apipb_api_proto_rawDescGZIP(), []int{78}
 }
 
 type ClusterExportResponse struct {
@@ -6412,7 +6524,7 @@ type ClusterExportResponse struct {
 
 func (x *ClusterExportResponse) Reset() {
 	*x = ClusterExportResponse{}
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6424,7 +6536,7 @@ func (x *ClusterExportResponse) String() string {
 func (*ClusterExportResponse) ProtoMessage() {}
 
 func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6437,7 +6549,7 @@ func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExportResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{78}
+	return file_apipb_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ClusterExportResponse) GetData() []byte {
@@ -6462,7 +6574,7 @@ type ClusterShowKeyRequest struct {
 
 func (x *ClusterShowKeyRequest) Reset() {
 	*x = ClusterShowKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6474,7 +6586,7 @@ func (x *ClusterShowKeyRequest) String() string {
 func (*ClusterShowKeyRequest) ProtoMessage() {}
 
 func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6487,7 +6599,7 @@ func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{79}
+	return file_apipb_api_proto_rawDescGZIP(), []int{80}
 }
 
 type ClusterKeyResponse struct {
@@ -6499,7 +6611,7 @@ type ClusterKeyResponse struct {
 
 func (x *ClusterKeyResponse) Reset() {
 	*x = ClusterKeyResponse{}
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6511,7 +6623,7 @@ func (x *ClusterKeyResponse) String() string {
 func (*ClusterKeyResponse) ProtoMessage() {}
 
 func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6524,7 +6636,7 @@ func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterKeyResponse.ProtoReflect.Descriptor instead.
 func (*ClusterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{80}
+	return file_apipb_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ClusterKeyResponse) GetKey() []byte {
@@ -6543,7 +6655,7 @@ type ClusterRotateKeyRequest struct {
 
 func (x *ClusterRotateKeyRequest) Reset() {
 	*x = ClusterRotateKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6555,7 +6667,7 @@ func (x *ClusterRotateKeyRequest) String() string {
 func (*ClusterRotateKeyRequest) ProtoMessage() {}
 
 func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6568,7 +6680,7 @@ func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{81}
+	return file_apipb_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ClusterRotateKeyRequest) GetKey() []byte {
@@ -6588,7 +6700,7 @@ type CertsRequest struct {
 
 func (x *CertsRequest) Reset() {
 	*x = CertsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +6712,7 @@ func (x *CertsRequest) String() string {
 func (*CertsRequest) ProtoMessage() {}
 
 func (x *CertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +6725,7 @@ func (x *CertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsRequest.ProtoReflect.Descriptor instead.
 func (*CertsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{82}
+	return file_apipb_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CertsRequest) GetPendingOnly() bool {
@@ -6640,7 +6752,7 @@ type CertsResponse struct {
 
 func (x *CertsResponse) Reset() {
 	*x = CertsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6652,7 +6764,7 @@ func (x *CertsResponse) String() string {
 func (*CertsResponse) ProtoMessage() {}
 
 func (x *CertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,7 +6777,7 @@ func (x *CertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsResponse.ProtoReflect.Descriptor instead.
 func (*CertsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{83}
+	return file_apipb_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CertsResponse) GetPending() []*PendingRequest {
@@ -6698,7 +6810,7 @@ type PendingRequest struct {
 
 func (x *PendingRequest) Reset() {
 	*x = PendingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6710,7 +6822,7 @@ func (x *PendingRequest) String() string {
 func (*PendingRequest) ProtoMessage() {}
 
 func (x *PendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6723,7 +6835,7 @@ func (x *PendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRequest.ProtoReflect.Descriptor instead.
 func (*PendingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{84}
+	return file_apipb_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PendingRequest) GetName() string {
@@ -6799,7 +6911,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6811,7 +6923,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6824,7 +6936,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{85}
+	return file_apipb_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Cert) GetName() string {
@@ -6901,7 +7013,7 @@ type SignCertRequest struct {
 
 func (x *SignCertRequest) Reset() {
 	*x = SignCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6913,7 +7025,7 @@ func (x *SignCertRequest) String() string {
 func (*SignCertRequest) ProtoMessage() {}
 
 func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6926,7 +7038,7 @@ func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertRequest.ProtoReflect.Descriptor instead.
 func (*SignCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{86}
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SignCertRequest) GetName() string {
@@ -6962,7 +7074,7 @@ type SignCertResponse struct {
 
 func (x *SignCertResponse) Reset() {
 	*x = SignCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6974,7 +7086,7 @@ func (x *SignCertResponse) String() string {
 func (*SignCertResponse) ProtoMessage() {}
 
 func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6987,7 +7099,7 @@ func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertResponse.ProtoReflect.Descriptor instead.
 func (*SignCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SignCertResponse) GetSigned() []string {
@@ -7014,7 +7126,7 @@ type RejectCertRequest struct {
 
 func (x *RejectCertRequest) Reset() {
 	*x = RejectCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7026,7 +7138,7 @@ func (x *RejectCertRequest) String() string {
 func (*RejectCertRequest) ProtoMessage() {}
 
 func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7039,7 +7151,7 @@ func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertRequest.ProtoReflect.Descriptor instead.
 func (*RejectCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RejectCertRequest) GetName() string {
@@ -7065,7 +7177,7 @@ type RejectCertResponse struct {
 
 func (x *RejectCertResponse) Reset() {
 	*x = RejectCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7077,7 +7189,7 @@ func (x *RejectCertResponse) String() string {
 func (*RejectCertResponse) ProtoMessage() {}
 
 func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7090,7 +7202,7 @@ func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertResponse.ProtoReflect.Descriptor instead.
 func (*RejectCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RejectCertResponse) GetRejected() []string {
@@ -7117,7 +7229,7 @@ type RevokeCertRequest struct {
 
 func (x *RevokeCertRequest) Reset() {
 	*x = RevokeCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7241,7 @@ func (x *RevokeCertRequest) String() string {
 func (*RevokeCertRequest) ProtoMessage() {}
 
 func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7254,7 @@ func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RevokeCertRequest) GetName() string {
@@ -7227,7 +7339,7 @@ type RevokeCertResponse struct {
 
 func (x *RevokeCertResponse) Reset() {
 	*x = RevokeCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7239,7 +7351,7 @@ func (x *RevokeCertResponse) String() string {
 func (*RevokeCertResponse) ProtoMessage() {}
 
 func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7252,7 +7364,7 @@ func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RevokeCertResponse) GetSerials() []string {
@@ -7422,7 +7534,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7434,7 +7546,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7447,7 +7559,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -7523,7 +7635,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7535,7 +7647,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7548,7 +7660,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -7586,7 +7698,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7598,7 +7710,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7611,7 +7723,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Token) GetId() string {
@@ -7713,7 +7825,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7725,7 +7837,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7738,7 +7850,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 type TokensResponse struct {
@@ -7753,7 +7865,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7765,7 +7877,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7778,7 +7890,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -7813,7 +7925,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7825,7 +7937,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7838,7 +7950,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Install) GetHosts() []string {
@@ -7864,7 +7976,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7876,7 +7988,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7889,7 +8001,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -7907,7 +8019,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7919,7 +8031,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7932,7 +8044,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 type AddOperatorRequest struct {
@@ -7945,7 +8057,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7957,7 +8069,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7970,7 +8082,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -7997,7 +8109,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8009,7 +8121,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8022,7 +8134,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -8047,7 +8159,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8059,7 +8171,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8072,7 +8184,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 type OperatorsResponse struct {
@@ -8084,7 +8196,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8096,7 +8208,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8109,7 +8221,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -8128,7 +8240,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8140,7 +8252,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8153,7 +8265,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -8172,7 +8284,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8184,7 +8296,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8197,7 +8309,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -8225,7 +8337,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8237,7 +8349,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8250,7 +8362,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -8334,7 +8446,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8346,7 +8458,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8359,7 +8471,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -8407,7 +8519,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8419,7 +8531,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8432,7 +8544,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -8457,7 +8569,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8469,7 +8581,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8482,7 +8594,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -8544,7 +8656,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8556,7 +8668,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8569,7 +8681,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -8593,7 +8705,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8605,7 +8717,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8618,7 +8730,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111}
+	return file_apipb_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -8669,7 +8781,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8681,7 +8793,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8694,7 +8806,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{112}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -8723,7 +8835,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8735,7 +8847,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8748,7 +8860,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{113}
+	return file_apipb_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -8795,7 +8907,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8807,7 +8919,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8820,7 +8932,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{114}
+	return file_apipb_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Search) GetMachine() string {
@@ -8874,7 +8986,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8886,7 +8998,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8899,7 +9011,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{115}
+	return file_apipb_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -8918,7 +9030,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8930,7 +9042,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8943,7 +9055,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{116}
+	return file_apipb_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -8969,7 +9081,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8981,7 +9093,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8994,7 +9106,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{117}
+	return file_apipb_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -9050,7 +9162,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[126]
+	mi := &file_apipb_api_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9062,7 +9174,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[126]
+	mi := &file_apipb_api_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9075,7 +9187,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -9125,7 +9237,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bREJECTED\x10\x03\"Y\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05brief\x18\x01 \x01(\bR\x05brief\x122\n" +
-	"\x06census\x18< \x01(\v2\x1a.dominion.v1.CensusRequestR\x06census\"\xc2\t\n" +
+	"\x06census\x18< \x01(\v2\x1a.dominion.v1.CensusRequestR\x06census\"\xdf\t\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\"\n" +
@@ -9161,7 +9273,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\anotices\x18/ \x03(\v2\x13.dominion.v1.NoticeR\anotices\x12%\n" +
 	"\x0edelegate_views\x18< \x01(\bR\rdelegateViews\x12#\n" +
 	"\rsub_overlords\x18= \x01(\x04R\fsubOverlords\x12#\n" +
-	"\rstrict_orders\x18> \x01(\bR\fstrictOrders\x12\x14\n" +
+	"\rstrict_orders\x18> \x01(\bR\fstrictOrders\x12\x1b\n" +
+	"\tone_fleet\x18@ \x01(\bR\boneFleet\x12\x14\n" +
 	"\x05hosts\x18F \x03(\tR\x05hosts\x12+\n" +
 	"\x06census\x18? \x01(\v2\x13.dominion.v1.CensusR\x06census\"U\n" +
 	"\rCensusRequest\x12\x1f\n" +
@@ -9250,13 +9363,14 @@ const file_apipb_api_proto_rawDesc = "" +
 	"labelHints\x12:\n" +
 	"\vmaintenance\x18\x10 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x12\x18\n" +
 	"\aoffline\x18\x11 \x01(\tR\aoffline\x12\x1c\n" +
-	"\tconnected\x18\x12 \x01(\bR\tconnected\"\x93\x01\n" +
+	"\tconnected\x18\x12 \x01(\bR\tconnected\"\xa7\x01\n" +
 	"\vMaintenance\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x19\n" +
 	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\x12\x1a\n" +
 	"\boperator\x18\x04 \x01(\tR\boperator\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xb2\x01\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04site\x18\x06 \x01(\tR\x04site\"\xb2\x01\n" +
 	"\x0eMinionsRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x14\n" +
@@ -9485,19 +9599,27 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06method\x18\x04 \x01(\tR\x06method\x12\x1a\n" +
 	"\bmachines\x18\x05 \x01(\tR\bmachines\x12\x1b\n" +
 	"\tstarts_ms\x18\x06 \x01(\x03R\bstartsMs\x12\x19\n" +
-	"\buntil_ms\x18\a \x01(\x03R\auntilMs\"=\n" +
+	"\buntil_ms\x18\a \x01(\x03R\auntilMs\"Y\n" +
 	"\rGroupsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\asources\x18\x02 \x01(\bR\asources\"u\n" +
+	"\asources\x18\x02 \x01(\bR\asources\x12\x1a\n" +
+	"\bdelegate\x18\x03 \x01(\bR\bdelegate\"\xcd\x01\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\tR\amembers\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04live\x18\x04 \x01(\tR\x04live\x12\x14\n" +
-	"\x05where\x18\x05 \x01(\tR\x05where\"p\n" +
+	"\x05where\x18\x05 \x01(\tR\x05where\x12\x14\n" +
+	"\x05sites\x18\x06 \x03(\tR\x05sites\x12\"\n" +
+	"\ronly_at_sites\x18\a \x01(\bR\vonlyAtSites\x12\x1c\n" +
+	"\tundecided\x18\b \x01(\tR\tundecided\"\xa3\x01\n" +
 	"\x0eGroupsResponse\x12*\n" +
 	"\x06groups\x18\x01 \x03(\v2\x12.dominion.v1.GroupR\x06groups\x122\n" +
-	"\asources\x18\x02 \x03(\v2\x18.dominion.v1.GroupSourceR\asources\"g\n" +
+	"\asources\x18\x02 \x03(\v2\x18.dominion.v1.GroupSourceR\asources\x121\n" +
+	"\bcoverage\x18\x03 \x01(\v2\x15.dominion.v1.CoverageR\bcoverage\"=\n" +
+	"\bCoverage\x12\x19\n" +
+	"\bleft_out\x18\x01 \x01(\tR\aleftOut\x12\x16\n" +
+	"\x06silent\x18\x02 \x01(\tR\x06silent\"g\n" +
 	"\vGroupSource\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +
@@ -9937,7 +10059,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -9990,96 +10112,97 @@ var file_apipb_api_proto_goTypes = []any{
 	(*GroupsRequest)(nil),                // 48: dominion.v1.GroupsRequest
 	(*Group)(nil),                        // 49: dominion.v1.Group
 	(*GroupsResponse)(nil),               // 50: dominion.v1.GroupsResponse
-	(*GroupSource)(nil),                  // 51: dominion.v1.GroupSource
-	(*SetGroupRequest)(nil),              // 52: dominion.v1.SetGroupRequest
-	(*SetGroupResponse)(nil),             // 53: dominion.v1.SetGroupResponse
-	(*DeleteGroupRequest)(nil),           // 54: dominion.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 55: dominion.v1.DeleteGroupResponse
-	(*BuildMapRequest)(nil),              // 56: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 57: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 58: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 59: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 60: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 61: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 62: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 63: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 64: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 65: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 66: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 67: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 68: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 69: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 70: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 71: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 72: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 73: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 74: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 75: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 76: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 77: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 78: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 79: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 80: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 81: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 82: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 83: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 84: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 85: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 86: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 87: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 88: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 89: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 90: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 91: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 92: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 93: dominion.v1.RevokeCertResponse
-	(*CreateTokenRequest)(nil),           // 94: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 95: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 96: dominion.v1.Token
-	(*TokensRequest)(nil),                // 97: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 98: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 99: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 100: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 101: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 102: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 103: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 104: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 105: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 106: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 107: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 108: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 109: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 110: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 111: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 112: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 113: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 114: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 115: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 116: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 117: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 118: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 119: dominion.v1.RedactResponse
-	nil,                                  // 120: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 121: dominion.v1.JobNotes.WaitsEntry
-	nil,                                  // 122: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 123: dominion.v1.JobNotes.OfflineEntry
-	nil,                                  // 124: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 125: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 126: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 127: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 128: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 129: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 130: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 131: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 132: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 133: dominion.v1.SteerResponse
+	(*Coverage)(nil),                     // 51: dominion.v1.Coverage
+	(*GroupSource)(nil),                  // 52: dominion.v1.GroupSource
+	(*SetGroupRequest)(nil),              // 53: dominion.v1.SetGroupRequest
+	(*SetGroupResponse)(nil),             // 54: dominion.v1.SetGroupResponse
+	(*DeleteGroupRequest)(nil),           // 55: dominion.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 56: dominion.v1.DeleteGroupResponse
+	(*BuildMapRequest)(nil),              // 57: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 58: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 59: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 60: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 61: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 62: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 63: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 64: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 65: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 66: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 67: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 68: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 69: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 70: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 71: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 72: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 73: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 74: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 75: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 76: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 77: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 78: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 79: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 80: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 81: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 82: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 83: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 84: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 85: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 86: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 87: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 88: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 89: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 90: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 91: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 92: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 93: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 94: dominion.v1.RevokeCertResponse
+	(*CreateTokenRequest)(nil),           // 95: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 96: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 97: dominion.v1.Token
+	(*TokensRequest)(nil),                // 98: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 99: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 100: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 101: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 102: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 103: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 104: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 105: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 106: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 107: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 108: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 109: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 110: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 111: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 112: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 113: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 114: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 115: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 116: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 117: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 118: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 119: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 120: dominion.v1.RedactResponse
+	nil,                                  // 121: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 122: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 123: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 124: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 125: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 126: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 127: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 128: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 129: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 130: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 131: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 132: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 133: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 134: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	129, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	130, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10091,21 +10214,21 @@ var file_apipb_api_proto_depIdxs = []int32{
 	24,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
 	17,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
 	20,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	120, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	121, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
 	17,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
 	25,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
 	26,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
 	29,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
 	30,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
 	31,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	116, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	117, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	130, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	131, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	121, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	122, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	123, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	122, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	123, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	124, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
 	39,  // 31: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	41,  // 32: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	42,  // 33: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -10114,140 +10237,141 @@ var file_apipb_api_proto_depIdxs = []int32{
 	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	131, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	132, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
 	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
 	49,  // 43: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	51,  // 44: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 45: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	49,  // 46: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	60,  // 47: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	60,  // 48: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	61,  // 49: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	62,  // 50: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	61,  // 51: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	66,  // 52: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	67,  // 53: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	74,  // 54: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	75,  // 55: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	75,  // 56: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	86,  // 57: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	87,  // 58: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	96,  // 59: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	96,  // 60: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	47,  // 61: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	124, // 62: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	125, // 63: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	126, // 64: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	96,  // 65: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	127, // 66: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	96,  // 67: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	99,  // 68: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	96,  // 69: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	96,  // 70: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	87,  // 71: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	116, // 72: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	128, // 73: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 74: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 75: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 76: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 77: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 78: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 79: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 80: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 81: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 82: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	132, // 83: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 84: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 85: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	45,  // 86: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	48,  // 87: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	52,  // 88: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	54,  // 89: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	56,  // 90: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	58,  // 91: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	64,  // 92: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	72,  // 93: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	68,  // 94: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	69,  // 95: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	70,  // 96: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	71,  // 97: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	76,  // 98: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	76,  // 99: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	77,  // 100: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	78,  // 101: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	79,  // 102: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	81,  // 103: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	83,  // 104: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	84,  // 105: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	88,  // 106: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	90,  // 107: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	92,  // 108: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	94,  // 109: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	97,  // 110: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	100, // 111: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	102, // 112: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	104, // 113: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	106, // 114: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	108, // 115: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	110, // 116: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	112, // 117: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	114, // 118: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	117, // 119: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	118, // 120: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 121: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 122: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 123: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 124: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 125: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 126: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 127: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 128: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 129: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	133, // 130: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 131: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 132: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 133: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 134: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	53,  // 135: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	55,  // 136: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	57,  // 137: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	59,  // 138: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	65,  // 139: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	73,  // 140: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	63,  // 141: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	63,  // 142: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	63,  // 143: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	63,  // 144: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	63,  // 145: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	63,  // 146: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	63,  // 147: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	63,  // 148: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	80,  // 149: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	82,  // 150: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	63,  // 151: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	85,  // 152: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	89,  // 153: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	91,  // 154: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	93,  // 155: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	95,  // 156: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	98,  // 157: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	101, // 158: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	103, // 159: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	105, // 160: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	107, // 161: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	109, // 162: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	111, // 163: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	113, // 164: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	115, // 165: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 166: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	119, // 167: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	121, // [121:168] is the sub-list for method output_type
-	74,  // [74:121] is the sub-list for method input_type
-	74,  // [74:74] is the sub-list for extension type_name
-	74,  // [74:74] is the sub-list for extension extendee
-	0,   // [0:74] is the sub-list for field type_name
+	52,  // 44: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	51,  // 45: dominion.v1.GroupsResponse.coverage:type_name -> dominion.v1.Coverage
+	1,   // 46: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	49,  // 47: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	61,  // 48: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	61,  // 49: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	62,  // 50: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	63,  // 51: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	62,  // 52: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	67,  // 53: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	68,  // 54: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	75,  // 55: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	76,  // 56: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	76,  // 57: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	87,  // 58: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	88,  // 59: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	97,  // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	97,  // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	47,  // 62: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	125, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	126, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	127, // 65: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	97,  // 66: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	128, // 67: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	97,  // 68: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	100, // 69: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	97,  // 70: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	97,  // 71: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	88,  // 72: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	117, // 73: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	129, // 74: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 75: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 76: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 77: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 78: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 79: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 80: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 81: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 82: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 83: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	133, // 84: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 85: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 86: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	45,  // 87: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	48,  // 88: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	53,  // 89: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	55,  // 90: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	57,  // 91: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	59,  // 92: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	65,  // 93: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	73,  // 94: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	69,  // 95: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	70,  // 96: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	71,  // 97: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	72,  // 98: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	77,  // 99: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	77,  // 100: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	78,  // 101: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	79,  // 102: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	80,  // 103: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	82,  // 104: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	84,  // 105: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	85,  // 106: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	89,  // 107: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	91,  // 108: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	93,  // 109: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	95,  // 110: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	98,  // 111: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	101, // 112: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	103, // 113: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	105, // 114: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	107, // 115: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	109, // 116: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	111, // 117: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	113, // 118: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	115, // 119: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	118, // 120: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	119, // 121: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 122: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 123: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 124: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 125: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 126: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 127: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 128: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 129: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 130: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	134, // 131: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 132: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 133: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 134: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 135: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	54,  // 136: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	56,  // 137: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	58,  // 138: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	60,  // 139: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	66,  // 140: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	74,  // 141: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	64,  // 142: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	64,  // 143: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	64,  // 144: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	64,  // 145: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	64,  // 146: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	64,  // 147: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	64,  // 148: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	64,  // 149: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	81,  // 150: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	83,  // 151: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	64,  // 152: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	86,  // 153: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	90,  // 154: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	92,  // 155: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	94,  // 156: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	96,  // 157: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	99,  // 158: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	102, // 159: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	104, // 160: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	106, // 161: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	108, // 162: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	110, // 163: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	112, // 164: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	114, // 165: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	116, // 166: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 167: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	120, // 168: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	122, // [122:169] is the sub-list for method output_type
+	75,  // [75:122] is the sub-list for method input_type
+	75,  // [75:75] is the sub-list for extension type_name
+	75,  // [75:75] is the sub-list for extension extendee
+	0,   // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -10266,15 +10390,15 @@ func file_apipb_api_proto_init() {
 		(*CallEvent_Closed)(nil),
 		(*CallEvent_Recent)(nil),
 	}
-	file_apipb_api_proto_msgTypes[68].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[74].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[69].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   127,
+			NumMessages:   128,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

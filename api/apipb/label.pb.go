@@ -24,7 +24,9 @@ const (
 type LabelsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// only the labels of these machines (folded, as in web[1-3]); empty means all machines
-	Machines      string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	Machines string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
+	// from API level 5 on: also return the labels that were set at sub-overlords, unless a higher overlord overrides them
+	Delegate      bool `protobuf:"varint,2,opt,name=delegate,proto3" json:"delegate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -66,9 +68,17 @@ func (x *LabelsRequest) GetMachines() string {
 	return ""
 }
 
+func (x *LabelsRequest) GetDelegate() bool {
+	if x != nil {
+		return x.Delegate
+	}
+	return false
+}
+
 type LabelsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Labels        []*Label               `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"` // sorted by key and value
+	Coverage      *Coverage              `protobuf:"bytes,2,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,12 +120,21 @@ func (x *LabelsResponse) GetLabels() []*Label {
 	return nil
 }
 
+func (x *LabelsResponse) GetCoverage() *Coverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
+}
+
 type Label struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
-	Count         uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Key      string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value    string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Machines string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
+	Count    uint64                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// with delegate: for each sub-overlord at which the label was set, those of the machines that it has labelled
+	Sites         map[string]string `protobuf:"bytes,5,rep,name=sites,proto3" json:"sites,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -176,6 +195,13 @@ func (x *Label) GetCount() uint64 {
 		return x.Count
 	}
 	return 0
+}
+
+func (x *Label) GetSites() map[string]string {
+	if x != nil {
+		return x.Sites
+	}
+	return nil
 }
 
 type SetLabelsRequest struct {
@@ -347,16 +373,23 @@ var File_apipb_label_proto protoreflect.FileDescriptor
 
 const file_apipb_label_proto_rawDesc = "" +
 	"\n" +
-	"\x11apipb/label.proto\x12\vdominion.v1\"+\n" +
+	"\x11apipb/label.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"G\n" +
 	"\rLabelsRequest\x12\x1a\n" +
-	"\bmachines\x18\x01 \x01(\tR\bmachines\"<\n" +
+	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x1a\n" +
+	"\bdelegate\x18\x02 \x01(\bR\bdelegate\"o\n" +
 	"\x0eLabelsResponse\x12*\n" +
-	"\x06labels\x18\x01 \x03(\v2\x12.dominion.v1.LabelR\x06labels\"a\n" +
+	"\x06labels\x18\x01 \x03(\v2\x12.dominion.v1.LabelR\x06labels\x121\n" +
+	"\bcoverage\x18\x02 \x01(\v2\x15.dominion.v1.CoverageR\bcoverage\"\xd0\x01\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x1a\n" +
 	"\bmachines\x18\x03 \x01(\tR\bmachines\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\x04R\x05count\"_\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\x123\n" +
+	"\x05sites\x18\x05 \x03(\v2\x1d.dominion.v1.Label.SitesEntryR\x05sites\x1a8\n" +
+	"\n" +
+	"SitesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"_\n" +
 	"\x10SetLabelsRequest\x122\n" +
 	"\achanges\x18\x01 \x03(\v2\x18.dominion.v1.LabelChangeR\achanges\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xae\x01\n" +
@@ -386,7 +419,7 @@ func file_apipb_label_proto_rawDescGZIP() []byte {
 	return file_apipb_label_proto_rawDescData
 }
 
-var file_apipb_label_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_apipb_label_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_apipb_label_proto_goTypes = []any{
 	(*LabelsRequest)(nil),     // 0: dominion.v1.LabelsRequest
 	(*LabelsResponse)(nil),    // 1: dominion.v1.LabelsResponse
@@ -394,21 +427,25 @@ var file_apipb_label_proto_goTypes = []any{
 	(*SetLabelsRequest)(nil),  // 3: dominion.v1.SetLabelsRequest
 	(*LabelChange)(nil),       // 4: dominion.v1.LabelChange
 	(*SetLabelsResponse)(nil), // 5: dominion.v1.SetLabelsResponse
-	nil,                       // 6: dominion.v1.LabelChange.SetEntry
+	nil,                       // 6: dominion.v1.Label.SitesEntry
+	nil,                       // 7: dominion.v1.LabelChange.SetEntry
+	(*Coverage)(nil),          // 8: dominion.v1.Coverage
 }
 var file_apipb_label_proto_depIdxs = []int32{
 	2, // 0: dominion.v1.LabelsResponse.labels:type_name -> dominion.v1.Label
-	4, // 1: dominion.v1.SetLabelsRequest.changes:type_name -> dominion.v1.LabelChange
-	6, // 2: dominion.v1.LabelChange.set:type_name -> dominion.v1.LabelChange.SetEntry
-	0, // 3: dominion.v1.LabelService.Labels:input_type -> dominion.v1.LabelsRequest
-	3, // 4: dominion.v1.LabelService.SetLabels:input_type -> dominion.v1.SetLabelsRequest
-	1, // 5: dominion.v1.LabelService.Labels:output_type -> dominion.v1.LabelsResponse
-	5, // 6: dominion.v1.LabelService.SetLabels:output_type -> dominion.v1.SetLabelsResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	8, // 1: dominion.v1.LabelsResponse.coverage:type_name -> dominion.v1.Coverage
+	6, // 2: dominion.v1.Label.sites:type_name -> dominion.v1.Label.SitesEntry
+	4, // 3: dominion.v1.SetLabelsRequest.changes:type_name -> dominion.v1.LabelChange
+	7, // 4: dominion.v1.LabelChange.set:type_name -> dominion.v1.LabelChange.SetEntry
+	0, // 5: dominion.v1.LabelService.Labels:input_type -> dominion.v1.LabelsRequest
+	3, // 6: dominion.v1.LabelService.SetLabels:input_type -> dominion.v1.SetLabelsRequest
+	1, // 7: dominion.v1.LabelService.Labels:output_type -> dominion.v1.LabelsResponse
+	5, // 8: dominion.v1.LabelService.SetLabels:output_type -> dominion.v1.SetLabelsResponse
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_apipb_label_proto_init() }
@@ -416,13 +453,14 @@ func file_apipb_label_proto_init() {
 	if File_apipb_label_proto != nil {
 		return
 	}
+	file_apipb_api_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_label_proto_rawDesc), len(file_apipb_label_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

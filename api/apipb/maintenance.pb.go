@@ -27,6 +27,7 @@ type ListMaintenanceRequest struct {
 	Machines string `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"`
 	// from API level 4 on: return every maintenance of each machine, including shorter and planned ones
 	All           bool `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
+	Delegate      bool `protobuf:"varint,3,opt,name=delegate,proto3" json:"delegate,omitempty"` // from API level 5 on: also return the maintenances that were set at sub-overlords
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -75,10 +76,18 @@ func (x *ListMaintenanceRequest) GetAll() bool {
 	return false
 }
 
+func (x *ListMaintenanceRequest) GetDelegate() bool {
+	if x != nil {
+		return x.Delegate
+	}
+	return false
+}
+
 type MaintenanceList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Maintenance   []*Maintenance         `protobuf:"bytes,1,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Planned       []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"` // maintenance that is planned and has not begun
+	Planned       []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"`   // maintenance that is planned and has not begun
+	Coverage      *Coverage              `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"` // set only by ListMaintenance
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +132,13 @@ func (x *MaintenanceList) GetMaintenance() []*Maintenance {
 func (x *MaintenanceList) GetPlanned() []*Maintenance {
 	if x != nil {
 		return x.Planned
+	}
+	return nil
+}
+
+func (x *MaintenanceList) GetCoverage() *Coverage {
+	if x != nil {
+		return x.Coverage
 	}
 	return nil
 }
@@ -321,13 +337,15 @@ var File_apipb_maintenance_proto protoreflect.FileDescriptor
 
 const file_apipb_maintenance_proto_rawDesc = "" +
 	"\n" +
-	"\x17apipb/maintenance.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"F\n" +
+	"\x17apipb/maintenance.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"b\n" +
 	"\x16ListMaintenanceRequest\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"\x81\x01\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\x12\x1a\n" +
+	"\bdelegate\x18\x03 \x01(\bR\bdelegate\"\xb4\x01\n" +
 	"\x0fMaintenanceList\x12:\n" +
 	"\vmaintenance\x18\x01 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x122\n" +
-	"\aplanned\x18\x02 \x03(\v2\x18.dominion.v1.MaintenanceR\aplanned\"\x7f\n" +
+	"\aplanned\x18\x02 \x03(\v2\x18.dominion.v1.MaintenanceR\aplanned\x121\n" +
+	"\bcoverage\x18\x03 \x01(\v2\x15.dominion.v1.CoverageR\bcoverage\"\x7f\n" +
 	"\x17BeginMaintenanceRequest\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x1b\n" +
 	"\tlength_ms\x18\x02 \x01(\x04R\blengthMs\x12\x16\n" +
@@ -366,24 +384,26 @@ var file_apipb_maintenance_proto_goTypes = []any{
 	(*BeginMaintenanceResponse)(nil), // 3: dominion.v1.BeginMaintenanceResponse
 	(*EndMaintenanceRequest)(nil),    // 4: dominion.v1.EndMaintenanceRequest
 	(*Maintenance)(nil),              // 5: dominion.v1.Maintenance
-	(*Unreached)(nil),                // 6: dominion.v1.Unreached
+	(*Coverage)(nil),                 // 6: dominion.v1.Coverage
+	(*Unreached)(nil),                // 7: dominion.v1.Unreached
 }
 var file_apipb_maintenance_proto_depIdxs = []int32{
 	5, // 0: dominion.v1.MaintenanceList.maintenance:type_name -> dominion.v1.Maintenance
 	5, // 1: dominion.v1.MaintenanceList.planned:type_name -> dominion.v1.Maintenance
-	5, // 2: dominion.v1.BeginMaintenanceResponse.maintenance:type_name -> dominion.v1.Maintenance
-	6, // 3: dominion.v1.BeginMaintenanceResponse.unreached:type_name -> dominion.v1.Unreached
-	0, // 4: dominion.v1.MaintenanceService.ListMaintenance:input_type -> dominion.v1.ListMaintenanceRequest
-	2, // 5: dominion.v1.MaintenanceService.BeginMaintenance:input_type -> dominion.v1.BeginMaintenanceRequest
-	4, // 6: dominion.v1.MaintenanceService.EndMaintenance:input_type -> dominion.v1.EndMaintenanceRequest
-	1, // 7: dominion.v1.MaintenanceService.ListMaintenance:output_type -> dominion.v1.MaintenanceList
-	3, // 8: dominion.v1.MaintenanceService.BeginMaintenance:output_type -> dominion.v1.BeginMaintenanceResponse
-	1, // 9: dominion.v1.MaintenanceService.EndMaintenance:output_type -> dominion.v1.MaintenanceList
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 2: dominion.v1.MaintenanceList.coverage:type_name -> dominion.v1.Coverage
+	5, // 3: dominion.v1.BeginMaintenanceResponse.maintenance:type_name -> dominion.v1.Maintenance
+	7, // 4: dominion.v1.BeginMaintenanceResponse.unreached:type_name -> dominion.v1.Unreached
+	0, // 5: dominion.v1.MaintenanceService.ListMaintenance:input_type -> dominion.v1.ListMaintenanceRequest
+	2, // 6: dominion.v1.MaintenanceService.BeginMaintenance:input_type -> dominion.v1.BeginMaintenanceRequest
+	4, // 7: dominion.v1.MaintenanceService.EndMaintenance:input_type -> dominion.v1.EndMaintenanceRequest
+	1, // 8: dominion.v1.MaintenanceService.ListMaintenance:output_type -> dominion.v1.MaintenanceList
+	3, // 9: dominion.v1.MaintenanceService.BeginMaintenance:output_type -> dominion.v1.BeginMaintenanceResponse
+	1, // 10: dominion.v1.MaintenanceService.EndMaintenance:output_type -> dominion.v1.MaintenanceList
+	8, // [8:11] is the sub-list for method output_type
+	5, // [5:8] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_apipb_maintenance_proto_init() }

@@ -118,7 +118,9 @@ type TreeMinionsResponse struct {
 	Summary *TreeSummary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
 	// sub-overlords that did not say which of their machines are in the groups, or meet the condition (folded, as in
 	// web[1-3])
-	Silent        string `protobuf:"bytes,4,opt,name=silent,proto3" json:"silent,omitempty"`
+	Silent string `protobuf:"bytes,4,opt,name=silent,proto3" json:"silent,omitempty"`
+	// machines that may match, but whose sub-overlord did not answer (folded, as in web[1-3]). They are in minions too
+	Undecided     string `protobuf:"bytes,5,opt,name=undecided,proto3" json:"undecided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -177,6 +179,13 @@ func (x *TreeMinionsResponse) GetSummary() *TreeSummary {
 func (x *TreeMinionsResponse) GetSilent() string {
 	if x != nil {
 		return x.Silent
+	}
+	return ""
+}
+
+func (x *TreeMinionsResponse) GetUndecided() string {
+	if x != nil {
+		return x.Undecided
 	}
 	return ""
 }
@@ -266,12 +275,13 @@ const file_apipb_tree_proto_rawDesc = "" +
 	"\x12TreeSummaryRequest\"c\n" +
 	"\x12TreeMinionsRequest\x125\n" +
 	"\aminions\x18\x01 \x01(\v2\x1b.dominion.v1.MinionsRequestR\aminions\x12\x16\n" +
-	"\x06groups\x18\x02 \x01(\bR\x06groups\"\xae\x01\n" +
+	"\x06groups\x18\x02 \x01(\bR\x06groups\"\xcc\x01\n" +
 	"\x13TreeMinionsResponse\x121\n" +
 	"\aminions\x18\x01 \x03(\v2\x17.dominion.v1.TreeMinionR\aminions\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x122\n" +
 	"\asummary\x18\x03 \x01(\v2\x18.dominion.v1.TreeSummaryR\asummary\x12\x16\n" +
-	"\x06silent\x18\x04 \x01(\tR\x06silent\"\xa1\x01\n" +
+	"\x06silent\x18\x04 \x01(\tR\x06silent\x12\x1c\n" +
+	"\tundecided\x18\x05 \x01(\tR\tundecided\"\xa1\x01\n" +
 	"\n" +
 	"TreeMinion\x12+\n" +
 	"\x06minion\x18\x01 \x01(\v2\x13.dominion.v1.MinionR\x06minion\x12\x10\n" +

@@ -38,14 +38,15 @@ type fleetAPI struct{ o *Overlord }
 // and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
 // Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
 // It also adds the census of StatusRequest, GroupService, and ephemeral machines.
-const apiLevel = 4
+// Level 5 adds lists of labels, groups and maintenances that cover the tree.
+const apiLevel = 5
 
 // Status implements FleetServiceHandler.
 func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
 	o := a.o
 	brief := &apipb.StatusResponse{
 		Level: apiLevel, DelegateViews: o.Config.DelegateViews, SubOverlords: uint64(len(o.Fleet.Subs())),
-		StrictOrders: o.Config.StrictOrders, Name: o.Config.Name, Delegate: o.Config.Delegate,
+		StrictOrders: o.Config.StrictOrders, Name: o.Config.Name, Delegate: o.Config.Delegate, OneFleet: o.Config.OneFleet,
 	}
 	began := time.Now()
 	if r.Msg.Brief {
@@ -73,6 +74,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		Parent: o.Parent.Status(), RootHost: o.rootHostPB(), Delegate: o.Config.Delegate, Nodes: nodes,
 		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.notices(),
 	}
+	out.OneFleet = brief.OneFleet
 	out.Notices = append(out.Notices, o.events.NoticesFromBelow(ctx)...)
 	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
 	o.Fleet.AddRefusals(out)

@@ -93,6 +93,11 @@ type Config struct {
 	// If an order changes more than this number of machines, the operator must confirm it.
 	// Default: `100`. Example: `20`.
 	Guard int `yaml:"guard"`
+	// If true, a tree of overlords behaves as one fleet: the labels and groups of sub-overlords count in every target,
+	// and `delegate`, `delegate_views` and `live_map` are true unless you set them to false. `dominion setup` turns this
+	// on for new fleets and new sub-overlords. See docs/operate/sub-overlords.md.
+	// Default: `false`. Example: `true`.
+	OneFleet bool `yaml:"one_fleet"`
 	// By default, also send orders to the machines below sub-overlords, by the routes in the map. A command can turn
 	// this off with `--delegate=false`. See docs/operate/sub-overlords.md.
 	// Default: `false`. Example: `true`.
