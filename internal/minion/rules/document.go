@@ -76,10 +76,20 @@ type Signed struct {
 	Cert      []byte `json:"cert"`      // DER
 	// Members gives a sub-overlord the members of the parent's group, as a target. It is not signed.
 	Members string `json:"members,omitempty"`
+	// Dynamic gives a sub-overlord a parent's group whose members depend on facts. It is not signed.
+	Dynamic *DynamicGroup `json:"dynamic,omitempty"`
 	// Evidence is for machines with a roster.
 	Evidence []byte `json:"evidence,omitempty"`
 	// Stopped names the rules of Body that a Stops has stopped. It is not signed.
 	Stopped []string `json:"stopped,omitempty"`
+}
+
+// DynamicGroup is a group whose members each overlord finds among its own machines.
+type DynamicGroup struct {
+	Target string `json:"target"`
+	Where  string `json:"where"`
+	// Labels has the folded machines by key and value, for the labels from above that Where reads.
+	Labels map[string]map[string]string `json:"labels,omitempty"`
 }
 
 // Size counts the bytes that grow with a document.

@@ -14,6 +14,9 @@ type EphemeralArgs struct {
 	Gone     []string           `json:"gone,omitempty"` // Gone has paths such as rack1/web7.
 	// HasNews says that the permanent machines may have changed, so that the parent asks with MethodMap.
 	HasNews bool `json:"news,omitempty"`
+	// Changed has the overlords whose records have changed, so that the parent asks with MethodDirectory. Each is a
+	// path from the sender, and "" is the sender itself. After IsFirst the parent asks them all.
+	Changed []string `json:"changed,omitempty"`
 }
 
 // EphemeralMachine is a new or changed machine. Its times are milliseconds.

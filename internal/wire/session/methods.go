@@ -275,6 +275,8 @@ type GroupsResult struct {
 	Below  map[string]GroupsResult `json:"below,omitempty"`  // answers of its sub-overlords, by name
 	Silent string                  `json:"silent,omitempty"` // folded; sub-overlords that did not answer
 	Match  *MatchResult            `json:"match,omitempty"`  // when there was a condition
+	// Version is that of the overlord's records; see DirectoryResult. Releases up to 0.5.0 send none.
+	Version string `json:"version,omitempty"`
 }
 
 // MatchResult lists the machines directly below an overlord that match a condition.

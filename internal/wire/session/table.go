@@ -102,6 +102,7 @@ var methods = []Method{
 	{Name: MethodOutputs, Direction: Down, Busy: briefly},
 	{Name: MethodEnrolment, Direction: Down, Busy: briefly},
 	{Name: MethodMap, Direction: Down, Busy: briefly},
+	{Name: MethodDirectory, Direction: Down, Busy: briefly},
 	{Name: MethodGroups, Direction: Down, Busy: briefly},
 	{Name: MethodPings, Direction: Down, Busy: briefly},
 	{Name: MethodInventories, Direction: Down, Busy: briefly},
