@@ -37,6 +37,9 @@ func (s Set) With(names ...string) Set { return Of(append(s.List(), names...)...
 // Without returns the names that another set lacks.
 func (s Set) Without(other Set) Set { return Set{Subtract(s.sorted, other.sorted)} }
 
+// Intersect returns the names that both sets have.
+func (s Set) Intersect(other Set) Set { return s.Without(s.Without(other)) }
+
 // String returns the folded names.
 func (s Set) String() string { return target.Fold(s.sorted) }
 

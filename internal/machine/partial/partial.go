@@ -1,0 +1,124 @@
+// Package partial resolves targets whose groups are only partly known. A machine is then in, out or unknown.
+package partial
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"dominion/internal/text/lazyregexp"
+	"dominion/internal/text/nameset"
+	"dominion/target"
+)
+
+// Group is what is known of the members of a group. Its lists may overlap, and are in any order.
+type Group struct {
+	Members []string
+	// Unknown has machines that may be members.
+	Unknown []string
+	// Unconfirmed has machines that were no members when their site last spoke. The group includes none of them, but
+	// may exclude them.
+	Unconfirmed []string
+	// Disputed has machines about which two routes disagree. The group includes none of them, and excludes them all.
+	Disputed []string
+}
+
+// Add unites two groups. It changes no list.
+func (g Group) Add(other Group) Group {
+	return Group{
+		Members:     slices.Concat(g.Members, other.Members),
+		Unknown:     slices.Concat(g.Unknown, other.Unknown),
+		Unconfirmed: slices.Concat(g.Unconfirmed, other.Unconfirmed),
+		Disputed:    slices.Concat(g.Disputed, other.Disputed),
+	}
+}
+
+// IsCertain reports whether Members tells the whole truth.
+func (g Group) IsCertain() bool { return len(g.Unknown)+len(g.Unconfirmed)+len(g.Disputed) == 0 }
+
+// Result has the machines that a target matches, and those that it may match.
+type Result struct {
+	In, Unknown nameset.Set
+}
+
+// ListPossible returns the machines that are not known to be out.
+func (r Result) ListPossible() nameset.Set { return r.In.With(r.Unknown.List()...) }
+
+// Intersect returns the result of a target that needs both results.
+func (r Result) Intersect(other Result) Result {
+	in := r.In.Intersect(other.In)
+	return Result{In: in, Unknown: r.ListPossible().Intersect(other.ListPossible()).Without(in)}
+}
+
+// Resolve divides the known machines. groups must have each group of e. The caller applies the names of e.Among to
+// known, and e has at most one level of Without.
+func Resolve(e *target.Expr, known []string, groups map[string]Group) (Result, error) {
+	isUncertain := func(name string) bool { return !groups[name].IsCertain() }
+	if !slices.ContainsFunc(e.Groups(), isUncertain) {
+		in, err := resolveWith(e, known, func(name string) []string { return groups[name].Members })
+		return Result{In: in}, err
+	}
+
+	e, mentions, err := numberMentions(e)
+	if err != nil {
+		return Result{}, err
+	}
+	least, err := resolveWith(e, known, func(number string) []string {
+		g := groups[mentions[number].group]
+		if mentions[number].excludes {
+			return slices.Concat(g.Members, g.Disputed, g.Unknown, g.Unconfirmed)
+		}
+		return g.Members
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	most, err := resolveWith(e, known, func(number string) []string {
+		g := groups[mentions[number].group]
+		if mentions[number].excludes {
+			return slices.Concat(g.Members, g.Disputed)
+		}
+		return slices.Concat(g.Members, g.Unknown)
+	})
+	return Result{In: least, Unknown: most.Without(least)}, err
+}
+
+func resolveWith(e *target.Expr, known []string, members func(group string) []string) (nameset.Set, error) {
+	group := func(name string) ([]string, bool) { return members(name), true }
+	found, err := e.Resolve(target.Env{Known: known, Group: group})
+	return nameset.Of(found.Names...), err
+}
+
+// mention is one place at which a target names a group.
+type mention struct {
+	group    string
+	excludes bool // excludes reports whether more members make the target smaller.
+}
+
+var groupTerm = lazyregexp.New(`(!\s*)?@[^,;&!:\s]+`)
+
+// numberMentions returns a target in which each mention of a group has a number in place of its name, since one group
+// may both include and exclude.
+func numberMentions(e *target.Expr) (*target.Expr, map[string]mention, error) {
+	mentions := make(map[string]mention)
+	var whole *target.Expr
+	for text := range strings.SplitSeq(e.String(), " -x ") {
+		isExclusion := whole != nil
+		part, err := target.Parse(groupTerm().ReplaceAllStringFunc(text, func(term string) string {
+			operator, name, _ := strings.Cut(term, "@")
+			group, _ := target.GroupRef(name) // e has been parsed.
+			number := strconv.Itoa(len(mentions))
+			mentions[number] = mention{group: group, excludes: (operator != "") != isExclusion}
+			return operator + "@" + number
+		}))
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case isExclusion:
+			whole = whole.Without(part)
+		default:
+			whole = part
+		}
+	}
+	return whole, mentions, nil
+}
