@@ -75,6 +75,36 @@ func findLabelReads(tree *cel.Ast) (r labelReads) {
 // Spares reports whether the expression leaves out the machines with a label, as labels.env != "prod" does.
 func (e *Expr) Spares(u LabelUse) bool { return slices.Contains(e.labels.spared, u.String()) }
 
+// HasExclusion reports whether a label or group may keep a machine from matching, as in labels.env != "prod".
+func (e *Expr) HasExclusion() bool { return e.hasExclusion }
+
+func findExclusion(tree *cel.Ast) bool {
+	idents := ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind))
+	return slices.ContainsFunc(idents, func(n ast.NavigableExpr) bool {
+		return (n.AsIdent() == "labels" || n.AsIdent() == "groups") && !isPlainlyRequired(n)
+	})
+}
+
+// isPlainlyRequired reports whether a variable is part of one test that is joined to the rest only by && and ||.
+func isPlainlyRequired(variable ast.NavigableExpr) bool {
+	_, isInTest := member(variable)
+	hasKey, _ := findKey(variable)
+	if !isInTest && hasKey == "" {
+		return false
+	}
+
+	hasPassedTest := false
+	for above, ok := variable.Parent(); ok; above, ok = above.Parent() {
+		function := functionOf(above)
+		isJunction := function == operators.LogicalAnd || function == operators.LogicalOr
+		if function == operators.NotEquals || (hasPassedTest && !isJunction) {
+			return false
+		}
+		hasPassedTest = hasPassedTest || above.Type().IsExactType(cel.BoolType)
+	}
+	return true
+}
+
 // isNegated reports whether an odd number of ! and != stand above a node.
 func isNegated(n ast.NavigableExpr) (is bool) {
 	for above, ok := n.Parent(); ok; above, ok = above.Parent() {

@@ -44,8 +44,10 @@ func (s *Sieve) Judge(ctx context.Context, m Machine) (v Verdict, err error) {
 	if m.Packages != nil || m.Groups != nil {
 		s.key = fmt.Appendf(s.key, "%#v%q", m.Packages, m.Groups)
 	}
-	if m.Elsewhere {
-		s.key = append(s.key, 0)
+	for i, isUnknown := range [...]bool{m.Elsewhere, m.AreLabelsUnknown, m.AreGroupsUnknown} {
+		if isUnknown {
+			s.key = append(s.key, byte(i))
+		}
 	}
 	if known, ok := s.verdicts[string(s.key)]; ok {
 		return known, nil

@@ -85,6 +85,8 @@ type Expr struct {
 	reads []string // These are the names in facts, sorted.
 	names bool     // It reads the machine's name.
 
+	hasExclusion bool
+
 	labels   labelReads
 	site     siteKinds
 	factUses []factUse
@@ -102,6 +104,7 @@ func (l *Language) Compile(text string) (*Expr, error) {
 	e.named, e.all = groupsOf(tree)
 	e.labels, e.site = findLabelReads(tree), findSiteKinds(tree)
 	e.reads, e.names = slices.Sorted(maps.Keys(e.facts.fields)), readsName(tree)
+	e.hasExclusion = findExclusion(tree)
 	if slices.Contains(e.reads, "site") {
 		e.factUses = findFactUses(text)
 	}
@@ -251,6 +254,8 @@ type Machine struct {
 	Packages *Packages
 	// Elsewhere says that another overlord has the facts, so that not even has() can be decided.
 	Elsewhere bool
+	// AreLabelsUnknown and AreGroupsUnknown say the same of these fields.
+	AreLabelsUnknown, AreGroupsUnknown bool
 }
 
 // Judge reports whether a machine matches. lacks is set if the condition cannot be decided, for example
@@ -267,6 +272,12 @@ func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err e
 	vars := map[string]any{"name": m.Name, "groups": m.Groups, "facts": facts, "labels": m.Labels}
 	if vars[testsVariable] = e.packages.run(m.Packages); m.Elsewhere {
 		delete(vars, "facts")
+	}
+	if m.AreLabelsUnknown {
+		delete(vars, "labels")
+	}
+	if m.AreGroupsUnknown {
+		delete(vars, "groups")
 	}
 	out, _, err := e.prog.ContextEval(ctx, vars)
 	if ctx.Err() != nil {
