@@ -62,6 +62,9 @@ type Decision struct {
 	Allowed []Grant  // Each machine is under the first line that allows it.
 	Unmet   []Unmet  // These are the first lines that would allow a denied machine but for their condition.
 	Timing  Timing
+	// Excluded has the machines of Denied that a line allows by this overlord's own labels and groups, but not with
+	// those of a sub-overlord. For those of Unknown, a sub-overlord's word is missing.
+	Excluded, Unknown nameset.Set
 }
 
 // Timing has the evaluations by which a decision depends on the time. It is nil if there are none.
@@ -118,11 +121,17 @@ func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 	if p == nil || len(machines) == 0 {
 		return Decision{Method: c.Method}
 	}
-	e := evaluation{Policy: p, Request: r, args: sync.OnceValue(func() []map[string]any { return p.decodeArgs(c) })}
-	lines := slices.DeleteFunc(p.findCovering(r.Who, c.Method), func(l *line) bool { return p.isClosed(l, r) })
+	e := p.newEvaluation(r, c)
+	lines := p.findOpen(r, c)
+	var excluded, unknown nameset.Set
 	for _, l := range lines {
 		allowed := e.selectAllowed(l, d.Denied)
-		if d.Timing = e.timing; len(allowed) == 0 {
+		objections := e.checkWithSites(l, allowed)
+		allowed = objections.removeFrom(allowed)
+		excluded = excluded.With(objections.excluded.List()...)
+		unknown = unknown.With(objections.unknown.List()...)
+		d.Timing = e.timing
+		if len(allowed) == 0 {
 			continue
 		}
 		d.Allowed = append(d.Allowed, Grant{Line: l.number, Machines: allowed})
@@ -130,6 +139,11 @@ func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 			return d
 		}
 		e.classes = nil
+	}
+
+	if excluded.Len()+unknown.Len() > 0 {
+		d.Unknown = unknown.Intersect(nameset.Of(d.Denied...))
+		d.Excluded = excluded.Intersect(nameset.Of(d.Denied...)).Without(d.Unknown)
 	}
 	for _, l := range lines {
 		if l.when == nil || len(d.Unmet) == maxUnmet {
@@ -143,12 +157,21 @@ func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 	return d
 }
 
+func (p *Policy) newEvaluation(r Request, c Call) *evaluation {
+	return &evaluation{Policy: p, Request: r, args: sync.OnceValue(func() []map[string]any { return p.decodeArgs(c) })}
+}
+
+// findOpen returns the lines that may allow a call.
+func (p *Policy) findOpen(r Request, c Call) []*line {
+	return slices.DeleteFunc(p.findCovering(r.Who, c.Method), func(l *line) bool { return p.isClosed(l, r) })
+}
+
 // Reason returns a clause to append to a refusal, or "".
 func (p *Policy) Reason(who Subject, d Decision) (clause string) {
 	for _, u := range d.Unmet {
 		clause += fmt.Sprintf("; policy line %d allows it only when %.200s", u.Line, u.When)
 	}
-	return clause + p.Explain(who, d.Method)
+	return clause + d.ExplainSites(p.ViewOf(who)) + p.Explain(who, d.Method)
 }
 
 // findCovering returns an operator's lines for a method.

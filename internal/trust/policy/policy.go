@@ -61,6 +61,8 @@ type Policy struct {
 	limitsReading        bool
 	hasTeamsOrConditions bool
 	readsTime            bool
+	readsSites           bool
+	findSites            func(machines []string) Sites // It is nil on a machine.
 	schemas              func(method string) []module.Schema
 	labels               func(machine string) label.Set // It is nil on a machine.
 	members              *Members                       // It is nil outside a roster.

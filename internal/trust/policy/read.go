@@ -7,6 +7,7 @@ import (
 
 	"dominion/internal/machine/where"
 	"dominion/internal/text/input"
+	"dominion/internal/text/nameset"
 	"dominion/target"
 )
 
@@ -59,6 +60,27 @@ type View struct {
 	lines      []*line
 	byLabels   []*line // Their conditions may be all that keeps two teams apart.
 	everywhere Reading
+
+	allowsUnknown bool
+}
+
+// AllowUnknown returns a view that also has the machines for which only a sub-overlord's word is missing.
+func (v *View) AllowUnknown() *View {
+	if v == nil {
+		return nil
+	}
+	out := *v
+	out.allowsUnknown = true
+	return &out
+}
+
+// confirmWithSites returns those of a line's machines that no sub-overlord takes away.
+func (v *View) confirmWithSites(l *line, machines []string, holds labelTest) []string {
+	objections := v.policy.findObjections(l, machines, holds)
+	if v.allowsUnknown {
+		objections.unknown = nameset.Set{}
+	}
+	return objections.removeFrom(machines)
 }
 
 // ViewOf returns nil if an operator may read everything.
@@ -101,7 +123,7 @@ func (v *View) Select(r Reading, machines []string) (seen []string) {
 	}
 	for _, l := range v.lines {
 		if l.read&r == r {
-			seen = append(seen, v.policy.selectTargets(l, machines)...)
+			seen = append(seen, v.confirmWithSites(l, v.policy.selectTargets(l, machines), nil)...)
 		}
 	}
 	slices.Sort(seen)
@@ -116,14 +138,19 @@ func (v *View) Select(r Reading, machines []string) (seen []string) {
 func (v *View) selectByLabels(machines []string) (seen []string) {
 	e := evaluation{Policy: v.policy}
 	for _, l := range v.byLabels {
-		for _, class := range e.classify(l.when, machines) {
-			labels := e.labelsOf(class[0])
+		mayHold := func(labels map[string]string) bool {
 			lacks := func(key string) bool { _, has := labels[key]; return !has }
 			holds, undecided := l.when.Judge(&where.Call{Labels: labels})
-			if holds || undecided != nil && !slices.ContainsFunc(l.when.Labels, lacks) {
-				seen = append(seen, e.selectTargets(l, class)...)
+			return holds || (undecided != nil && !slices.ContainsFunc(l.when.Labels, lacks))
+		}
+
+		var named []string
+		for _, class := range e.classify(l.when, machines) {
+			if mayHold(e.labelsOf(class[0])) {
+				named = append(named, e.selectTargets(l, class)...)
 			}
 		}
+		seen = append(seen, v.confirmWithSites(l, named, mayHold)...)
 	}
 	return seen
 }
