@@ -26,24 +26,26 @@ import (
 
 // notKept names the fields of job.Request that need not outlast a restart, each with the reason.
 var notKept = map[string]string{
-	"Stream":   "live output goes to the order's sender, whose connection has ended",
-	"Scope":    "it is built from Whom",
-	"Clashing": "it only words the results of unknown names, which are stored first",
-	"Refused":  "the refusals are stored as stops, which outlive the job",
+	"Stream":    "live output goes to the order's sender, whose connection has ended",
+	"Scope":     "it is built from Whom",
+	"Clashing":  "it only words the results of unknown names, which are stored first",
+	"Undecided": "it only words the results of unknown names, which are stored first",
+	"Refused":   "the refusals are stored as stops, which outlive the job",
 }
 
 // notPassedOn names the fields of job.Request that differ on a sub-overlord, each with the reason.
 var notPassedOn = map[string]string{
-	"Timeout":  "each hop gets less, so that it can report who was late",
-	"Reach":    "a sub-overlord gets its own branch",
-	"Part":     "only a sub-overlord has a part of an order",
-	"Via":      "each hop adds its name",
-	"Scope":    "it is built from Whom",
-	"Unknown":  "the operator's overlord reports these names",
-	"Clashing": "it is a part of Unknown",
-	"Refused":  "each overlord sends the refusals that hold when it passes the order on",
-	"Rollout":  "the operator's overlord sends one stage at a time",
-	"Created":  "each overlord goes by its own clock",
+	"Timeout":   "each hop gets less, so that it can report who was late",
+	"Reach":     "a sub-overlord gets its own branch",
+	"Part":      "only a sub-overlord has a part of an order",
+	"Via":       "each hop adds its name",
+	"Scope":     "it is built from Whom",
+	"Unknown":   "the operator's overlord reports these names",
+	"Clashing":  "it is a part of Unknown",
+	"Undecided": "it is a part of Unknown",
+	"Refused":   "each overlord sends the refusals that hold when it passes the order on",
+	"Rollout":   "the operator's overlord sends one stage at a time",
+	"Created":   "each overlord goes by its own clock",
 }
 
 // The fields are found by reflection. So a new one has to get through, or be excused above.

@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/steps"
 )
@@ -24,6 +25,8 @@ type Request struct {
 	Unknown []string
 	// Clashing lists the names in Unknown that several machines with different keys share.
 	Clashing []string
+	// Undecided has the names in Unknown that belong to machines, whose sub-overlord has not said whether they match.
+	Undecided nameset.Set
 	// Refused holds the machines that the parent no longer allows to run the order.
 	Refused []*fleetpb.Refusal
 	// Rollout divides the machines into stages; nil sends the order to all at once. It cannot be combined
@@ -152,6 +155,8 @@ func (p *Plan) unknownWhy(name string) string {
 		return detailNoName
 	case slices.Contains(p.Clashing, name):
 		return detailClash
+	case p.Undecided.Has(name):
+		return detailUndecided
 	}
 	return detailNoMap
 }

@@ -21,6 +21,8 @@ const (
 	detailNoName = "no machine of that name is enrolled"
 	detailClash  = "machines with different keys share this name; see: dominion map show"
 	detailNoMap  = "it is not in the map"
+
+	detailUndecided = "its sub-overlord did not say whether the target includes it"
 )
 
 // ways holds the routes to the machines of a plan.
