@@ -171,7 +171,7 @@ func (cm *Manager) judgeFormerMachine(ctx context.Context, id pki.Identity) (why
 	case d.IsOwn(id.Name): // It has the other role.
 	case d.IsBelow(id.Name):
 		return isBelow, err
-	case len(certs) > 0 || d.HasLeft(id.Name) || d.IsRetired(id.Name):
+	case len(certs) > 0 || d.HasLeft(id.Name) || cm.Directory.ReadClaims(d).IsRetired(id.Name):
 		return "", err
 	}
 	return isUnknown, err

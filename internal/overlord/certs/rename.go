@@ -106,7 +106,8 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked poli
 	} else if isNode || isTaken {
 		return call.Errorf(call.Conflict, "another machine or a node has the name %s", r.New)
 	}
-	if d := cm.Directory.Last(); (d.HasLeft(r.New) || d.IsRetired(r.New)) && cm.Storage.IsPinned(r.New) {
+	claims := cm.Directory.ReadClaims(cm.Directory.Last())
+	if (claims.HasLeft(r.New) || claims.IsRetired(r.New)) && cm.Storage.IsPinned(r.New) {
 		return call.Errorf(call.Conflict, "%s still has the labels or groups of a former machine; first run: "+
 			"dominion machines remove %[1]s", r.New)
 	}

@@ -10,14 +10,32 @@ import (
 	"dominion/internal/text/nameset"
 )
 
+// Claims judges names by a directory, and by what the store says of them at the moment of each call.
+type Claims struct {
+	*Directory
+	isRetiredHere func(name string) bool
+	// isPinned reports whether a name has labels, fixed groups or a maintenance here.
+	isPinned func(name string) bool
+}
+
+// ReadClaims returns the Claims of a directory.
+func (k *Keeper) ReadClaims(d *Directory) Claims {
+	return Claims{Directory: d, isRetiredHere: k.storage.Ephemeral.IsRetired, isPinned: k.storage.IsPinned}
+}
+
+// OmitRetired returns a new list without the names for which Claims.IsRetired is true.
+func (k *Keeper) OmitRetired(names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), k.ReadClaims(k.Last()).IsRetired)
+}
+
 // mayClaim reports whether a machine would get its name. Two machines that both get one name are a conflict.
-func (d *Directory) mayClaim(m Machine) bool {
+func (d Claims) mayClaim(m Machine) bool {
 	return d.judgeClaim(m, d.accepted.find(m.Name), d.listHolders(m.Name))
 }
 
 // LeadsTo reports whether work for a name may go to a direct sub-overlord that says that it has the machine. Of several
 // branches, that of the map's file wins.
-func (d *Directory) LeadsTo(sub, name string) bool {
+func (d Claims) LeadsTo(sub, name string) bool {
 	claim, places := Machine{Name: name, Via: sub}, d.Find(name)
 	switch {
 	case len(places) == 0: // The news of it may be on its way.
@@ -41,27 +59,27 @@ func (d *Directory) listHolders(name string) machines {
 }
 
 // judgeClaim is the one rule for who may have a name. rivals are all places that claim the name now.
-func (s *sources) judgeClaim(m Machine, rivals, holders machines) bool {
+func (d Claims) judgeClaim(m Machine, rivals, holders machines) bool {
 	isPermanentElsewhere := func(rival Machine) bool { return rival.Via != m.Via && !rival.IsEphemeral }
-	isEphemeralHere := s.isRetiredHere(m.Name) || len(machines(s.pools[""]).find(m.Name)) > 0
-	isOurs := isEphemeralHere && s.isPinned(m.Name) || !isEphemeralHere && s.own.Has(m.Name)
+	isEphemeralHere := d.isRetiredHere(m.Name) || len(machines(d.pools[""]).find(m.Name)) > 0
+	isOurs := isEphemeralHere && d.isPinned(m.Name) || !isEphemeralHere && d.own.Has(m.Name)
 
 	switch {
 	case holders.has(m):
 		return true
 	case m.Via != "" && isOurs:
-		return s.isMapped(m) // Only the map gives an own machine a second route.
-	case m.IsEphemeral && (slices.ContainsFunc(rivals, isPermanentElsewhere) || s.isMappedElsewhere(m)):
+		return d.isMapped(m) // Only the map gives an own machine a second route.
+	case m.IsEphemeral && (slices.ContainsFunc(rivals, isPermanentElsewhere) || d.isMappedElsewhere(m)):
 		return false
-	case len(holders) == 0 || !s.isPinned(m.Name):
+	case len(holders) == 0 || !d.isPinned(m.Name):
 		return true
 	case m.IsEphemeral || holders[0].IsEphemeral:
 		return false // A successor gets the name once the keeper has stripped it.
 	case !slices.ContainsFunc(holders, rivals.has):
-		return !s.isLive || s.isMapped(m) // Without live_map, orders follow the file anyway.
+		return !d.isLive || d.isMapped(m) // Without live_map, orders follow the file anyway.
 	}
 	// The holder is still there, although its site may be silent. So this is a conflict, or a second route.
-	return m.Via != "" && (!s.isLive || s.isMapped(m) && slices.ContainsFunc(holders, s.isMapped))
+	return m.Via != "" && (!d.isLive || d.isMapped(m) && slices.ContainsFunc(holders, d.isMapped))
 }
 
 // isMappedElsewhere reports whether orders by the map's file would take a machine for one of another branch.
@@ -71,10 +89,12 @@ func (s *sources) isMappedElsewhere(m Machine) bool {
 }
 
 // buildNext returns the directory that follows d.
-func (d *Directory) buildNext(src sources, now time.Time) *Directory {
+func (d Claims) buildNext(src sources, now time.Time) *Directory {
 	next := &Directory{sources: src}
-	next.sortClaims(next.collectClaims(), d)
-	next.holders = next.findHolders(d, now)
+	claims := d
+	claims.Directory = next
+	claims.sortClaims(next.collectClaims(), d.Directory)
+	next.holders = claims.findHolders(d.Directory, now)
 	next.Names = next.accepted.selectNames(isAny)
 	next.Conflicts = next.accepted.selectNames(func(m Machine) bool {
 		return (m.Key != "" || m.IsEphemeral) && next.accepted.find(m.Name).haveDifferentKeys()
@@ -85,14 +105,18 @@ func (d *Directory) buildNext(src sources, now time.Time) *Directory {
 	return next
 }
 
-// collectClaims walks the tree. It sets Unheard, and drops the sites that no overlord leads to any more.
+// collectClaims walks the tree. It sets Unheard and sitePaths, and drops the sites that no overlord leads to any more.
 func (d *Directory) collectClaims() (claims machines) {
 	var unheard []string
 	sites := make(map[string]Site)
+	records := make(map[string]*Records)
 	for queue := []string{""}; len(queue) > 0; queue = queue[1:] {
 		via := queue[0]
 		if site, ok := d.sites[via]; ok {
 			sites[via] = site
+		}
+		if r := d.records[via]; r != nil {
+			records[via] = r
 		}
 		below, isKnown := d.ListClaims(via)
 		if !isKnown {
@@ -103,17 +127,20 @@ func (d *Directory) collectClaims() (claims machines) {
 		for _, m := range below {
 			if m.IsOverlord {
 				queue = append(queue, m.Path())
+				d.sitePaths = append(d.sitePaths, m.Path())
 			}
 		}
 	}
 
 	d.sites, d.Unheard = sites, nameset.Of(unheard...)
+	d.records = records
+	slices.Sort(d.sitePaths)
 	slices.SortFunc(claims, compareMachines)
 	return claims
 }
 
 // sortClaims sets the accepted and the refused machines. An own machine was judged when it enrolled.
-func (d *Directory) sortClaims(claims machines, last *Directory) {
+func (d Claims) sortClaims(claims machines, last *Directory) {
 	barred := make(map[string]bool)
 	for _, m := range claims {
 		if m.Via != "" && !d.judgeClaim(m, claims.find(m.Name), last.listHolders(m.Name)) {
@@ -139,7 +166,7 @@ func (d *Directory) sortClaims(claims machines, last *Directory) {
 }
 
 // findHolders returns the holders that must be remembered.
-func (d *Directory) findHolders(last *Directory, now time.Time) map[string]holder {
+func (d Claims) findHolders(last *Directory, now time.Time) map[string]holder {
 	holders := make(map[string]holder)
 	for _, name := range slices.AppendSeq(last.Names.List(), maps.Keys(last.holders)) {
 		before := last.listHolders(name)

@@ -16,7 +16,7 @@ import (
 // readSources reads places such as a/x. After # comes the age of an ephemeral machine, and after = a key. A place that
 // ends in a slash is a sub-overlord, and a word in braces is the map's file.
 func readSources(t *testing.T, words string) sources {
-	src := sources{isLive: true, pools: map[string][]Machine{}, isRetiredHere: func(string) bool { return false }}
+	src := sources{isLive: true, pools: map[string][]Machine{}}
 	src.sites = make(map[string]Site)
 	for word := range strings.FieldsSeq("a/ b/ " + words) {
 		if word[0] == '{' {
@@ -49,6 +49,12 @@ func readSources(t *testing.T, words string) sources {
 	return src
 }
 
+func newClaims(d *Directory, isPinned bool) Claims {
+	return Claims{
+		Directory: d, isPinned: func(string) bool { return isPinned }, isRetiredHere: func(string) bool { return false },
+	}
+}
+
 func describeName(t *testing.T, d *Directory, name string) string {
 	routes, err := d.Live()
 	if err != nil {
@@ -60,7 +66,7 @@ func describeName(t *testing.T, d *Directory, name string) string {
 	}
 	for word, is := range map[string]bool{
 		"conflict": d.Conflicts.Has(name), "refused": d.ListRefused().Has(name), "departed": d.ListDeparted().Has(name),
-		"retired": d.IsRetired(name), "stripped": slices.Contains(d.listSucceeded(time.Time{}), name),
+		"retired": newClaims(d, false).IsRetired(name), "stripped": slices.Contains(d.listSucceeded(time.Time{}), name),
 	} {
 		if is {
 			words = append(words, word)
@@ -101,13 +107,11 @@ func TestWhoGetsAName(t *testing.T) {
 		for isPinned, want := range map[bool]string{false: tt.plain, true: tt.labelled} {
 			d := new(Directory)
 			for words := range strings.SplitSeq(tt.history, ";") {
-				src := readSources(t, words)
-				src.isPinned = func(string) bool { return isPinned }
-				d = d.buildNext(src, time.Now())
+				d = newClaims(d, isPinned).buildNext(readSources(t, words), time.Now())
 			}
 
 			src := d.sources
-			restarted := (&Directory{sources: src}).buildNext(src, time.Now())
+			restarted := newClaims(&Directory{sources: src}, isPinned).buildNext(src, time.Now())
 			if got, later := describeName(t, d, "x"), describeName(t, restarted, "x"); got != want || later != want {
 				t.Errorf("%s, with labels %v: %q, and after a restart %q; want %q", tt.name, isPinned, got, later, want)
 			}

@@ -93,6 +93,7 @@ func (all machines) haveDifferentKeys() bool {
 type Directory struct {
 	sources
 	accepted, refused machines
+	sitePaths         []string
 
 	// Names has the machines at every level, with the sub-overlords.
 	Names nameset.Set
@@ -168,17 +169,12 @@ func (d *Directory) ListDeparted() nameset.Set {
 }
 
 // IsRetired reports whether a name is hidden, because its ephemeral machine has left and may return.
-func (d *Directory) IsRetired(name string) bool {
+func (d Claims) IsRetired(name string) bool {
 	return !d.IsBelow(name) && (d.isRetiredHere(name) || d.holders[name].IsEphemeral && !d.own.Has(name))
 }
 
-// OmitRetired returns a new list without the names for which IsRetired is true.
-func (d *Directory) OmitRetired(names []string) []string {
-	return slices.DeleteFunc(slices.Clone(names), d.IsRetired)
-}
-
 // Resolve is e.Resolve, but a retired machine is unknown only if e spells its name out. It stays in its groups.
-func (d *Directory) Resolve(e *target.Expr, env target.Env) (target.Result, error) {
+func (d Claims) Resolve(e *target.Expr, env target.Env) (target.Result, error) {
 	found, err := e.Resolve(env)
 	if slices.ContainsFunc(found.Unknown, d.IsRetired) {
 		noMembers := func(string) ([]string, bool) { return nil, true }
@@ -205,9 +201,9 @@ func (d *Directory) ListVisibleSubs(view *policy.View) []string {
 	return slices.DeleteFunc(slices.Clone(d.subs.List()), func(sub string) bool { return !isVisible[sub] })
 }
 
-// SelectUnknown returns the names that neither a machine nor the map's file has.
+// SelectUnknown returns the names that no machine has, accepted or not.
 func (d *Directory) SelectUnknown(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return d.Names.Has(name) || len(d.refused.find(name))+len(d.listMappedBranches(name)) > 0
+		return d.Names.Has(name) || len(d.refused.find(name)) > 0
 	})
 }

@@ -91,7 +91,6 @@ func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
 	k.stamp = k.readStamp()
 	src.self, src.isLive = k.config.Name, k.config.LiveMap
 	src.own, src.subs = nameset.Of(k.fleet.Names()...), nameset.Of(k.fleet.Subs()...)
-	src.isPinned, src.isRetiredHere = k.storage.IsPinned, k.storage.Ephemeral.IsRetired
 
 	src.reports = maps.Clone(src.reports)
 	maps.DeleteFunc(src.reports, func(at string, _ session.EphemeralMachine) bool {
@@ -113,7 +112,7 @@ func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
 		slices.SortFunc(pool, compareMachines)
 	}
 
-	d := last.buildNext(src, time.Now())
+	d := k.ReadClaims(last).buildNext(src, time.Now())
 	k.last.Store(d)
 	return d
 }
@@ -143,7 +142,7 @@ func (k *Keeper) HasEphemeral() bool {
 
 // IsTakenBelow reports whether a new machine of this overlord may not claim a name.
 func (k *Keeper) IsTakenBelow(name string, isEphemeral bool) bool {
-	return !k.Last().mayClaim(Machine{Name: name, IsEphemeral: isEphemeral})
+	return !k.ReadClaims(k.Last()).mayClaim(Machine{Name: name, IsEphemeral: isEphemeral})
 }
 
 // SetFile names the map's file, which may be nil.

@@ -37,7 +37,8 @@ type holder struct {
 type record struct {
 	sites   map[string]Site // The key is Site.Via.
 	reports Reports
-	holders map[string]holder // The key is the name.
+	holders map[string]holder   // The key is the name.
+	records map[string]*Records // The key is Records.Via.
 }
 
 // sources is all that a directory is made from.
@@ -51,10 +52,6 @@ type sources struct {
 	builds    int // builds counts the runs of dominion map build.
 	own, subs nameset.Set
 	pools     map[string][]Machine // pools has the ephemeral machines by Via.
-
-	isRetiredHere func(name string) bool
-	// isPinned reports whether a name has labels, fixed groups or a maintenance here.
-	isPinned func(name string) bool
 }
 
 // findSite returns the last word of an overlord. For one that has never answered, the map's file speaks.

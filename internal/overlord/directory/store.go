@@ -19,6 +19,7 @@ var (
 	metaSites   = meta.NewFamily[Site]("site/", meta.JSON, meta.Warn)
 	metaReports = meta.NewFamily[session.EphemeralMachine]("ephemeral_below/", meta.JSON, meta.Warn)
 	metaHolders = meta.NewFamily[holder]("holder/", meta.JSON, meta.Fail)
+	metaRecords = meta.NewFamily[*Records]("site_records/", meta.JSON, meta.Warn)
 )
 
 // Load reads the stored record. Call it once the own machines and the map's file are known.
@@ -27,8 +28,18 @@ func (k *Keeper) Load(ctx context.Context) error {
 	sites, sitesErr := loadRows(ctx, db, metaSites, func(s Site) string { return s.Via })
 	holders, holdersErr := loadRows(ctx, db, metaHolders, func(h holder) string { return h.Name })
 	reports, reportsErr := loadRows(ctx, db, metaReports, session.EphemeralMachine.Path)
-	k.restart(sources{record: record{sites, reports, holders}, File: k.Last().File})
-	return cmp.Or(sitesErr, holdersErr, reportsErr)
+	records, recordsErr := loadRows(ctx, db, metaRecords, (*Records).findPath)
+	stored := record{sites: sites, reports: reports, holders: holders, records: records}
+	k.restart(sources{record: stored, File: k.Last().File})
+	return cmp.Or(sitesErr, holdersErr, reportsErr, recordsErr)
+}
+
+// findPath allows a row that a damaged store has as null.
+func (r *Records) findPath() string {
+	if r == nil {
+		return ""
+	}
+	return r.Via
 }
 
 func loadRows[T any](ctx context.Context, db *store.DB, f meta.Family[T], keyOf func(T) string) (map[string]T, error) {
@@ -84,6 +95,7 @@ func (k *Keeper) Settle(ctx context.Context, now time.Time) error {
 	retired, left, arrived := d.listChangesBelow(last)
 	writes := slices.Concat(
 		listWrites(metaSites, last.sites, d.sites, Site.equal),
+		listWrites(metaRecords, last.records, d.records, isEqual),
 		listWrites(metaHolders, last.holders, d.holders, isEqual),
 		listWrites(metaReports, omitPresence(last.reports), omitPresence(d.reports), isEqual),
 	)
@@ -91,7 +103,7 @@ func (k *Keeper) Settle(ctx context.Context, now time.Time) error {
 		writes = append(writes, func(t storage.EnrolTx) error { return t.StripMachines(succeeded...) })
 	}
 	for _, name := range arrived.List() {
-		if d.isRetiredHere(name) {
+		if k.storage.Ephemeral.IsRetired(name) {
 			writes = append(writes, func(t storage.EnrolTx) error { return t.ReleaseName(name) })
 		}
 	}

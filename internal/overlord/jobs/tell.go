@@ -232,7 +232,7 @@ func (jm *Manager) StopForParent(ctx context.Context, parent string, raw []byte)
 	var unreached []string
 	ofOrder := func(st *stop, _ string) bool { return st.FromParent && st.Order == order.String() }
 	for _, n := range jm.awaitStops(ctx, belowTime/time.Duration(depth), ofOrder) {
-		unreached = append(unreached, jm.Directory.Last().OmitRetired(n.machines())...)
+		unreached = append(unreached, jm.Directory.OmitRetired(n.machines())...)
 	}
 	return session.StopResult{Known: target.Fold(known), Unreached: target.Fold(unreached)}, nil
 }

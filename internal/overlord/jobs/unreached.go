@@ -58,7 +58,7 @@ func (jm *Manager) StopForMaintenance(ctx context.Context, machines []string) (j
 // describe lists the machines that can still start or run an order. A stream cannot outlive its connection.
 func (jm *Manager) describe(news []stopNews) (out []*apipb.Unreached) {
 	for _, n := range news {
-		h, machines := jm.stops.headOf(n.stop), jm.Directory.Last().OmitRetired(n.machines())
+		h, machines := jm.stops.headOf(n.stop), jm.Directory.OmitRetired(n.machines())
 		if !h.Kind.Interactive() && time.Now().Before(h.Until) && len(machines) > 0 {
 			out = append(out, &apipb.Unreached{
 				Job: h.Job, Kind: string(h.Kind), Operator: h.Operator, Method: h.Method,

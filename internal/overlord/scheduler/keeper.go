@@ -95,7 +95,10 @@ func (k *Keeper) readPlan() *plan {
 
 func (k *Keeper) publishPlanLocked(v versions) *plan {
 	now := k.judge.Now()
-	p := makePlan(v, view{now, k.peers.copyHearsay(), k.Parent == nil, k.Storage.Renames()})
+	p := makePlan(v, view{
+		Moment: now, hearsay: k.peers.copyHearsay(), claims: k.Directory.ReadClaims(now.Directory),
+		isTop: k.Parent == nil, ownRenames: k.Storage.Renames(),
+	})
 	p.number = k.plan.Load().number + 1
 	k.plan.Store(p)
 	return p

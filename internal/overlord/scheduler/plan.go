@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/errtext"
@@ -28,6 +29,7 @@ const whyDisputed = "another machine has or had this name; see: dominion status"
 type view struct {
 	judge.Moment
 	hearsay
+	claims     directory.Claims
 	isTop      bool
 	ownRenames []storage.Rename
 }
@@ -99,13 +101,16 @@ func (p *plan) findMachines() {
 	}
 	for _, sub := range p.Subs {
 		for _, name := range unfold(p.receipts[sub].Machines) {
-			if p.via[name] == "" && (name == sub || p.Directory.LeadsTo(sub, name)) {
+			if p.via[name] == "" && (name == sub || p.claims.LeadsTo(sub, name)) {
 				p.via[name], p.below[sub] = sub, append(p.below[sub], name)
 			}
 		}
 	}
 
 	p.judged = slices.Sorted(maps.Keys(p.via))
+	if p.Policy.ReadsSites() { // The record of a new machine may take a right away.
+		p.judged = slices.DeleteFunc(p.judged, p.Directory.AwaitsRecord)
+	}
 	if !p.isTop {
 		p.judged = intersect(p.judged, unfold(p.above.Machines))
 	}
@@ -134,7 +139,8 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 	w.Claim, w.Signed, w.Listed = e.Claim, e.signedAt(), e.listLiteralNames()
 	if e.Operator() != caller.Root || !p.isTop {
 		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.
-		seen, hidden := p.Policy.ViewOf(policy.SubjectOf(w.Operator, w.Signer)).Split(policy.Names, machines)
+		view := p.Policy.ViewOf(policy.SubjectOf(w.Operator, w.Signer)).AllowUnknown()
+		seen, hidden := view.Split(policy.Names, machines)
 		if len(seen) > 0 && strings.ContainsAny(e.Target, "*?") && !p.isHeld {
 			machines, w.Machines, e.denied = seen, seen, append(e.denied, hidden...)
 		}

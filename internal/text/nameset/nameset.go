@@ -1,7 +1,10 @@
 // Package nameset treats sorted lists of names as sets.
 package nameset
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // Sort makes a set of names, in place: it sorts them and drops repeats.
 func Sort(names []string) []string {
@@ -23,4 +26,15 @@ func Subtract(names, set []string) (rest []string) {
 		}
 	}
 	return rest
+}
+
+// Invert returns the sorted groups of each member.
+func Invert(members map[string][]string) map[string][]string {
+	out := make(map[string][]string)
+	for _, group := range slices.Sorted(maps.Keys(members)) {
+		for _, name := range members[group] {
+			out[name] = append(out[name], group)
+		}
+	}
+	return out
 }
