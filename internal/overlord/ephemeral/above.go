@@ -9,6 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/records"
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
@@ -30,6 +31,7 @@ type above struct {
 	session  time.Time                           // session is the start of the session that told belongs to.
 	told     map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
 	tree     *directory.Directory                // tree is the directory at the time of told.
+	versions map[string]string                   // versions is the result of ListVersions at that time.
 	isTooOld bool
 	asked    time.Time
 }
@@ -56,12 +58,18 @@ func (k *Keeper) report(ctx context.Context) error {
 
 	now, tree := k.listSubtree(), k.Directory.Now()
 	hasNews := a.told == nil || !tree.HasSamePermanent(a.tree)
+	versions := k.Records.ListVersions()
+	changed := records.ListChanged(a.versions, versions)
 	pages := listChanges(a.told, now)
 	hasOffline := slices.ContainsFunc(slices.Collect(maps.Values(now)), func(m session.EphemeralMachine) bool {
 		return m.IsOffline
 	})
-	if len(pages) == 0 && (hasNews || hasOffline && time.Since(a.asked) >= askEvery) {
+	isQuestionDue := hasOffline && time.Since(a.asked) >= askEvery
+	if len(pages) == 0 && (hasNews || len(changed) > 0 || isQuestionDue) {
 		pages = []session.EphemeralArgs{{}}
+	}
+	if len(pages) > 0 && a.told != nil {
+		pages[len(pages)-1].Changed = changed
 	}
 	for _, page := range pages {
 		page.HasNews = hasNews
@@ -74,6 +82,7 @@ func (k *Keeper) report(ctx context.Context) error {
 		}
 	}
 	a.told, a.tree = now, tree
+	a.versions = versions
 	return nil
 }
 

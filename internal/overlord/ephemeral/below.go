@@ -64,6 +64,7 @@ func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.E
 	if page.HasNews {
 		k.Directory.NoteNews(s)
 	}
+	k.Records.NoteNews(sub, page.Changed, page.IsFirst)
 
 	k.below.mu.Lock()
 	defer k.below.mu.Unlock()

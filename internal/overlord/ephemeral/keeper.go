@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/presence"
+	"dominion/internal/overlord/records"
 	"dominion/internal/wire/session"
 )
 
@@ -41,6 +42,7 @@ type Keeper struct {
 
 // Parts are the components that a Keeper needs. All are required.
 type Parts struct {
+	Records  *records.Keeper
 	Certs    *certs.Manager
 	Presence *presence.Watcher
 }

@@ -10,6 +10,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/target"
@@ -41,7 +42,7 @@ func newScene(t *testing.T) *scene {
 	co := coretest.Open(t)
 	co.Fleet.Load(nil, nil)
 	ac := access.New(co, nil)
-	s := &scene{t: t, access: ac, Keeper: New(co, Parts{})}
+	s := &scene{t: t, access: ac, Keeper: New(co, Parts{Records: targets.New(co, ac).Records})}
 	co.Registrar = must(enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),
 		Glob: func(pattern string) (func(string) bool, error) {

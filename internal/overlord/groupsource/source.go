@@ -85,6 +85,17 @@ func (s *Sources) Has(source string) bool {
 	return err == nil
 }
 
+// ListNames returns the sorted names of the sources, and runs none. A folder that cannot be read has none.
+func (s *Sources) ListNames() (names []string) {
+	entries, _ := os.ReadDir(s.opt.Dir)
+	for _, e := range entries {
+		if isSource(e.Name()) && len(names) < maxSources {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
 // Members returns the sorted, unique members of a group. The error wraps ErrNoGroup if the source or the
 // group is unknown. Other errors explain why the program failed.
 func (s *Sources) Members(ctx context.Context, source, group string) ([]string, error) {

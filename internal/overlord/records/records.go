@@ -1,0 +1,270 @@
+// Package records carries the labels, groups and maintenances of sub-overlords up the tree, into the directory.
+package records
+
+import (
+	"context"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/subquery"
+	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
+	"dominion/internal/trust/pki"
+	"dominion/internal/wire/session"
+)
+
+const (
+	// askTime limits the silence of a sub-overlord, so that the operator has an answer within 5 s.
+	askTime = 4500 * time.Millisecond
+	// pollPause lies between two questions to a sub-overlord that sends no news, or keeps failing.
+	pollPause = time.Minute
+)
+
+// Keeper fetches the records of the sub-overlords, and serves those of this overlord to its parent.
+type Keeper struct {
+	*core.Core
+	access  *access.Control
+	sources *groupsource.Sources
+
+	own  own
+	wake chan struct{} // wake has a value when a site may be due.
+
+	mu    sync.Mutex
+	sites map[string]*site // The key is the path.
+}
+
+// site is the state of the questions to one sub-overlord. Keeper.mu covers its fields.
+type site struct {
+	turn chan struct{} // turn has a value while a question is open.
+
+	begun, finished int       // These count the questions.
+	isOutdated      bool      // isOutdated reports whether news has come since the last successful question began.
+	asked           time.Time // asked is when the last question finished.
+	failures        int       // failures counts the failed questions since the last success.
+	err             error
+}
+
+// New returns a Keeper.
+func New(co *core.Core, ac *access.Control, sources *groupsource.Sources) *Keeper {
+	return &Keeper{Core: co, access: ac, sources: sources, wake: make(chan struct{}, 1), sites: make(map[string]*site)}
+}
+
+// Part adds the records to the daemon.
+func (k *Keeper) Part() core.Part {
+	return core.Part{
+		Run: k.followSites,
+		Life: directory.Hooks{directory.Arrived: func(context.Context, directory.Change) error {
+			k.wakeUp()
+			return nil
+		}},
+		Arrived: func(s *session.Session) {
+			if s.Peer().Role == pki.Overlord {
+				k.NoteNews(s.Peer().Name, nil, true)
+			}
+		},
+		Notices:    k.listNotices,
+		FromParent: []session.Route{core.AnswerParent(session.MethodDirectory, k.answerParent)},
+	}
+}
+
+// NoteNews has some overlords of a branch asked soon. changed has their paths from the sub-overlord, as it says.
+func (k *Keeper) NoteNews(sub string, changed []string, isWholeBranch bool) {
+	if len(changed) == 0 && !isWholeBranch {
+		return
+	}
+
+	named := nameset.Of(changed...)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, via := range k.Directory.Now().ListSites() {
+		branch, below, _ := strings.Cut(via, "/")
+		if branch == sub && (isWholeBranch || named.Has(below)) {
+			s := k.findSiteLocked(via)
+			s.isOutdated = true
+			s.failures = 0
+		}
+	}
+	k.wakeUp()
+}
+
+func (k *Keeper) wakeUp() {
+	select {
+	case k.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (k *Keeper) findSiteLocked(via string) *site {
+	if k.sites[via] == nil {
+		k.sites[via] = &site{turn: make(chan struct{}, 1), isOutdated: true}
+	}
+	return k.sites[via]
+}
+
+// followSites asks each sub-overlord whose records may be out of date. A silent one delays no other.
+func (k *Keeper) followSites(ctx context.Context) {
+	var questions sync.WaitGroup
+	defer questions.Wait()
+
+	var checked *directory.Directory
+	var incomplete []string
+	for ctx.Err() == nil {
+		began := time.Now()
+		if d := k.Directory.Last(); d != checked && len(d.ListSites()) > 0 {
+			checked = d
+			incomplete = d.ListIncompleteSites(d.Names.List())
+		}
+		due, pause := k.listDue(incomplete)
+		for _, via := range due {
+			questions.Go(func() { k.Refresh(ctx, []string{via}) })
+		}
+		_ = await.Sleep(ctx, min(4*time.Since(began), time.Second)) // A wave of changes must not take a whole core.
+
+		select {
+		case <-ctx.Done():
+		case <-k.wake:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// listDue returns the sub-overlords to ask now, and the time until the next one is due.
+func (k *Keeper) listDue(incomplete []string) (due []string, pause time.Duration) {
+	d := k.Directory.Last()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(k.sites, func(via string, _ *site) bool { return !nameset.Contains(d.ListSites(), via) })
+
+	pause = pollPause
+	for _, via := range d.ListSites() {
+		s := k.findSiteLocked(via)
+		branch, _, _ := strings.Cut(via, "/")
+		wait, isWanted := k.planQuestion(s, d.FindRecords(via), nameset.Contains(incomplete, via))
+		wait -= time.Since(s.asked)
+		switch {
+		case !isWanted || s.begun > s.finished || k.Fleet.Session(branch) == nil:
+		case wait > 0:
+			pause = min(pause, wait)
+		default:
+			due = append(due, via)
+		}
+	}
+	return due, pause
+}
+
+// planQuestion returns how long after the last question to a sub-overlord the next one is due, if any.
+func (k *Keeper) planQuestion(s *site, r *directory.Records, isIncomplete bool) (wait time.Duration, isWanted bool) {
+	isReleased := r != nil && r.Version == ""
+	isNeeded := k.Config.OneFleet || k.access.Policy().ReadsSites()
+	switch {
+	case s.failures > 0:
+		return min(time.Second<<min(s.failures-1, 6), pollPause), true
+	case s.isOutdated:
+		return 0, true
+	case !isReleased: // It sends news.
+		return 0, false
+	case isIncomplete && isNeeded:
+		return time.Second, true
+	}
+	return pollPause, isIncomplete || isNeeded
+}
+
+// Refresh asks the sub-overlords at some paths what has changed. It returns the sorted names of those that fail.
+func (k *Keeper) Refresh(ctx context.Context, paths []string) (silent []string) {
+	var mu sync.Mutex
+	subquery.AskEach(ctx, askTime, slices.Values(paths), func(ctx context.Context, via string) {
+		if k.refreshSite(ctx, via) != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			silent = append(silent, path.Base(via))
+		}
+	})
+	return nameset.Sort(silent)
+}
+
+// refreshSite returns when a question has finished that began after the call. Concurrent callers share it.
+func (k *Keeper) refreshSite(ctx context.Context, via string) error {
+	k.mu.Lock()
+	s := k.findSiteLocked(via)
+	begun := s.begun
+	k.mu.Unlock()
+	select {
+	case s.turn <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	defer func() { <-s.turn }()
+
+	k.mu.Lock()
+	isTooLarge := call.CodeOf(s.err) == call.TooMany && time.Since(s.asked) < pollPause
+	if s.finished > begun || isTooLarge {
+		defer k.mu.Unlock()
+		return s.err
+	}
+	s.begun++
+	s.isOutdated = false
+	k.mu.Unlock()
+
+	err := k.fetchRecords(ctx, via)
+	k.noteOutcome(via, s, err)
+	return err
+}
+
+func (k *Keeper) noteOutcome(via string, s *site, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	defer k.wakeUp()
+	isNewProblem := s.err == nil && subquery.OutcomeOf(err) == subquery.Silent
+	if isNewProblem {
+		k.Log.Warn("a sub-overlord did not report its labels and groups", "machine", via, "error", err)
+	}
+
+	s.finished++
+	s.asked = time.Now()
+	s.err = err
+	switch {
+	case err == nil:
+		s.failures = 0
+	case call.CodeOf(err) == call.TooMany:
+		s.failures += 7 // That is the longest pause.
+	default:
+		s.failures++
+	}
+}
+
+// CompleteForPolicy fetches the missing records that the policy needs for some machines.
+func (k *Keeper) CompleteForPolicy(ctx context.Context, machines []string) {
+	if d := k.Directory.Last(); k.access.Policy().ReadsSites() && len(d.ListSites()) > 0 {
+		k.Refresh(ctx, d.ListIncompleteSites(machines))
+	}
+}
+
+// listNotices names the sub-overlords whose records were refused.
+func (k *Keeper) listNotices() []*apipb.Notice {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var refused []string
+	for via, s := range k.sites {
+		if call.CodeOf(s.err) == call.TooMany {
+			refused = append(refused, path.Base(via))
+		}
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+
+	text := "the labels and groups of " + phrase.ReadableNames(nameset.Sort(refused)) + " are unknown here, because " +
+		call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
+	return []*apipb.Notice{{Subject: "directory", Level: apipb.NoticeWarning, Text: text}}
+}
