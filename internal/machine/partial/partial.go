@@ -23,18 +23,13 @@ type Group struct {
 	Disputed []string
 }
 
-// Add unites two groups. It changes no list.
-func (g Group) Add(other Group) Group {
-	return Group{
-		Members:     slices.Concat(g.Members, other.Members),
-		Unknown:     slices.Concat(g.Unknown, other.Unknown),
-		Unconfirmed: slices.Concat(g.Unconfirmed, other.Unconfirmed),
-		Disputed:    slices.Concat(g.Disputed, other.Disputed),
-	}
+// Add appends the lists of another group.
+func (g *Group) Add(other Group) {
+	g.Members = append(g.Members, other.Members...)
+	g.Unknown = append(g.Unknown, other.Unknown...)
+	g.Unconfirmed = append(g.Unconfirmed, other.Unconfirmed...)
+	g.Disputed = append(g.Disputed, other.Disputed...)
 }
-
-// IsCertain reports whether Members tells the whole truth.
-func (g Group) IsCertain() bool { return len(g.Unknown)+len(g.Unconfirmed)+len(g.Disputed) == 0 }
 
 // Result has the machines that a target matches, and those that it may match.
 type Result struct {
@@ -53,7 +48,10 @@ func (r Result) Intersect(other Result) Result {
 // Resolve divides the known machines. groups must have each group of e. The caller applies the names of e.Among to
 // known, and e has at most one level of Without.
 func Resolve(e *target.Expr, known []string, groups map[string]Group) (Result, error) {
-	isUncertain := func(name string) bool { return !groups[name].IsCertain() }
+	isUncertain := func(name string) bool {
+		g := groups[name]
+		return len(g.Unknown)+len(g.Unconfirmed)+len(g.Disputed) > 0
+	}
 	if !slices.ContainsFunc(e.Groups(), isUncertain) {
 		in, err := resolveWith(e, known, func(name string) []string { return groups[name].Members })
 		return Result{In: in}, err

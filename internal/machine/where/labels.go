@@ -39,6 +39,11 @@ func (e *Expr) Labels() (uses []LabelUse, all bool) { return e.labels.uses, e.la
 // ReadsLabels reports whether the expression depends on labels.
 func (e *Expr) ReadsLabels() bool { return e.labels.all || len(e.labels.uses) > 0 }
 
+// IsSettledBy reports whether some labels have every key that the expression reads.
+func (e *Expr) IsSettledBy(labels map[string]string) bool {
+	return !e.labels.all && !slices.ContainsFunc(e.labels.uses, func(u LabelUse) bool { return labels[u.Key] == "" })
+}
+
 // ReadsFacts reports whether the expression depends on facts.
 func (e *Expr) ReadsFacts() bool { return len(e.reads) > 0 }
 
