@@ -15,6 +15,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
@@ -145,10 +146,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	if err := a.o.routes.AddOffline(ctx, r.Msg, out); err != nil {
 		return nil, err
 	}
-	if periods := a.o.Storage.Maintenance(); !periods.IsEmpty() {
-		names, _ := target.Unfold(out.Names) // They were just folded.
-		out.Maintenance = periods.Describe(names)
-	}
+	out.Maintenance = a.o.machines.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
 	if call.CheckMethod(r.Msg.Method) == nil {
 		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
 		out.Delegate = a.o.Config.Delegate
@@ -164,13 +162,9 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 		return nil, err
 	}
 	e, _, _ := o.targets.Parse(q) // Select has parsed it.
-	hints := o.routes.Hints(ctx, q.Target, e, res.Unknown)
-	return &apipb.ResolveResponse{
-		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
-		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),
-		Unjudged: target.Fold(res.Unjudged), UnjudgedCount: uint64(len(res.Unjudged)),
-		Hints: hints, LabelHints: res.Advice.List(), WhereMistakes: res.Advice.Mistakes,
-	}, nil
+	out := res.Describe()
+	out.Hints = o.routes.Hints(ctx, q.Target, e, res.Unknown)
+	return o.targets.Respond(out, m.Limit)
 }
 
 // Minions implements FleetServiceHandler.
@@ -181,6 +175,7 @@ func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsR
 	if err != nil {
 		return nil, err
 	}
+	a.o.targets.OmitMembersBelow(q, &res)
 	out := &apipb.MinionsResponse{Unknown: target.Fold(res.Unknown), Unjudged: target.Fold(res.Unjudged)}
 	if r.Header().Get(frommemory.Header) != "" {
 		for _, name := range res.Names {
@@ -239,6 +234,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	if err != nil {
 		return err
 	}
+	below := a.o.targets.OmitMembersBelow(targets.QueryOf(r.Msg), &res)
 	counts := call.Counts{Targeted: len(res.Names) + len(res.Unknown)}
 	send := func(pongs []*apipb.Pong) error {
 		for _, p := range pongs {
@@ -260,7 +256,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	if err := a.o.Fleet.Ping(ctx, a.o.CallID.Add(1), res.Names, timeout, send); err != nil {
 		return err
 	}
-	return out.Send(&apipb.PingEvent{Closed: jobs.CountsPB(counts)})
+	return out.Send(&apipb.PingEvent{Closed: jobs.CountsPB(counts), Hints: routes.NameMachinesBelow(below)})
 }
 
 // rootHostPB tells status where the root's key is. It is empty if the key is on this host.

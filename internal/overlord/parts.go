@@ -57,6 +57,8 @@ func (o *Overlord) listParts() []core.Part {
 		o.certs.Part(),
 		o.hosts.Part(),
 		o.cluster.Part(),
+		o.targets.Part(),
+		o.targets.Records.Part(),
 		o.routes.Part(),
 		o.ephemeral.Part(),
 		o.rules.Part(),
@@ -103,7 +105,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	})
 	o.schedules.AdmitApproval = o.rosters.AdmitSchedule
 	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected
-	o.machines = annotations.New(co, o.access, o.jobs, o.schedules.TellOfMaintenance)
+	o.machines = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
 	o.streams = streams.New(co, o.jobs)
 	o.jobs.OnStart = o.streams.NoteStart
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
@@ -114,7 +116,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 		Access: o.access, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
 	})
-	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence})
+	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence, Records: o.targets.Records})
 	o.tree = uplink.New(co, uplink.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,

@@ -131,7 +131,7 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	if err != nil {
 		return nil, "", err
 	}
-	groups, err := ek.targets.Lookup(ctx, e.Groups())
+	groups, err := ek.targets.LookupInTree(ctx, e.Groups())
 	if err != nil {
 		return nil, "", err
 	}

@@ -2,6 +2,7 @@ package reading
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"dominion/api/apipb"
@@ -39,6 +40,10 @@ func narrowAnswer(v *policy.View, answer any) {
 	case *apipb.LabelsResponse:
 		m.Labels = slices.DeleteFunc(m.Labels, func(l *apipb.Label) bool {
 			l.Machines, l.Count = v.SelectFolded(policy.Facts, l.Machines)
+			for site, machines := range l.Sites {
+				l.Sites[site], _ = v.SelectFolded(policy.Facts, machines)
+			}
+			maps.DeleteFunc(l.Sites, func(_, machines string) bool { return machines == "" })
 			return l.Count == 0
 		})
 	case *apipb.MapResponse:

@@ -9,6 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/machine/label"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -163,13 +164,13 @@ func minionOf(m *session.MapMachine) *apipb.Minion {
 	if d == nil {
 		return out
 	}
-	out.SinceMs, out.LastSeenMs = boundTime(d.SinceMs), boundTime(d.LastSeenMs)
-	out.CertExpiresMs, out.FactsAtMs = boundTime(d.CertExpiresMs), boundTime(d.FactsAtMs)
+	out.SinceMs, out.LastSeenMs = directory.BoundTime(d.SinceMs), directory.BoundTime(d.LastSeenMs)
+	out.CertExpiresMs, out.FactsAtMs = directory.BoundTime(d.CertExpiresMs), directory.BoundTime(d.FactsAtMs)
 	out.AgentVersion, out.Address, out.DialAddress = text(d.Version), text(d.Address), text(d.DialAddress)
 	out.Cloned = d.Cloned
 	if p := d.Maintenance; p != nil {
 		out.Maintenance = &apipb.Maintenance{
-			Machines: m.Name, SinceMs: boundTime(p.SinceMs), UntilMs: boundTime(p.UntilMs),
+			Machines: m.Name, SinceMs: directory.BoundTime(p.SinceMs), UntilMs: directory.BoundTime(p.UntilMs),
 			Operator: text(p.Operator), Reason: text(p.Reason),
 		}
 	}
@@ -180,13 +181,4 @@ func minionOf(m *session.MapMachine) *apipb.Minion {
 		out.Facts = d.Facts
 	}
 	return out
-}
-
-// boundTime drops a time that RFC 3339 cannot write, since one such time would spoil a whole list.
-func boundTime(ms int64) int64 {
-	const year10000 = 253_402_300_800_000
-	if ms < 0 || ms >= year10000 {
-		return 0
-	}
-	return ms
 }

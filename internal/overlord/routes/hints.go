@@ -2,9 +2,13 @@ package routes
 
 import (
 	"context"
+	"maps"
+	"slices"
 
+	"dominion/api/apipb"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
@@ -26,7 +30,12 @@ func (rt *Router) Hints(ctx context.Context, expr string, e *target.Expr, unknow
 		return out
 	}
 	below := rt.targets.MatchBelow(ctx, e).Without(nameset.Of(unknown...))
-	return addLeftOut(out, "they are below sub-overlords", below, "add --delegate")
+	return append(out, NameMachinesBelow(below)...)
+}
+
+// NameMachinesBelow returns the hint for machines that a command without --delegate leaves out.
+func NameMachinesBelow(names nameset.Set) []string {
+	return addLeftOut(nil, "they are below sub-overlords", names, "add --delegate")
 }
 
 func addLeftOut(hints []string, why string, names nameset.Set, next string) []string {
@@ -36,24 +45,32 @@ func addLeftOut(hints []string, why string, names nameset.Set, next string) []st
 	return append(hints, "left out, because "+why+": "+phrase.ReadableNames(names.List())+"; "+next)
 }
 
-// nameLeftOut names the machines of the directory that a target matches, and that its match m by some routes lacks.
-func (g *groupsFinder) nameLeftOut(
-	ctx context.Context, e *target.Expr, cond *condition, routes *directory.Routes, m match,
+// nameLeftOut names the machines of the directory that a target matches, and that its answer by some routes lacks.
+func (rt *Router) nameLeftOut(
+	ctx context.Context, r *apipb.ResolveRequest, e *target.Expr, routes *directory.Routes, answer *apipb.ResolveResponse,
 ) (hints []string) {
-	d, view := g.rt.Directory.Last(), caller.ViewOf(ctx)
 	if routes.LeftOut != nil {
-		rest := g.rt.newGroupsFinder(routes.LeftOut.Index)
-		rest.below, rest.labelsBelow, rest.barred = g.below, g.labelsBelow, routes.LeftOut.Barred.List()
-		rest.usable = func(hop string) bool { return g.usable(hop) && !g.mute[hop] }
-		found, _ := rest.match(ctx, e, cond) // It has succeeded with the other machines.
-		missed := unfoldAll(found.names, found.conflicts, found.unjudged).
-			Without(nameset.Of(routes.Index.Names()...)).Without(unfoldAll(m.unknown))
+		found, _ := rt.targets.SelectIn(ctx, targets.QueryOf(r), targets.Scope{ // It has succeeded with the others.
+			Index: routes.LeftOut.Index, Barred: routes.LeftOut.Barred.List(), IsRest: true,
+			IsUsable: func(hop string) bool { return rt.targets.IsConnected(hop) && !target.Contains(answer.Silent, hop) },
+		})
+		missed := nameset.Of(slices.Concat(found.Names, found.Conflicts, found.Unjudged, found.Undecided)...).
+			Without(nameset.Of(routes.Index.Names()...)).Without(unfoldAll(answer.Unknown))
 		hints = addLeftOut(hints, "the map lacks them", missed, "run: dominion map build --append")
 	}
 
-	refused, _ := e.Resolve(target.Env{Known: view.Select(policy.Names, d.ListRefused().List()), Group: g.group})
-	return addLeftOut(hints, "they claim the name of another machine", nameset.Of(refused.Names...),
-		"see: dominion status")
+	d := rt.Directory.Last()
+	byPlace := make(map[string][]string)
+	for _, name := range rt.targets.MatchByRecords(ctx, e, d.ListRefused().List()).List() {
+		for _, m := range d.ListRefusedPlaces(name) {
+			byPlace[m.Via] = append(byPlace[m.Via], name)
+		}
+	}
+	for _, via := range slices.Sorted(maps.Keys(byPlace)) {
+		hints = append(hints, "left out, because they claim the name of another machine: "+
+			phrase.ReadableNames(byPlace[via])+" below "+via+"; see: dominion status")
+	}
+	return hints
 }
 
 // unfoldAll returns the names of some lists that this overlord has folded.

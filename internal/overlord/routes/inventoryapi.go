@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/job"
 	"dominion/target"
 )
 
@@ -63,11 +64,13 @@ func (a InventoryAPI) answer(
 	if err != nil {
 		return nil, err
 	}
-	if len(found.own)+len(found.below)+len(found.unknown)+len(found.unjudged)+len(found.conflicts) == 0 {
+	unanswered := len(found.unknown) + len(found.unjudged) + len(found.undecided) + len(found.conflicts)
+	if len(found.own)+len(found.below)+unanswered == 0 {
 		return nil, call.Errorf(call.NoMatch, "no machine matches %q", which.Target)
 	}
 	answer := inventories.NewAnswer(q)
 	answer.AddUnknown("the condition cannot be decided", found.unjudged...)
+	answer.AddUnknown(job.DetailUndecided, found.undecided...)
 	answer.AddUnknown(detailClash, found.conflicts...)
 	view := caller.ViewOf(ctx)
 	keepReadable := func(names []string) []string {
@@ -96,6 +99,7 @@ type holders struct {
 	own                                  []string
 	below                                map[*station][]string
 	unknown, unjudged, conflicts, silent []string
+	undecided                            []string
 }
 
 func (a InventoryAPI) findOwn(ctx context.Context, r *apipb.ResolveRequest) (holders, error) {
@@ -108,15 +112,11 @@ func (a InventoryAPI) findInTree(ctx context.Context, r *apipb.ResolveRequest) (
 	if err != nil {
 		return h, err
 	}
-	unfold := func(folded string) []string {
-		names, _ := target.Unfold(folded) // They were just folded.
-		return names
-	}
 	h = holders{
-		below: make(map[*station][]string), unknown: unfold(found.Unknown), unjudged: unfold(found.Unjudged),
-		conflicts: unfold(found.Conflicts), silent: unfold(found.Silent),
+		below: make(map[*station][]string), unknown: found.Unknown, unjudged: found.Unjudged,
+		undecided: found.Undecided, conflicts: found.Conflicts, silent: found.Silent,
 	}
-	for _, name := range unfold(found.Names) {
+	for _, name := range found.Names {
 		if at := s.places[name][0].at; at.via == "" {
 			h.own = append(h.own, name)
 		} else {

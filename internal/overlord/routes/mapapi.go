@@ -1,5 +1,4 @@
-// Package routes keeps the map of the machines below sub-overlords, resolves targets against it, and surveys the
-// whole tree.
+// Package routes keeps the map of the machines below sub-overlords, and surveys the whole tree.
 package routes
 
 import (
@@ -48,8 +47,8 @@ type Router struct {
 
 	index    mapIndex
 	scopes   scopes
-	matches  lruCache[matchKey, match] // of recent expressions
-	building sync.Mutex                // held while a map is built
+	matches  lruCache[matchKey, *apipb.ResolveResponse] // of recent expressions
+	building sync.Mutex                                 // held while a map is built
 
 	notices atomic.Pointer[[]*apipb.Notice] // CheckMap sets them.
 

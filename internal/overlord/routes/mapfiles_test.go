@@ -131,8 +131,9 @@ func TestNamesInConflictStayBarredInAnEditedMap(t *testing.T) {
 	coretest.WriteFile(t, s.Core, fileMapFound, string(must(proto.Marshal(found))))
 	coretest.WriteFile(t, s.Core, fileMap, "{a1, listed}")
 	names := []string{"a1", "listed", "omitted"}
-	got := slices.Compact(slices.Sorted(slices.Values(s.Clashing(&apipb.CallRequest{Delegate: true}, names))))
-	wantLines(t, "by the map", got, "listed", "omitted")
-	wantLines(t, "without the map", s.Clashing(&apipb.CallRequest{}, names))
+	got, _ := s.ExplainUnknown(&apipb.CallRequest{Delegate: true}, names)
+	wantLines(t, "by the map", slices.Compact(slices.Sorted(slices.Values(got))), "listed", "omitted")
+	got, _ = s.ExplainUnknown(&apipb.CallRequest{}, names)
+	wantLines(t, "without the map", got)
 	wantLines(t, "the map's conflicts", apimap.Conflicts(must(s.Map(t.Context(), connect.NewRequest(new(apipb.MapRequest)))).Msg.Map), "listed", "omitted")
 }

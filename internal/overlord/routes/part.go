@@ -30,7 +30,6 @@ func (rt *Router) Part() core.Part {
 		},
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodMap, rt.MapBelow),
-			core.AnswerParent(session.MethodGroups, rt.GroupsBelow),
 			core.AnswerParent(session.MethodPings, rt.PingBelow),
 			core.AnswerParent(session.MethodInventories, rt.InventoriesBelow),
 		},

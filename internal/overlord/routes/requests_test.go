@@ -12,7 +12,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/delegation"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -86,39 +85,12 @@ func TestNamesThatDoNotFitInAnAnswerAreRefused(t *testing.T) {
 	coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 	wantCode(t, errOf(s.foldedGroups(t.Context())), call.TooMany, "the members of its groups")
 	wantCode(t, errOf(s.byMap("*", `"all" in groups`)), call.TooMany, "name them in the target, as in @all")
-	wantCode(t, errOf(s.GroupsBelow(t.Context(), []byte(`{"where":"name != \"\""}`))), call.TooMany, "the names of")
+	wantCode(t, errOf(s.targets.GroupsBelow(t.Context(), []byte(`{"where":"name != \"\""}`))), call.TooMany, "the names of")
 }
 
-func TestAnswerOfASubOverlordIsBounded(t *testing.T) {
+func TestMalformedPongsAreRefused(t *testing.T) {
 	t.Parallel()
-	deep := strings.Repeat(`{"below":{"a":`, call.MaxHops) + "{}" + strings.Repeat("}}", call.MaxHops)
-	for answer, want := range map[string]string{
-		"{}" + strings.Repeat(" ", session.MaxGroupsAnswer): "bytes are more than",
-
-		deep: "levels of overlords", `{"groups":{"Web":"a"}}`: "is not a group", "[": "unexpected end",
-		`{"below":{"Low":{}}}`: "is not an overlord", `{"below":{"low":{"groups":{"a b":""}}}}`: "is not a group",
-	} {
-		if _, err := decodeGroups([]byte(answer)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("decodeGroups(%.40q) = %v; want %q", answer, err, want)
-		}
-	}
 	wantCode(t, errOf(decodePongs([]byte("["), 0)), call.Invalid, "unexpected end")
-	g, room := &groupsFinder{asked: true, verdicts: make(map[string]verdicts)}, 2
-	err := g.takeMatch(delegation.Path{"mid"}, &session.MatchResult{Names: "a,b,c"}, &room)
-	if err == nil || !strings.Contains(err.Error(), "more than") {
-		t.Errorf("a match with more names than there is room for: %v", err)
-	}
-}
-
-func TestQuestionAboutGroupsEndsEarly(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, "top")
-	g := s.newGroupsFinder(must(delegation.Parse([]byte("{a1}"))).Index())
-	wantCode(t, g.gather(t.Context(), slices.Repeat([]string{"a"}, session.MaxGroups+1), nil), call.Invalid, "at most")
-	left, leave := context.WithCancel(t.Context())
-	if leave(); g.gather(left, []string{"a"}, nil) == nil {
-		t.Error("a caller that has left gets groups that may be incomplete")
-	}
 }
 
 func TestScopeOfAnOrderHasItsRoutes(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/target"
 )
 
 // ResolveInTree is TreeAPI.Resolve for the overlord's own use. It also returns the direct sub-overlords whose part of
@@ -19,10 +18,10 @@ func (rt *Router) ResolveInTree(
 	}
 
 	for _, sub := range s.subs {
-		isSilent := sub.report == nil || target.Contains(found.Silent, sub.node.Name)
+		isSilent := sub.report == nil || slices.Contains(found.Silent, sub.node.Name)
 		if isSilent && !slices.Contains(incomplete, sub.path[0]) {
 			incomplete = append(incomplete, sub.path[0])
 		}
 	}
-	return found, incomplete, nil
+	return found.Describe(), incomplete, nil
 }

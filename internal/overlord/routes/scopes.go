@@ -68,12 +68,3 @@ type matchKey struct {
 	target, exclude string
 	index           *delegation.Index // of the overlord's own map
 }
-
-// match is the result of resolving an expression.
-type match struct {
-	names, unknown, conflicts string // folded
-	count, unknownCount       int
-	usedGroups                bool
-	unjudged                  string // folded
-	unjudgedCount             int
-}

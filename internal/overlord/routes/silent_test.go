@@ -11,7 +11,6 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/wire/session"
-	"dominion/target"
 )
 
 func TestHungSubOverlordIsReportedInTime(t *testing.T) {
@@ -23,11 +22,11 @@ func TestHungSubOverlordIsReportedInTime(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()
-		if got := must(s.GroupsBelow(ctx, []byte("{}"))); got.Silent != "hung" || time.Since(began) >= time.Second {
+		if got := must(s.targets.GroupsBelow(ctx, []byte("{}"))); got.Silent != "hung" || time.Since(began) >= time.Second {
 			t.Errorf("%q is silent after %s; want hung, within the parent's second", got.Silent, time.Since(began))
 		}
 		last := encoded(session.GroupsArgs{Hops: call.MaxHops})
-		if got := must(s.GroupsBelow(t.Context(), last)); got.Silent != "hung,low" {
+		if got := must(s.targets.GroupsBelow(t.Context(), last)); got.Silent != "hung,low" {
 			t.Errorf("after the last hop %q is silent; want nobody asked", got.Silent)
 		}
 		row := must(s.list(&apipb.MinionsRequest{Target: "hung"})).Msg.Minions[0].Minion
@@ -35,16 +34,6 @@ func TestHungSubOverlordIsReportedInTime(t *testing.T) {
 			t.Errorf("the list has %v; want it connected, with a problem", row)
 		}
 	})
-}
-
-func TestSilenceIsMentionedOnlyForAnUnknownGroup(t *testing.T) {
-	t.Parallel()
-	if got := new(groupsFinder).silentSuffix(target.ErrGroup); got != "" {
-		t.Errorf("when all have answered: %q", got)
-	}
-	if got := (&groupsFinder{mute: map[string]bool{"mid": true}}).silentSuffix(context.Canceled); got != "" {
-		t.Errorf("for another error: %q", got)
-	}
 }
 
 func TestMachinesAndGroupsCountAgainstTheirBranch(t *testing.T) {

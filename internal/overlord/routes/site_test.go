@@ -110,8 +110,10 @@ func (s *site) answer(ctx context.Context, method string, args []byte) (any, err
 		return s.MapBelow(ctx, args)
 	case session.MethodPings:
 		return s.PingBelow(ctx, args)
+	case session.MethodDirectory:
+		return s.targets.Records.Part().FromParent[0].Answer(ctx, nil, args)
 	}
-	return s.GroupsBelow(ctx, args)
+	return s.targets.GroupsBelow(ctx, args)
 }
 
 // released answers like a sub-overlord that knows only session.map, without details.

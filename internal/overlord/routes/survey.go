@@ -32,8 +32,6 @@ type surveyOptions struct {
 	ask   session.MapArgs // It has only Details, Facts and Groups.
 	wait  time.Duration   // It limits the silence of a sub-overlord.
 	total time.Duration   // It limits the whole survey.
-
-	isForWork bool // isForWork reports whether the caller may sign something for the machines.
 }
 
 // survey is the tree as the overlords report it now. Behind an overlord that did not answer it has the machines of

@@ -238,7 +238,7 @@ func TestFaultOfTheStoreIsNoShortList(t *testing.T) {
 		return s.MapBelow(ctx, encoded(session.MapArgs{Details: true, Groups: true}))
 	}
 	problem := func(where string) error {
-		got := must(s.GroupsBelow(ctx, encoded(session.GroupsArgs{Where: where})))
+		got := must(s.targets.GroupsBelow(ctx, encoded(session.GroupsArgs{Where: where})))
 		return fmt.Errorf("problem: %s", got.Match.Problem)
 	}
 	fails := func(errs ...error) {

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
@@ -67,38 +68,36 @@ func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb
 	return out
 }
 
-// selectInTree surveys the tree, and resolves the request's target in it.
+// selectInTree surveys the tree, and has the request's target resolved in it.
 func (a TreeAPI) selectInTree(
 	ctx context.Context, r *apipb.ResolveRequest, opt surveyOptions,
-) (*survey, *apipb.ResolveResponse, error) {
-	e, c, err := a.targets.Parse(targets.QueryOf(r))
-	if err != nil {
-		return nil, nil, err
-	}
-	cond, err := conditionOf(c)
-	if err != nil {
-		return nil, nil, err
+) (*survey, targets.Selection, error) {
+	q := targets.QueryOf(r)
+	if _, _, err := a.targets.Parse(q); err != nil { // A typing error must not wait for the survey.
+		return nil, targets.Selection{}, err
 	}
 	s, err := a.surveyTree(ctx, opt)
 	if err != nil {
-		return nil, nil, err
+		return nil, targets.Selection{}, err
 	}
 	narrowSurvey(ctx, s)
-	g := a.newGroupsFinder(s.ix)
-	g.usable, g.onlyLists = s.answered, !opt.isForWork
-	m, err := g.match(ctx, e, cond)
-	if err != nil {
-		return nil, nil, err
+
+	found, err := a.targets.SelectIn(ctx, q, targets.Scope{Index: s.ix, IsUsable: s.answered})
+	if err == nil {
+		err = targets.CheckLimit(r.Limit, len(found.Names))
 	}
-	out, err := a.respond(m, g, r.Limit)
-	return s, out, err
+	return s, found, err
 }
 
 // Resolve implements TreeServiceHandler.
 func (a TreeAPI) Resolve(
 	ctx context.Context, r *connect.Request[apipb.ResolveRequest],
 ) (*connect.Response[apipb.ResolveResponse], error) {
-	_, out, err := a.selectInTree(ctx, r.Msg, surveyOptions{wait: listWait, total: listTotal, isForWork: true})
+	_, found, err := a.selectInTree(ctx, r.Msg, surveyOptions{wait: listWait, total: listTotal})
+	if err != nil {
+		return nil, err
+	}
+	out, err := a.targets.Respond(found.Describe(), r.Msg.Limit)
 	if err != nil {
 		return nil, err
 	}
@@ -118,16 +117,7 @@ func (a TreeAPI) Minions(
 	if err != nil {
 		return nil, err
 	}
-	names, err := target.Unfold(found.Names)
-	if err != nil {
-		return nil, err
-	}
-	conflicts, err := target.Unfold(found.Conflicts)
-	if err != nil {
-		return nil, err
-	}
-	names = append(names, conflicts...)
-	slices.Sort(names)
+	names := nameset.Sort(slices.Concat(found.Names, found.Conflicts, found.Undecided))
 	if r.Msg.Groups {
 		if err := a.addOwnGroups(ctx, s, names); err != nil {
 			return nil, err
@@ -136,11 +126,17 @@ func (a TreeAPI) Minions(
 	if err := s.fetchDetails(ctx, names); err != nil {
 		return nil, err
 	}
-	out := &apipb.TreeMinionsResponse{Unknown: found.Unknown, Silent: found.Silent, Summary: a.summarize(ctx, s, true)}
+	out := &apipb.TreeMinionsResponse{
+		Unknown: target.Fold(found.Unknown), Silent: target.Fold(found.Silent), Undecided: target.Fold(found.Undecided),
+		Summary: a.summarize(ctx, s, true),
+	}
+	a.targets.Records.Refresh(ctx, s.listOutdatedSites(names))
+	d := a.Directory.Last()
 	for _, name := range names {
-		_, clashes := slices.BinarySearch(conflicts, name)
+		_, clashes := slices.BinarySearch(found.Conflicts, name)
 		for _, p := range s.places[name] {
 			row := s.describePlace(p, clashes, r.Msg.Groups)
+			addRecords(row.Minion, d.ListWords(p.at.via), p.said == nil)
 			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
 			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
 			row.Minion.HasStringFunctions = a.hasStringFunctionsBelow(p.said)
@@ -152,9 +148,46 @@ func (a TreeAPI) Minions(
 
 // addOwnGroups adds this overlord's groups to its report. They may have members at every level.
 func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) error {
-	all, err := a.targets.AllGroups(ctx, among)
-	s.reports[""].groups = targets.InvertGroups(all)
+	all, err := a.targets.ListMembers(ctx, among, a.Config.OneFleet, s.answered)
+	s.reports[""].groups = nameset.Invert(all)
 	return err
+}
+
+// listOutdatedSites returns the paths of the sub-overlords that are above the own overlord of some machine, and have
+// answered. A machine's row has only the word of its own overlord.
+func (s *survey) listOutdatedSites(names []string) (paths []string) {
+	routes := make(map[*station]bool)
+	for _, name := range names {
+		for _, p := range s.places[name] {
+			routes[p.at] = true
+		}
+	}
+	for at := range routes {
+		for depth := 1; depth < len(at.path); depth++ {
+			if via := at.path[:depth].String(); s.reports[via] != nil {
+				paths = append(paths, via)
+			}
+		}
+	}
+	return nameset.Sort(paths)
+}
+
+// addRecords gives a machine the labels and the maintenance of the sub-overlords above its own one. If that is silent,
+// its last record counts too.
+func addRecords(m *apipb.Minion, words directory.Words, isSilent bool) {
+	if !isSilent && len(words) > 0 {
+		words = words[:len(words)-1]
+	}
+	now := time.Now().UnixMilli()
+	for _, w := range slices.Backward(words) {
+		record, _ := w.FindRecord(m.Name)
+		m.Labels = label.Merge(m.Labels, record.Labels)
+		for _, p := range record.Maintenance {
+			if p.SinceMs <= now && p.UntilMs > max(now, m.Maintenance.GetUntilMs()) {
+				m.Maintenance = directory.DescribeMaintenance(p, m.Name, "")
+			}
+		}
+	}
 }
 
 // describePlace returns the row of a machine. With groups it has those of each overlord above the machine.

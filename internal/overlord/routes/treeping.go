@@ -16,8 +16,10 @@ import (
 	"dominion/delegation"
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/job"
 	"dominion/target"
 )
 
@@ -38,10 +40,7 @@ func (a TreeAPI) Ping(
 	if err != nil {
 		return err
 	}
-	settled, byOverlord, err := a.planPings(ctx, s, found)
-	if err != nil {
-		return err
-	}
+	settled, byOverlord := a.planPings(ctx, s, found)
 	p := &pongStream{out: out}
 	if err := p.send(settled); err != nil {
 		return err
@@ -62,7 +61,7 @@ func (a TreeAPI) Ping(
 		return err
 	}
 	c := p.counts
-	return out.Send(&apipb.PingEvent{Hints: s.listBlindSpots(found.Silent), Closed: &apipb.Counts{
+	return out.Send(&apipb.PingEvent{Hints: append(found.ListHints(), s.listBlindSpots(target.Fold(found.Silent))...), Closed: &apipb.Counts{
 		Targeted: uint64(c.Done()), Answered: uint64(c.Answered),
 		Failed: uint64(c.Failed), Unreachable: uint64(c.Unreachable),
 	}})
@@ -74,28 +73,25 @@ func pingTimeout(ms uint64) time.Duration {
 
 // planPings returns the results that the survey has settled, and the machines that each overlord has to ping.
 func (a TreeAPI) planPings(
-	ctx context.Context, s *survey, found *apipb.ResolveResponse,
-) ([]*apipb.Pong, map[*station][]string, error) {
+	ctx context.Context, s *survey, found targets.Selection,
+) ([]*apipb.Pong, map[*station][]string) {
 	var settled []*apipb.Pong
 	settle := func(name, via string, code call.Code, detail string) {
 		settled = append(settled, sessiontable.NewPong(name, code, detail, 0))
 		settled[len(settled)-1].Via = via
 	}
-	var lists [3][]string
-	for i, folded := range []string{found.Unknown, found.Conflicts, found.Names} {
-		var err error
-		if lists[i], err = target.Unfold(folded); err != nil {
-			return nil, nil, err
-		}
-	}
-	for _, name := range lists[0] {
+	for _, name := range found.Unknown {
 		settle(name, "", call.UnknownName, cmp.Or(a.groupHint(ctx, name), "no machine of that name is enrolled"))
 	}
-	for _, name := range lists[1] {
+	for _, name := range found.Conflicts {
 		settle(name, "", call.UnknownName, detailClash+"; see: dominion machines --delegate")
 	}
+	for _, name := range found.Undecided {
+		at := s.places[name][0].at
+		settle(name, at.via, call.NoSession, cmp.Or(at.problem, job.DetailUndecided))
+	}
 	byOverlord := make(map[*station][]string)
-	for _, name := range lists[2] {
+	for _, name := range found.Names {
 		switch p := s.places[name][0]; {
 		case p.said == nil:
 			settle(name, p.at.via, call.NoSession, p.at.problem)
@@ -105,7 +101,7 @@ func (a TreeAPI) planPings(
 			byOverlord[p.at] = append(byOverlord[p.at], name)
 		}
 	}
-	return settled, byOverlord, nil
+	return settled, byOverlord
 }
 
 // listBlindSpots says why a ping may have missed machines. silent has the overlords that did not list their groups.

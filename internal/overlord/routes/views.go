@@ -5,32 +5,14 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/delegation"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/policy"
 )
 
-// findVisible returns a test for the names that the caller may know: her machines, and the overlords on the
-// way to them.
-func findVisible(ctx context.Context, ix *delegation.Index) func(name string) bool {
-	view := caller.ViewOf(ctx)
-	if view.HasAll(policy.Names) {
-		return func(string) bool { return true }
-	}
-	visible := make(map[string]bool)
-	for _, name := range view.Select(policy.Names, ix.Names()) {
-		for _, way := range ix.Ways(name) {
-			for _, hop := range way {
-				visible[hop] = true
-			}
-		}
-	}
-	return func(name string) bool { return visible[name] }
-}
-
 // narrowSurvey drops the sub-overlords that the caller may not know.
 func narrowSurvey(ctx context.Context, s *survey) {
-	isVisible := findVisible(ctx, s.ix)
+	isVisible := targets.FindVisible(ctx, s.ix)
 	s.subs = slices.DeleteFunc(s.subs, func(sub *station) bool {
 		return slices.ContainsFunc(sub.path, func(hop string) bool { return !isVisible(hop) })
 	})

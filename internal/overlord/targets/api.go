@@ -2,8 +2,8 @@ package targets
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"strings"
 
 	"connectrpc.com/connect"
 
@@ -20,24 +20,23 @@ import (
 
 // Groups implements FleetServiceHandler.
 func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error) {
-	out := &apipb.GroupsResponse{}
-	if r.Msg.Name != "" {
-		g, err := tr.oneGroup(ctx, r.Msg.Name)
-		if err != nil {
-			return nil, err
+	name := r.Msg.Name
+	if _, _, ok := target.Source(name); ok {
+		var err error
+		if name, err = target.GroupRef(name); err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
-		out.Groups = append(out.Groups, g)
-		return connect.NewResponse(out), nil
 	}
-	all, err := tr.AllGroups(ctx, tr.listReached())
+	list := tr.listOwnGroups
+	if r.Msg.Delegate && len(tr.Fleet.Subs()) > 0 {
+		list = tr.listTreeGroups
+	}
+	out, err := list(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	for name, members := range all {
-		out.Groups = append(out.Groups, tr.groupPB(name, members))
-	}
-	slices.SortFunc(out.Groups, func(a, b *apipb.Group) int { return strings.Compare(a.Name, b.Name) })
-	if r.Msg.Sources {
+
+	if r.Msg.Sources && name == "" {
 		list, err := tr.sources.List(ctx)
 		if err != nil {
 			return nil, call.Errorf(call.Failed, "%v", err)
@@ -53,13 +52,24 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 	return connect.NewResponse(out), nil
 }
 
-// oneGroup returns a fixed, live or source group, without looking at the others.
-func (tr *Resolver) oneGroup(ctx context.Context, name string) (_ *apipb.Group, err error) {
-	if _, _, ok := target.Source(name); ok {
-		if name, err = target.GroupRef(name); err != nil {
-			return nil, call.Errorf(call.Invalid, "%v", err)
-		}
+// listOwnGroups returns this overlord's group of a name, or all of them if name is empty.
+func (tr *Resolver) listOwnGroups(ctx context.Context, name string) (*apipb.GroupsResponse, error) {
+	out := &apipb.GroupsResponse{Coverage: tr.DescribeLeftOut(ctx)}
+	if name != "" {
+		g, err := tr.oneGroup(ctx, name)
+		out.Groups = []*apipb.Group{g}
+		return out, err
 	}
+
+	all, err := tr.AllGroups(ctx, tr.listReached())
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		out.Groups = append(out.Groups, tr.groupPB(name, all[name]))
+	}
+	return out, err
+}
+
+// oneGroup returns a fixed, live or source group, without looking at the others.
+func (tr *Resolver) oneGroup(ctx context.Context, name string) (*apipb.Group, error) {
 	groups, err := tr.lookupAmong(ctx, []string{name}, tr.listReached())
 	if err != nil {
 		return nil, err
@@ -75,7 +85,7 @@ func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
 	if g := tr.Storage.LiveGroup(name); g != nil {
 		return &apipb.Group{Name: name, Members: g.Fold(members), Count: uint64(len(members)), Live: g.Live, Where: g.Where}
 	}
-	members = tr.Directory.Last().OmitRetired(members)
+	members = tr.Directory.OmitRetired(members)
 	return &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
 }
 
@@ -101,7 +111,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 		return nil, err
 	}
 
-	out.Group = tr.groupPB(req.Name, members)
+	out.Group = tr.groupPB(req.Name, tr.askForOwnGroup(ctx, req.live, members))
 	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Condition != nil {
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Condition)
 	}

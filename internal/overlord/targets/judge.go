@@ -15,6 +15,7 @@ import (
 	"dominion/internal/machine/where"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
 )
 
 const judgeTime = 10 * time.Second // timeout for judging all machines by one condition
@@ -143,16 +144,5 @@ func (tr *Resolver) groupsByMachine(
 		maps.Copy(groups, members)
 		members = groups
 	}
-	return InvertGroups(members), nil
-}
-
-// InvertGroups returns the sorted groups of each member.
-func InvertGroups(members map[string][]string) map[string][]string {
-	out := make(map[string][]string)
-	for _, group := range slices.Sorted(maps.Keys(members)) {
-		for _, name := range members[group] {
-			out[name] = append(out[name], group)
-		}
-	}
-	return out
+	return nameset.Invert(members), nil
 }

@@ -71,7 +71,7 @@ func (tr *Resolver) describeUnknown(u where.LabelUse) (text string, hasNear bool
 
 // hintAtLabels is CheckLabels for a group, which may be made before its machines have their labels.
 func (tr *Resolver) hintAtLabels(ctx context.Context, cond *where.Expr) []string {
-	advice, err := tr.CheckLabels(ctx, cond, nil)
+	advice, err := tr.CheckLabels(ctx, cond, tr.isLabelRecorded)
 	if err != nil {
 		return []string{call.DetailOf(err)}
 	}

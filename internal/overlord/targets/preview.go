@@ -82,8 +82,12 @@ func (p GroupPreview) listVisibleMembers(ctx context.Context, g *storage.LiveGro
 	if g.Where != "" {
 		needed = policy.Facts
 	}
-	members, _, err := p.Resolver.judgeGroup(ctx, g, caller.ViewOf(ctx).Select(needed, p.Resolver.listReached()))
-	return members, err
+	view := caller.ViewOf(ctx)
+	members, _, err := p.Resolver.judgeGroup(ctx, g, view.Select(needed, p.Resolver.listReached()))
+	if err != nil {
+		return nil, err
+	}
+	return view.Select(needed, p.Resolver.askForOwnGroup(ctx, g, members)), nil
 }
 
 // PreviewDeleteGroup implements PreviewServiceHandler.

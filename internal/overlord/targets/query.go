@@ -1,4 +1,4 @@
-// Package targets resolves targets, groups and conditions among this overlord's own machines.
+// Package targets resolves targets, groups and conditions, among this overlord's own machines or in the whole tree.
 package targets
 
 import (
@@ -15,8 +15,9 @@ import (
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/inventories"
-	"dominion/internal/text/nameset"
+	"dominion/internal/overlord/records"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
@@ -25,6 +26,7 @@ type Resolver struct {
 	*core.Core
 	Conditions  *where.Language // of --where
 	Inventories *inventories.Keeper
+	Records     *records.Keeper
 
 	access  *access.Control
 	sources *groupsource.Sources
@@ -33,10 +35,18 @@ type Resolver struct {
 // New returns a Resolver.
 func New(co *core.Core, ac *access.Control) *Resolver {
 	g := co.Config.Groups
+	sources := groupsource.New(groupsource.Options{
+		Dir: g.Dir, Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout),
+	})
 	return &Resolver{
-		Core: co, Conditions: where.New(facts.Schema()), Inventories: inventories.New(co), access: ac,
-		sources: groupsource.New(groupsource.Options{Dir: g.Dir, Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout)}),
+		Core: co, Conditions: where.New(facts.Schema()), Inventories: inventories.New(co),
+		Records: records.New(co, ac, sources), access: ac, sources: sources,
 	}
+}
+
+// Part adds the answers to the parent's questions to the daemon.
+func (tr *Resolver) Part() core.Part {
+	return core.Part{FromParent: []session.Route{core.AnswerParent(session.MethodGroups, tr.GroupsBelow)}}
 }
 
 // ParseTarget parses a target and an optional expression to exclude from it.
@@ -69,23 +79,6 @@ func (tr *Resolver) listReached() []string {
 		return tr.Directory.Now().Names.List()
 	}
 	return tr.Fleet.Names()
-}
-
-// MatchBelow returns the machines below sub-overlords that a target matches, as far as that is known without asking.
-func (tr *Resolver) MatchBelow(ctx context.Context, e *target.Expr) nameset.Set {
-	if len(tr.Fleet.Subs()) == 0 {
-		return nameset.Set{}
-	}
-
-	known := caller.ViewOf(ctx).Select(policy.Names, tr.Directory.Last().Names.List())
-	found, _ := e.Resolve(target.Env{Known: known, Group: func(name string) ([]string, bool) { // Each group exists.
-		members, isFixed := tr.Storage.Group(name)
-		if !isFixed {
-			members, _ = tr.Storage.TrustedMembers(name, known)
-		}
-		return members, true
-	}})
-	return nameset.Of(slices.DeleteFunc(slices.Clone(found.Names), tr.Directory.Last().IsOwn)...)
 }
 
 // machinesAndNodes returns the possible members of a group: enrolled machines and nodes yet to enrol.
@@ -151,54 +144,6 @@ func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 	return e, cond, nil
 }
 
-// Selection is the result of a query.
-type Selection struct {
-	target.Result
-	Unjudged []string // machines for which the condition cannot be evaluated; sorted
-	Advice   where.Advice
-}
-
-// Select returns the machines that a query matches now.
-func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selection, error) {
-	e, cond, err := tr.Parse(q)
-	if err != nil {
-		return Selection{}, err
-	}
-	groups, err := tr.Lookup(ctx, e.Groups())
-	if err != nil {
-		return Selection{}, err
-	}
-	view := caller.ViewOf(ctx)
-	env := target.Env{Known: view.Select(policy.Names, tr.Fleet.Names()), Group: groups.Get}
-	res, err := tr.Directory.Last().Resolve(e, env)
-	if err != nil {
-		return Selection{}, call.Errorf(call.Invalid, "%v", err)
-	}
-	out := Selection{Result: res}
-	if cond != nil {
-		if err := CheckFactsReadable(ctx, res.Names); err != nil {
-			return Selection{}, err
-		}
-		members, err := tr.membersFor(ctx, cond)
-		if err != nil {
-			return Selection{}, err
-		}
-		if out.Advice, err = tr.CheckLabels(ctx, cond, nil); err != nil {
-			return Selection{}, err
-		}
-		_, all := cond.Groups()
-		out.UsedGroups = out.UsedGroups || all || len(members) > 0
-		v, err := tr.Judge(ctx, cond, res.Names, members, nil)
-		if err != nil {
-			return Selection{}, err
-		}
-		out.Names, out.Unjudged = v.Fit, v.Unjudged
-		out.Advice.Add(cond.Advise(v.Doubts, v.Packages))
-	}
-	out.Advice.Add(groups.undecided.Advise(e, env, res.Names))
-	return out, CheckLimit(limit, len(out.Names))
-}
-
 // CheckFactsReadable returns an error unless the caller may read the facts of machines whose names she knows.
 func CheckFactsReadable(ctx context.Context, machines []string) error {
 	if _, hidden := caller.ViewOf(ctx).Split(policy.Facts, machines); hidden != nil {
@@ -209,9 +154,8 @@ func CheckFactsReadable(ctx context.Context, machines []string) error {
 
 // Groups holds the groups that Lookup has found.
 type Groups struct {
-	members   map[string][]string
-	undecided Undecided
-	view      *policy.View
+	members map[string][]string
+	view    *policy.View
 }
 
 // Get returns the members of a group, and whether the group exists, as the caller of Lookup may know them.
@@ -228,19 +172,23 @@ func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) 
 }
 
 func (tr *Resolver) lookupAmong(ctx context.Context, names, machines []string) (Groups, error) {
-	out := Groups{members: make(map[string][]string), undecided: make(Undecided), view: caller.ViewOf(ctx)}
+	out := Groups{members: make(map[string][]string), view: caller.ViewOf(ctx)}
 	for _, name := range names {
-		members, undecided, err := tr.FindMembers(ctx, name, machines)
+		members, _, err := tr.FindMembers(ctx, name, machines)
 		switch _, _, isSourced := target.Source(name); {
 		case err == nil:
-			out.members[name], out.undecided[name] = members, undecided
+			out.members[name] = members
 		case !errors.Is(err, groupsource.ErrNoGroup):
 			return out, err
 		case isSourced:
-			return out, call.Errorf(call.Invalid, "%v; groups of sources: dominion group list --sources", err)
+			return out, errNoSourceGroup(err)
 		}
 	}
 	return out, nil
+}
+
+func errNoSourceGroup(err error) error {
+	return call.Errorf(call.Invalid, "%v; groups of sources: dominion group list --sources", err)
 }
 
 // GroupRefs maps the text of each group in a condition to its canonical name.
@@ -253,27 +201,6 @@ func GroupRefs(cond *where.Expr) (map[string]string, error) {
 			return nil, call.Errorf(call.Invalid, "--where: %v", err)
 		}
 		out[text] = ref
-	}
-	return out, nil
-}
-
-// membersFor returns the members of the groups that a condition names, keyed by their text in it.
-func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[string][]string, error) {
-	texts, err := GroupRefs(cond)
-	if err != nil {
-		return nil, err
-	}
-	out := make(map[string][]string, len(texts))
-	for text, ref := range texts {
-		groups, err := tr.Lookup(ctx, []string{ref})
-		if err != nil {
-			return nil, err
-		}
-		members, ok := groups.Get(ref)
-		if !ok {
-			return nil, call.Errorf(call.Invalid, "--where: there is no group %q; groups: dominion group list", ref)
-		}
-		out[text] = members
 	}
 	return out, nil
 }

@@ -61,7 +61,7 @@ func (tr *Resolver) machineFilter(ctx context.Context, text string) (func(folded
 	if err != nil {
 		return nil, err
 	}
-	groups, err := tr.Lookup(ctx, expr.Groups())
+	groups, err := tr.LookupInTree(ctx, expr.Groups())
 	if err != nil {
 		return nil, err
 	}

@@ -156,7 +156,7 @@ func (p *Plan) unknownWhy(name string) string {
 	case slices.Contains(p.Clashing, name):
 		return detailClash
 	case p.Undecided.Has(name):
-		return detailUndecided
+		return DetailUndecided
 	}
 	return detailNoMap
 }

@@ -22,7 +22,8 @@ const (
 	detailClash  = "machines with different keys share this name; see: dominion map show"
 	detailNoMap  = "it is not in the map"
 
-	detailUndecided = "its sub-overlord did not say whether the target includes it"
+	// DetailUndecided is the result of a machine that the target may or may not include.
+	DetailUndecided = "its sub-overlord did not say whether the target includes it"
 )
 
 // ways holds the routes to the machines of a plan.

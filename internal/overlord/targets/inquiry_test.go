@@ -1,4 +1,4 @@
-package routes
+package targets
 
 import (
 	"bytes"
@@ -14,10 +14,17 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/targets"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/wire/session"
+	"dominion/target"
 )
+
+func opened(t *testing.T) *Resolver {
+	t.Helper()
+	co := coretest.Open(t)
+	co.Config.Groups.Dir = t.TempDir()
+	return New(co, nil)
+}
 
 func TestGroupsBelowRefuses(t *testing.T) {
 	t.Parallel()
@@ -81,11 +88,10 @@ func TestHostileGroups(t *testing.T) {
 		{"a name of several", result{Groups: map[string]string{"web": "twin,mid-1,stray"}}, []string{"mid-1", "twin"}, true, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			g := o.newGroupsFinder(m.Index())
-			g.usable, g.barred = nil, []string{"twin"} // all are usable
+			g := o.newInquiry(Scope{Index: m.Index(), Barred: []string{"twin"}})
 			room := limit
 			g.take([]string{"db", "web"}, delegation.Path{"mid"}, tt.says, &room)
-			members, known := g.group("web")
+			members, known := g.below["web"]
 			if !slices.Equal(members, tt.members) || known != tt.known || !slices.Equal(g.silent(), tt.silent) {
 				t.Errorf("members %q, known %v, silent %q; want %q, %v, %q", members, known, g.silent(), tt.members, tt.known, tt.silent)
 			}
@@ -117,7 +123,7 @@ func TestAskGroupsInTime(t *testing.T) {
 
 func TestGroupsIn(t *testing.T) {
 	t.Parallel()
-	e, err := targets.ParseTarget("@a,web*&@B:x*!@a", "@c,y")
+	e, err := ParseTarget("@a,web*&@B:x*!@a", "@c,y")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,4 +163,50 @@ func FuzzGroups(f *testing.F) {
 			t.Fatalf("%q encodes to %q, and that to %q (%v)", b, again, third, err)
 		}
 	})
+}
+
+func TestAnswerOfASubOverlordIsBounded(t *testing.T) {
+	t.Parallel()
+	deep := strings.Repeat(`{"below":{"a":`, call.MaxHops) + "{}" + strings.Repeat("}}", call.MaxHops)
+	for answer, want := range map[string]string{
+		"{}" + strings.Repeat(" ", session.MaxGroupsAnswer): "bytes are more than",
+
+		deep: "levels of overlords", `{"groups":{"Web":"a"}}`: "is not a group", "[": "unexpected end",
+		`{"below":{"Low":{}}}`: "is not an overlord", `{"below":{"low":{"groups":{"a b":""}}}}`: "is not a group",
+	} {
+		if _, err := decodeGroups([]byte(answer)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("decodeGroups(%.40q) = %v; want %q", answer, err, want)
+		}
+	}
+	g, room := &inquiry{asked: true, verdicts: make(map[string]verdicts)}, 2
+	err := g.takeMatch(delegation.Path{"mid"}, &session.MatchResult{Names: "a,b,c"}, &room)
+	if err == nil || !strings.Contains(err.Error(), "more than") {
+		t.Errorf("a match with more names than there is room for: %v", err)
+	}
+}
+
+func TestQuestionAboutGroupsEndsEarly(t *testing.T) {
+	t.Parallel()
+	m, err := delegation.Parse([]byte("{mid: {a1}}"))
+	must(t, err)
+	g := opened(t).newSelector(t.Context(), Scope{Index: m.Index()}, nil)
+	var groups []string
+	for i := range session.MaxGroups + 1 {
+		groups = append(groups, fmt.Sprint("g", i))
+	}
+	wantError(t, g.gather(t.Context(), groups, nil), call.Invalid, "at most")
+	left, leave := context.WithCancel(t.Context())
+	if leave(); g.gather(left, []string{"a"}, nil) == nil {
+		t.Error("a caller that has left gets groups that may be incomplete")
+	}
+}
+
+func TestSilenceIsMentionedOnlyForAnUnknownGroup(t *testing.T) {
+	t.Parallel()
+	if got := new(inquiry).silentSuffix(target.ErrGroup); got != "" {
+		t.Errorf("when all have answered: %q", got)
+	}
+	if got := (&inquiry{mute: map[string]bool{"mid": true}}).silentSuffix(context.Canceled); got != "" {
+		t.Errorf("for another error: %q", got)
+	}
 }

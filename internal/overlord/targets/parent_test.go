@@ -1,4 +1,4 @@
-package routes
+package targets
 
 import (
 	"fmt"
@@ -8,7 +8,10 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/machine/where"
 	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -25,53 +28,56 @@ func TestConditionBelow(t *testing.T) {
 		t.Fatal(err)
 	}
 	coretest.SetGroup(t, o.Core, "site", "web1", "mail1")
-	compile := func(text string) *condition {
-		e, err := o.targets.Conditions.Compile(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := conditionOf(e)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
+	d := o.Directory.SetFile(directory.NewRoutes(m, nameset.Set{}))
+	compile := func(text string) *where.Expr {
+		e, err := o.Conditions.Compile(text)
+		must(t, err)
+		return e
 	}
 	says := func(names, unjudged string) *session.MatchResult {
 		return &session.MatchResult{Names: names, Unjudged: unjudged}
 	}
+	scope := Scope{Index: d.File.Index, IsUsable: func(hop string) bool { return hop == "dc1" || hop == "mail1" }}
 	for _, tt := range []struct {
-		name            string
-		dc1, r1         *session.MatchResult
-		names, unjudged string
-		silent          string
+		name                             string
+		dc1, r1                          *session.MatchResult
+		names, unjudged, unknown, silent string
 	}{
-		{name: "all answer", dc1: says("db1", ""), r1: says("web2", "web1"), names: "db1,mail1,web2", unjudged: "mail2,ns1,web1", silent: ""},
-		{name: "others' machines", dc1: says("db1,web1,mail2,x", "mail1,web2"), r1: says("db2,mail1", ""), names: "db1,mail1", unjudged: "mail2,ns1"},
-		{name: "an older one", dc1: nil, r1: says("web[1,2]", ""), names: "mail1,web[1,2]", unjudged: "db[1,2],mail2,ns1", silent: "dc1"},
-		{name: "one that cannot", dc1: &session.MatchResult{Problem: "no"}, r1: says("", ""), names: "mail1", unjudged: "db[1,2],mail2,ns1", silent: "dc1"},
-		{name: "no names", dc1: says("web*", ""), r1: says("web1", ""), names: "mail1,web1", unjudged: "db[1,2],mail2,ns1", silent: "dc1"},
+		{"all answer", says("db1", ""), says("web2", "web1"), "db1,mail1,web2", "mail2,web1", "ns1", ""},
+		{
+			"others' machines", says("db1,web1,mail2,x", "mail1,web2"), says("db2,mail1", ""),
+			"db1,mail1", "mail2", "ns1", "",
+		},
+		{"an older one", nil, says("web[1,2]", ""), "mail1,web[1,2]", "mail2", "db[1,2],ns1", "dc1"},
+		{"one that cannot", &session.MatchResult{Problem: "no"}, says("", ""), "mail1", "mail2", "db[1,2],ns1", "dc1"},
+		{"no names", says("web*", ""), says("web1", ""), "mail1,web1", "mail2", "db[1,2],ns1", "dc1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			g := o.newGroupsFinder(m.Index())
-			g.usable = func(hop string) bool { return hop == "dc1" || hop == "mail1" }
-			g.asked = true
-			cond := compile(`facts.os == "debian"`)
+			s := o.newSelector(t.Context(), scope, nil)
+			s.findRoutes()
+			s.main.asked = true
 			room := call.MaxMachines
-			g.take(nil, delegation.Path{"dc1"}, session.GroupsResult{Match: tt.dc1, Below: map[string]session.GroupsResult{"r1": {Match: tt.r1}}}, &room)
-			fit, unjudged, err := g.judge(t.Context(), cond, []string{"db1", "db2", "mail1", "mail2", "ns1", "web1", "web2"})
-			if err != nil || target.Fold(fit) != tt.names || target.Fold(unjudged) != tt.unjudged || target.Fold(g.silent()) != tt.silent {
-				t.Errorf("judge = %q, unjudged %q, %v, silent %q; want %q, %q, %q", fit, unjudged, err, g.silent(), tt.names, tt.unjudged, tt.silent)
+			answer := session.GroupsResult{Match: tt.dc1, Below: map[string]session.GroupsResult{"r1": {Match: tt.r1}}}
+			s.main.take(nil, delegation.Path{"dc1"}, answer, &room)
+
+			machines := nameset.Of("db1", "db2", "mail1", "mail2", "ns1", "web1", "web2")
+			judged, err := s.matchCondition(t.Context(), compile(`facts.os == "debian"`), machines)
+			must(t, err)
+			result := judged.wide.Intersect(judged.narrow)
+			got := []string{result.In.String(), judged.lacking.String(), result.Unknown.String(), target.Fold(s.main.silent())}
+			if want := []string{tt.names, tt.unjudged, tt.unknown, tt.silent}; !slices.Equal(got, want) {
+				t.Errorf("in, unjudged, unknown and silent are %q; want %q", got, want)
 			}
 		})
 	}
-	g := o.newGroupsFinder(m.Index())
-	args, err := g.question(t.Context(), []string{"b", "a"}, compile(`"Site" in groups || "other" in groups`))
+
+	s := o.newSelector(t.Context(), scope, nil)
+	args, err := s.makeQuestion(t.Context(), []string{"b", "a"}, compile(`"Site" in groups || "other" in groups`))
 	if err != nil || fmt.Sprint(args.Names) != "[a b other site]" || len(args.Members) != 1 || args.Members["Site"] != "mail1,web1" {
 		t.Errorf("question = %+v, %v", args, err)
 	}
-	if _, _, err := g.judge(t.Context(), compile(`"other" in groups`), nil); call.CodeOf(err) != call.Invalid {
-		t.Errorf("a group that nobody knows: %v; want invalid", err)
-	}
+	_, err = s.matchCondition(t.Context(), compile(`"other" in groups`), nameset.Set{})
+	wantError(t, err, call.Invalid, "there is no group")
 }
 
 // The answer of a sub-overlord about a condition.
@@ -117,11 +123,11 @@ func TestJudgeMany(t *testing.T) {
 	for _, n := range names {
 		o.Fleet.Enrolled(n)
 	}
-	e, err := o.targets.Conditions.Compile(`!has(facts.os) && "all" in groups`)
+	e, err := o.Conditions.Compile(`!has(facts.os) && "all" in groups`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := o.targets.Judge(t.Context(), e, names, map[string][]string{"all": names[1:]}, nil)
+	v, err := o.Judge(t.Context(), e, names, map[string][]string{"all": names[1:]}, nil)
 	fit, unjudged := v.Fit, v.Unjudged
 	if err != nil || len(unjudged) != 0 || !slices.Equal(fit, names[1:]) {
 		t.Errorf("judge = %d, %d, %v; want %d", len(fit), len(unjudged), err, len(names)-1)

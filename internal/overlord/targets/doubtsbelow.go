@@ -1,11 +1,12 @@
-package routes
+package targets
 
 import (
-	"maps"
+	"path"
 	"slices"
 
-	"dominion/delegation"
 	"dominion/internal/machine/where"
+	"dominion/internal/overlord/membership"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -34,33 +35,38 @@ func unfoldDoubts(in []session.MatchDoubt, room *int) where.Doubts {
 }
 
 // adviseOnCondition adds the doubts from below to this overlord's own, and describes them. A sub-overlord has
-// examined all its machines, so only those at the end of the target's paths count.
-func (g *groupsFinder) adviseOnCondition(cond *condition, paths []delegation.Path, doubts where.Doubts) {
-	tooOld := make(map[string]bool)
-	for _, p := range paths {
-		name := p[len(p)-1]
-		v, heard := g.verdicts[p[:len(p)-1].String()]
-		if heard && !v.ignoresRelease && !g.decidesAlone(cond, name) {
-			tooOld[p[len(p)-2]] = true
+// examined all its machines, so only those of the routes count.
+func (s *selector) adviseOnCondition(cond *where.Expr, routes []membership.Route, here Verdicts) (advice where.Advice) {
+	needsSite := func(name string) bool { return !s.tr.decidesAlone(cond, name) }
+	var tooOld []string
+	for _, r := range routes {
+		v, heard := s.main.verdicts[r.Via]
+		if heard && !v.ignoresRelease && slices.ContainsFunc(r.Machines, needsSite) {
+			tooOld = append(tooOld, path.Base(r.Via))
 		}
 		for doubt, machines := range v.doubts {
-			if _, is := slices.BinarySearch(machines, name); is {
-				doubts.Add(doubt, name)
+			for _, name := range nameset.Of(machines...).Intersect(nameset.Of(r.Machines...)).List() {
+				here.Doubts.Add(doubt, name)
 			}
 		}
 	}
 
-	var seen where.SeenPackages
-	if g.view.HasAll(policy.Facts) { // The packages are also those of machines outside the target.
-		seen = g.packages
+	seen := here.Packages
+	if len(s.main.verdicts) > 0 {
+		s.main.notePackages(here.Packages)
+		seen = s.main.packages
+		if !s.view.HasAll(policy.Facts) { // The packages are also those of machines outside the target.
+			seen = nil
+		}
 	}
-	g.advice.Add(cond.Advise(doubts, seen))
+	advice = cond.Advise(here.Doubts, seen)
 
 	if len(tooOld) == 0 {
-		return
+		return advice
 	}
-	names := target.Fold(slices.Sorted(maps.Keys(tooOld)))
+	names := target.Fold(nameset.Sort(tooOld))
 	if text := where.DescribeOldComparison(cond.String(), "the sub-overlord "+names); text != "" {
-		g.advice.Mistakes = append(g.advice.Mistakes, text)
+		advice.Mistakes = append(advice.Mistakes, text)
 	}
+	return advice
 }

@@ -1,4 +1,4 @@
-package routes
+package targets
 
 import (
 	"context"
@@ -15,18 +15,18 @@ import (
 // maxLabelBytes bounds the labels that are sent with a condition. With maxMembers it stays below session.MaxBody.
 const maxLabelBytes = 512 << 10
 
-// foldLabels returns the labels that a condition reads, for the overlords below. Those from above win over the own.
-func (rt *Router) foldLabels(cond *where.Expr, above map[string]label.Set) (session.Labels, error) {
+// FoldLabels returns the labels that a condition reads, for the overlords below. Those from above win over the own.
+func (tr *Resolver) FoldLabels(cond *where.Expr, above map[string]label.Set) (session.Labels, error) {
 	out := make(session.Labels)
-	if !cond.ReadsLabels() || len(rt.Fleet.Subs()) == 0 {
+	if !cond.ReadsLabels() || len(tr.Fleet.Subs()) == 0 {
 		return out, nil
 	}
 	uses, all := cond.Labels()
-	names := slices.AppendSeq(rt.Directory.Last().OmitRetired(rt.Storage.Labels.Machines()), maps.Keys(above))
+	names := slices.AppendSeq(tr.Directory.OmitRetired(tr.Storage.Labels.Machines()), maps.Keys(above))
 	slices.Sort(names)
 	machines := make(map[[2]string][]string)
 	for _, name := range slices.Compact(names) {
-		for key, value := range label.Merge(rt.Storage.Labels.Of(name), above[name]) {
+		for key, value := range label.Merge(tr.Storage.Labels.Of(name), above[name]) {
 			if all || slices.ContainsFunc(uses, func(u where.LabelUse) bool { return u.Key == key }) {
 				machines[[2]string{key, value}] = append(machines[[2]string{key, value}], name)
 			}
@@ -47,8 +47,8 @@ func (rt *Router) foldLabels(cond *where.Expr, above map[string]label.Set) (sess
 	return out, nil
 }
 
-// unfoldLabels reads the labels from the parent, by machine.
-func unfoldLabels(in session.Labels) (map[string]label.Set, error) {
+// UnfoldLabels reads the labels from the parent, by machine.
+func UnfoldLabels(in session.Labels) (map[string]label.Set, error) {
 	out, room := make(map[string]label.Set), call.MaxMachines
 	for key, values := range in {
 		for value, folded := range values {
@@ -71,38 +71,36 @@ func unfoldLabels(in session.Labels) (map[string]label.Set, error) {
 }
 
 // listKnownLabels returns those keys and values of a condition that were set at this overlord.
-func (rt *Router) listKnownLabels(cond *where.Expr) (known []string) {
+func (tr *Resolver) listKnownLabels(cond *where.Expr) (known []string) {
 	uses, _ := cond.Labels()
 	for _, u := range uses {
-		if rt.Storage.Labels.Has(u.Key, u.Value) {
+		if tr.Storage.Labels.Has(u.Key, u.Value) {
 			known = append(known, u.String())
 		}
 	}
 	return known
 }
 
-// mayKnowLabel reports whether a sub-overlord has a label. One that is silent may have any key.
-func (g *groupsFinder) mayKnowLabel(u where.LabelUse) bool {
-	return g.labelsBelow[u.String()] || u.Value == "" && len(g.mute) > 0
+// isLabelRecorded reports whether a sub-overlord has a label, by its last records.
+func (tr *Resolver) isLabelRecorded(u where.LabelUse) bool {
+	d := tr.Directory.Last()
+	return slices.ContainsFunc(d.ListSites(), func(via string) bool { return d.FindRecords(via).HasLabel(u.Key, u.Value) })
 }
 
 // decidesAlone reports whether this overlord's labels settle a condition for a machine further down. Such a machine
 // is found even if its overlord is away, or too old for labels.
-func (g *groupsFinder) decidesAlone(cond *condition, machine string) bool {
-	uses, allLabels := cond.Labels()
-	if _, allGroups := cond.Groups(); len(uses) == 0 || allLabels || allGroups || len(cond.refs) > 0 {
-		return false
-	}
-	own := g.rt.Storage.Labels.Of(machine)
-	return !cond.TrustsMachine() && !slices.ContainsFunc(uses, func(u where.LabelUse) bool { return own[u.Key] == "" })
+func (tr *Resolver) decidesAlone(cond *where.Expr, machine string) bool {
+	named, readsAllGroups := cond.Groups()
+	readsOnlyLabels := cond.ReadsLabels() && !cond.TrustsMachine() && !readsAllGroups && len(named) == 0
+	return readsOnlyLabels && cond.IsSettledBy(tr.Storage.Labels.Of(machine))
 }
 
 // membersBelow returns the members of a group for the parent. A group by labels also has machines further down.
-func (rt *Router) membersBelow(ctx context.Context, group string) ([]string, error) {
-	among := rt.Fleet.Names()
-	if live := rt.Storage.LiveGroup(group); live != nil && live.ByLabels() {
-		among = slices.Concat(among, rt.Directory.Last().OmitRetired(rt.Storage.Labels.Machines()))
+func (tr *Resolver) membersBelow(ctx context.Context, group string) ([]string, error) {
+	among := tr.Fleet.Names()
+	if live := tr.Storage.LiveGroup(group); live != nil && live.ByLabels() {
+		among = slices.Concat(among, tr.Directory.OmitRetired(tr.Storage.Labels.Machines()))
 	}
-	members, _, err := rt.targets.FindMembers(ctx, group, among)
+	members, _, err := tr.FindMembers(ctx, group, among)
 	return members, err
 }

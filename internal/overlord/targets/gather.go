@@ -1,0 +1,409 @@
+package targets
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/machine/where"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/membership"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/text/nameset"
+	"dominion/internal/trust/policy"
+	"dominion/internal/wire/session"
+	"dominion/target"
+)
+
+const (
+	maxMembers = 256 << 10 // maxMembers bounds the bytes of group members that are sent with a condition.
+	// maxOpenConditions is how many conditions of groups a sub-overlord gets at once.
+	maxOpenConditions = 16
+)
+
+// selector collects what the overlords of a scope know of some groups and a condition.
+type selector struct {
+	Scope
+	tr       *Resolver
+	view     *policy.View
+	machines []string // machines is sorted.
+
+	own       map[string][]string // own has the members by this overlord's own data, for the groups that it has.
+	undecided Undecided
+
+	main *inquiry
+	// finder has no routes unless the result depends on sub-overlords.
+	finder *membership.Finder
+}
+
+// newSelector returns a selector for some sorted machines of a scope, or for all if among is nil.
+func (tr *Resolver) newSelector(ctx context.Context, scope Scope, among []string) *selector {
+	s := &selector{
+		Scope: scope, tr: tr, view: caller.ViewOf(ctx), machines: among,
+		own: make(map[string][]string), undecided: make(Undecided), main: tr.newInquiry(scope),
+	}
+	s.finder = &membership.Finder{
+		Directory: tr.Directory.Last(), Storage: tr.Storage, IsSilent: make(map[string]bool),
+		GroupVerdicts: make(map[string]map[string]membership.Verdicts),
+	}
+	switch {
+	case among != nil:
+	case scope.Index == nil:
+		s.machines = tr.Fleet.Names()
+	default:
+		s.machines = scope.Index.Names()
+	}
+	return s
+}
+
+// gather finds all that some groups and a condition need. cond may be nil. All questions to sub-overlords go out at
+// once, and more follow only if their records have changed.
+func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr) error {
+	if len(groups) == 0 && cond == nil {
+		return nil
+	}
+
+	s.findRoutes()
+	question, err := s.makeQuestion(ctx, groups, cond)
+	if err != nil || len(s.finder.Routes) == 0 {
+		return err
+	}
+
+	listRead := func() []string { return question.Names }
+	if cond != nil {
+		if _, readsAll := cond.Groups(); readsAll {
+			listRead = func() []string { return slices.Concat(question.Names, s.listAllGroups()) }
+		}
+	}
+	if err := s.findOwnMembers(ctx, listRead()); err != nil {
+		return err
+	}
+
+	hasAsked := make(chan struct{})
+	hops := s.listHops(func(membership.Route) bool { return true })
+	go func() {
+		defer close(hasAsked)
+		s.main.ask(ctx, hops, question)
+	}()
+	s.askForGroupConditions(ctx, s.listDynamicGroups(listRead()))
+	<-hasAsked
+
+	s.finder.HasAskedForMembers = true
+	s.refreshRecords(ctx, s.listOutdatedSites())
+	s.askForGroupConditions(ctx, s.listDynamicGroups(listRead()))
+	return s.finishQuestions(ctx)
+}
+
+// finishQuestions leaves the silent sub-overlords that the caller may know in s.main.
+func (s *selector) finishQuestions(ctx context.Context) error {
+	if err := ctx.Err(); errors.Is(err, context.Canceled) {
+		return err
+	}
+
+	maps.Copy(s.main.mute, s.finder.IsSilent)
+	if len(s.main.mute) > 0 {
+		isVisible := FindVisible(ctx, s.Index)
+		maps.DeleteFunc(s.main.mute, func(hop string, _ bool) bool { return !isVisible(hop) })
+	}
+	s.adviseOnPackages()
+	return nil
+}
+
+// findRoutes gives the finder the routes to the machines below sub-overlords, and notes the hops that are offline.
+func (s *selector) findRoutes() {
+	if s.Index == nil {
+		return
+	}
+
+	routing := s.Index.Routes(s.machines, s.IsUsable)
+	for _, b := range routing.Behind {
+		routing.Paths = append(routing.Paths, s.Index.Ways(b.Name)[0])
+		if b.Hop != b.Name {
+			s.finder.IsSilent[b.Hop] = true
+		}
+	}
+
+	table := make(membership.RouteTable)
+	var last delegation.Path
+	via := ""
+	for _, way := range routing.Paths {
+		if hops := way[:len(way)-1]; !slices.Equal(hops, last) { // Neighbours mostly share their route.
+			last = hops
+			via = strings.Join(hops, "/")
+		}
+		table.Add(way[len(way)-1], via, false)
+	}
+	s.finder.Routes = table.List()
+	s.addSecondRoutes()
+}
+
+func (s *selector) addSecondRoutes() {
+	isUsed := make(map[string]bool) // The key is a machine's path.
+	shared := s.finder.Directory.ListPlacesOfShared()
+	for _, m := range shared {
+		isUsed[m.Path()] = slices.ContainsFunc(s.finder.Routes, func(r membership.Route) bool {
+			return r.Via == m.Via && nameset.Contains(r.Machines, m.Name)
+		})
+	}
+
+	table := make(membership.RouteTable)
+	for _, m := range shared {
+		isOneMachine := !s.finder.Directory.Conflicts.Has(m.Name)
+		if !isUsed[m.Path()] && isOneMachine && nameset.Contains(s.machines, m.Name) {
+			table.Add(m.Name, m.Via, true)
+		}
+	}
+	s.finder.Routes = append(s.finder.Routes, table.List()...)
+}
+
+// makeQuestion finds this overlord's own members of some groups, and of those that a condition names.
+func (s *selector) makeQuestion(ctx context.Context, groups []string, cond *where.Expr) (session.GroupsArgs, error) {
+	var refs map[string]string
+	if cond != nil {
+		var err error
+		if refs, err = GroupRefs(cond); err != nil {
+			return session.GroupsArgs{}, err
+		}
+	}
+	groups = nameset.Sort(slices.AppendSeq(slices.Clone(groups), maps.Values(refs)))
+	if len(groups) > session.MaxGroups && s.Index != nil {
+		const format = "the target names %d groups; at most %d are allowed"
+		return session.GroupsArgs{}, call.Errorf(call.Invalid, format, len(groups), session.MaxGroups)
+	}
+	if err := s.findOwnMembers(ctx, groups); err != nil || cond == nil || s.Index == nil {
+		return session.GroupsArgs{Names: groups}, err
+	}
+
+	members := make(map[string][]string, len(refs))
+	for text, name := range refs {
+		if own, exists := s.own[name]; exists {
+			members[text] = own
+		}
+	}
+	question, err := s.tr.describeCondition(cond, members)
+	question.Names = groups
+	return question, err
+}
+
+// describeCondition returns the question for a condition. members has those of its groups, by their text in it.
+func (tr *Resolver) describeCondition(cond *where.Expr, members map[string][]string) (session.GroupsArgs, error) {
+	question := session.GroupsArgs{Where: cond.String(), Members: make(map[string]string, len(members))}
+	size := 0
+	for text, names := range members {
+		question.Members[text] = target.Fold(nameset.Of(names...).List())
+		size += len(question.Members[text])
+		if size > maxMembers {
+			const format = "--where: the members of its groups take more than %d bytes; name them in the target, as in @%s"
+			return question, call.Errorf(call.TooMany, format, maxMembers, text)
+		}
+	}
+
+	var err error
+	question.Labels, err = tr.FoldLabels(cond, nil)
+	return question, err
+}
+
+// findOwnMembers skips the groups that this overlord lacks, since a sub-overlord may have them.
+func (s *selector) findOwnMembers(ctx context.Context, groups []string) error {
+	for _, name := range groups {
+		if _, isFound := s.own[name]; isFound {
+			continue
+		}
+		members, undecided, err := s.tr.FindMembers(ctx, name, s.machines)
+		switch _, _, isSourced := target.Source(name); {
+		case err == nil:
+			s.own[name] = members
+			s.undecided[name] = undecided
+		case !errors.Is(err, groupsource.ErrNoGroup):
+			return err
+		case isSourced && s.Index == nil:
+			return errNoSourceGroup(err)
+		}
+	}
+	return nil
+}
+
+// findNamedMembers returns the members that the overlords have named, as the caller may know them.
+func (s *selector) findNamedMembers(name string) (members []string, exists bool) {
+	members, exists = s.view.Groups(func(string) ([]string, bool) {
+		own, isHere := s.own[name]
+		below, isBelow := s.main.below[name]
+		if len(below) > 0 {
+			own = slices.Concat(own, below)
+		}
+		return own, isHere || isBelow
+	})(name)
+	if exists || s.IsRest || len(s.finder.Routes) == 0 {
+		return members, exists || s.IsRest
+	}
+
+	_, isHere := s.own[name]
+	if !isHere && !s.finder.HasGroup(name) {
+		return nil, false
+	}
+	recorded := s.finder.FindGroup(name, s.own[name])
+	possible := slices.Concat(recorded.Members, recorded.Unknown)
+	return nil, s.view.HasAll(policy.Names) || len(s.view.Select(policy.Names, possible)) > 0
+}
+
+// listAllGroups returns the static and dynamic groups of this overlord and of the sub-overlords on the routes.
+func (s *selector) listAllGroups() []string {
+	names := slices.Collect(maps.Keys(s.tr.Storage.Groups.Fixed()))
+	names = slices.AppendSeq(names, maps.Keys(s.tr.Storage.LiveGroups()))
+	for _, via := range s.finder.ListSites() {
+		if records := s.finder.Directory.FindRecords(via); records != nil {
+			names = slices.AppendSeq(names, maps.Keys(records.Catalogue.Groups))
+		}
+	}
+	return nameset.Sort(names)
+}
+
+// listHops returns the direct sub-overlords of those routes that orders take, and that are wanted.
+func (s *selector) listHops(isWanted func(membership.Route) bool) (hops []string) {
+	for _, r := range s.finder.Routes {
+		hop, _, _ := strings.Cut(r.Via, "/")
+		if !r.IsSecond && !s.finder.IsSilent[hop] && isWanted(r) {
+			hops = append(hops, hop)
+		}
+	}
+	return nameset.Sort(hops)
+}
+
+// listOutdatedSites returns the paths of the sub-overlords whose answers show that their records have changed.
+func (s *selector) listOutdatedSites() (paths []string) {
+	for _, via := range s.finder.ListSites() {
+		version, hasAnswered := s.main.versions[via]
+		known := ""
+		if records := s.tr.Directory.Last().FindRecords(via); records != nil {
+			known = records.Version
+		}
+
+		switch {
+		case !hasAnswered, s.main.mute[path.Base(via)]:
+		case version != known:
+			paths = append(paths, via)
+		}
+	}
+	return paths
+}
+
+// refreshRecords brings the finder up to date. A sub-overlord whose records cannot be had counts as silent.
+func (s *selector) refreshRecords(ctx context.Context, paths []string) {
+	for _, name := range s.tr.Records.Refresh(ctx, paths) {
+		s.finder.IsSilent[name] = true
+	}
+	maps.Copy(s.finder.IsSilent, s.main.mute)
+	s.finder.Directory = s.tr.Directory.Last()
+}
+
+// listDynamicGroups returns the dynamic groups with some names, of this overlord and of those below.
+func (s *selector) listDynamicGroups(names []string) (groups []*storage.LiveGroup) {
+	sites := s.finder.ListSites()
+	for _, name := range names {
+		groups = append(groups, s.tr.Storage.LiveGroup(name))
+		for _, via := range sites {
+			groups = append(groups, s.finder.Directory.FindRecords(via).FindDynamicGroup(name))
+		}
+	}
+	return slices.DeleteFunc(groups, func(g *storage.LiveGroup) bool { return g == nil })
+}
+
+// askForGroupConditions has the sub-overlords evaluate those conditions of some groups that they have not got yet.
+func (s *selector) askForGroupConditions(ctx context.Context, groups []*storage.LiveGroup) {
+	conditions := make(map[string]*where.Expr)
+	for _, g := range groups {
+		if g.Invalid == nil && g.Condition != nil && s.finder.GroupVerdicts[g.Where] == nil {
+			conditions[g.Where] = g.Condition
+		}
+	}
+
+	for texts := range slices.Chunk(slices.Sorted(maps.Keys(conditions)), maxOpenConditions) {
+		var questions errgroup.Group
+		answers := make([]*inquiry, len(texts))
+		for i, text := range texts {
+			questions.Go(func() error {
+				answers[i] = s.askForCondition(ctx, conditions[text], nil)
+				return nil
+			})
+		}
+		_ = questions.Wait() // The goroutines return no errors.
+
+		for i, text := range texts {
+			s.finder.GroupVerdicts[text] = answers[i].listVerdicts()
+			s.noteSilent(answers[i], conditions[text])
+		}
+	}
+}
+
+// askForCondition asks those sub-overlords for a condition whose records cannot decide it.
+func (s *selector) askForCondition(ctx context.Context, cond *where.Expr, members map[string][]string) *inquiry {
+	answer := s.tr.newInquiry(s.Scope)
+	hops := s.listHops(func(r membership.Route) bool {
+		return cond.TrustsMachine() || s.finder.Directory.ListWords(r.Via).HasReleased()
+	})
+	if len(hops) == 0 {
+		return answer
+	}
+
+	question, err := s.tr.describeCondition(cond, members)
+	if err != nil { // The machines stay undecided, unless their records decide.
+		s.tr.Log.Warn("a condition was not sent to the sub-overlords", "error", err)
+		return answer
+	}
+	answer.ask(ctx, hops, question)
+	return answer
+}
+
+// noteSilent adds the sub-overlords that did not answer for a condition. One that is too old for labels has none.
+func (s *selector) noteSilent(answer *inquiry, cond *where.Expr) {
+	for name := range answer.mute {
+		if cond.TrustsMachine() || !answer.isUnable[name] {
+			s.finder.IsSilent[name] = true
+		}
+	}
+}
+
+// adviseOnPackages replaces the machines below sub-overlords in s.undecided by those whose packages are not known there.
+func (s *selector) adviseOnPackages() {
+	below := s.finder.ListBelow()
+	for name, undecided := range s.undecided {
+		s.undecided[name] = nameset.Subtract(undecided, below.List())
+		g := s.tr.Storage.LiveGroup(name)
+		if g == nil || g.Condition == nil {
+			continue
+		}
+
+		if packages, _ := g.Condition.Packages(); len(packages) > 0 {
+			for _, v := range s.finder.GroupVerdicts[g.Where] {
+				lacking := nameset.Of(undecided...).Intersect(nameset.Of(v.Unjudged...))
+				s.undecided[name] = append(s.undecided[name], lacking.List()...)
+			}
+		}
+	}
+}
+
+// FindVisible returns a test for the names that the caller may know: her machines, and the overlords on the
+// way to them.
+func FindVisible(ctx context.Context, ix *delegation.Index) func(name string) bool {
+	view := caller.ViewOf(ctx)
+	if view.HasAll(policy.Names) {
+		return func(string) bool { return true }
+	}
+	visible := make(map[string]bool)
+	for _, name := range view.Select(policy.Names, ix.Names()) {
+		for _, way := range ix.Ways(name) {
+			for _, hop := range way {
+				visible[hop] = true
+			}
+		}
+	}
+	return func(name string) bool { return visible[name] }
+}

@@ -1,0 +1,360 @@
+package targets
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/machine/partial"
+	"dominion/internal/machine/where"
+	"dominion/internal/overlord/membership"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
+	"dominion/internal/trust/policy"
+	"dominion/target"
+)
+
+// A target is evaluated twice for the machines below sub-overlords. The narrow result is that of release 0.5.0: a
+// dynamic group reads only its own overlord's labels and facts. The wide result has the word of all overlords on a
+// machine's route. With one_fleet the wide result counts, and otherwise a machine must be in both.
+
+// Scope has the machines among which a target is resolved. The zero value stands for this overlord's own machines.
+type Scope struct {
+	Index *delegation.Index
+	// Barred has the sorted names in conflict, which Index may lack.
+	Barred []string
+	// IsUsable reports whether the first hop of a route can be asked.
+	IsUsable func(hop string) bool
+	// IsRest marks the machines that another scope has left out. They need not have the target's groups and labels.
+	IsRest bool
+}
+
+// IsConnected is the usual Scope.IsUsable.
+func (tr *Resolver) IsConnected(hop string) bool { return tr.Fleet.Session(hop) != nil }
+
+// Selection is the result of a query. Its lists are sorted, and no two share a machine.
+type Selection struct {
+	target.Result
+	Unjudged  []string // Unjudged has the machines that lack a label or fact of the condition.
+	Undecided []string // Undecided has those that may match, but for which a sub-overlord's word is missing.
+	Conflicts []string // Conflicts has the matching names that machines with different keys share.
+	// OnlyWide has the machines that are left out because one_fleet is off.
+	OnlyWide []string
+
+	Silent []string // Silent has the sub-overlords that were asked in vain.
+	Advice where.Advice
+}
+
+// Describe converts a selection for the API. An order counts an undecided machine as unreachable, since it is unknown.
+func (s Selection) Describe() *apipb.ResolveResponse {
+	unknown := nameset.Sort(slices.Concat(s.Unknown, s.Undecided))
+	unjudged := nameset.Sort(slices.Concat(s.Unjudged, s.Undecided))
+	return &apipb.ResolveResponse{
+		Names: target.Fold(s.Names), Count: uint64(len(s.Names)),
+		Unknown: target.Fold(unknown), UnknownCount: uint64(len(unknown)),
+		Unjudged: target.Fold(unjudged), UnjudgedCount: uint64(len(unjudged)),
+		Conflicts: target.Fold(s.Conflicts), Silent: target.Fold(s.Silent), UsesGroups: s.UsedGroups,
+		Hints: s.ListHints(), LabelHints: s.Advice.List(), WhereMistakes: s.Advice.Mistakes,
+	}
+}
+
+// ListHints names the machines that are left out because one_fleet is off.
+func (s Selection) ListHints() []string {
+	if len(s.OnlyWide) == 0 {
+		return nil
+	}
+	return []string{"left out, because the labels and facts of sub-overlords add no members to a group: " +
+		phrase.ReadableNames(s.OnlyWide) + "; to include them, set one_fleet: true in overlord.yaml"}
+}
+
+// Respond returns a complete copy of a result of Describe, unless it has more machines than limit.
+func (tr *Resolver) Respond(described *apipb.ResolveResponse, limit uint64) (*apipb.ResolveResponse, error) {
+	if err := CheckLimit(limit, int(described.Count)); err != nil {
+		return nil, err
+	}
+	out := proto.CloneOf(described)
+	out.TimeMs = apipb.Millis(time.Now())
+	out.Guard = uint64(tr.Config.Guard)
+	return out, nil
+}
+
+// Select is SelectIn for this overlord's own machines. It fails if more than limit match.
+func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selection, error) {
+	found, err := tr.SelectIn(ctx, q, Scope{})
+	if err != nil {
+		return Selection{}, err
+	}
+	return found, CheckLimit(limit, len(found.Names))
+}
+
+// SelectIn returns the machines of a scope that a query matches now.
+func (tr *Resolver) SelectIn(ctx context.Context, q query, scope Scope) (Selection, error) {
+	e, cond, err := tr.Parse(q)
+	if err != nil {
+		return Selection{}, err
+	}
+	s := tr.newSelector(ctx, scope, nil)
+	if err := s.gather(ctx, e.Groups(), cond); err != nil {
+		return Selection{}, err
+	}
+
+	env := target.Env{Known: s.view.Select(policy.Names, s.machines), Group: s.findNamedMembers}
+	var out Selection
+	out.Result, err = tr.Directory.ReadClaims(tr.Directory.Last()).Resolve(e, env)
+	if err != nil {
+		return Selection{}, call.Errorf(call.Invalid, "%v%s", err, s.main.silentSuffix(err))
+	}
+	groupAdvice := s.undecided.Advise(e, env, out.Names)
+	narrow, wide, err := s.matchTarget(ctx, e, q.limitNames(env.Known), out.Names)
+	if err != nil {
+		return Selection{}, err
+	}
+
+	conflicts := s.findConflicts(e, wide.ListPossible())
+	out.Conflicts = conflicts.List()
+	out.Unknown = nameset.Subtract(out.Unknown, out.Conflicts)
+	wide = partial.Result{In: wide.In.Without(conflicts), Unknown: wide.Unknown.Without(conflicts)}
+	if cond != nil {
+		judged, err := s.matchCondition(ctx, cond, wide.ListPossible())
+		if err != nil {
+			return Selection{}, err
+		}
+		named, readsAll := cond.Groups()
+		out.UsedGroups = out.UsedGroups || readsAll || len(named) > 0
+		out.Advice = judged.advice
+		out.Unjudged = judged.lacking.With(out.Conflicts...).List() // No overlord judges a name in conflict.
+		out.Conflicts = nil
+		wide = wide.Intersect(judged.wide)
+		narrow = narrow.Intersect(judged.narrow)
+	}
+
+	result := wide
+	if s.isDual() {
+		result = wide.Intersect(narrow)
+		out.OnlyWide = wide.ListPossible().Without(result.ListPossible()).List()
+	}
+	out.Names = result.In.List()
+	out.Undecided = result.Unknown.List()
+	out.Silent = s.main.silent()
+	out.Advice.Add(groupAdvice)
+	return out, nil
+}
+
+// limitNames returns those of some sorted names that the query may match.
+func (q query) limitNames(names []string) []string {
+	if !q.Narrow {
+		return names
+	}
+	among, _ := target.Unfold(q.among) // The query has been parsed.
+	return nameset.Of(names...).Intersect(nameset.Of(among...)).List()
+}
+
+// isDual reports whether a machine must be in the narrow result too.
+func (s *selector) isDual() bool { return !s.tr.Config.OneFleet && len(s.finder.Routes) > 0 }
+
+// matchTarget returns both results of an expression. plain is its result for the members that the overlords have named.
+func (s *selector) matchTarget(
+	ctx context.Context, e *target.Expr, known, plain []string,
+) (narrow, wide partial.Result, err error) {
+	if len(s.finder.Routes) == 0 || !e.UsesGroups() {
+		wide = partial.Result{In: nameset.Of(plain...)}
+		return wide, wide, nil
+	}
+
+	narrowGroups := make(map[string]partial.Group)
+	wideGroups := make(map[string]partial.Group)
+	for _, name := range e.Groups() {
+		wideGroups[name] = s.findWideGroup(ctx, name)
+		if s.isDual() {
+			narrowGroups[name] = s.findNarrowGroup(ctx, name)
+		}
+	}
+	wide, err = partial.Resolve(e, known, wideGroups)
+	if err == nil && s.isDual() {
+		narrow, err = partial.Resolve(e, known, narrowGroups)
+	}
+	if err != nil {
+		return narrow, wide, call.Errorf(call.Invalid, "%v", err)
+	}
+	return narrow, wide, nil
+}
+
+// findWideGroup returns a group with the word of all overlords.
+func (s *selector) findWideGroup(ctx context.Context, name string) partial.Group {
+	group := s.finder.CompleteOwnGroup(ctx, s.tr.Storage.LiveGroup(name), s.own[name])
+	group.Add(s.findGroupOfSites(ctx, name))
+	return group
+}
+
+func (s *selector) findGroupOfSites(ctx context.Context, name string) partial.Group {
+	group := s.finder.FindGroupOfSites(ctx, name)
+	group.Members = append(group.Members, s.main.unrecorded[name]...)
+	return group
+}
+
+// findNarrowGroup returns the members that the overlords have named just now. A silent one may have any member.
+func (s *selector) findNarrowGroup(ctx context.Context, name string) partial.Group {
+	group := partial.Group{Members: slices.Concat(s.own[name], s.main.below[name])}
+	behindSilent := s.finder.ListBehindSilent()
+	if behindSilent.Len() > 0 {
+		recorded := s.finder.FindGroupOfSites(ctx, name)
+		group.Unknown = nameset.Of(slices.Concat(recorded.Members, recorded.Unknown)...).Intersect(behindSilent).List()
+		group.Unconfirmed = behindSilent.List()
+	}
+	return group
+}
+
+// findConflicts returns the unrouted names that an expression matches. matched has its matches in the index.
+func (s *selector) findConflicts(e *target.Expr, matched nameset.Set) nameset.Set {
+	if s.Index == nil {
+		return nameset.Set{}
+	}
+	env := target.Env{Known: s.view.Select(policy.Names, s.Barred), Group: s.findNamedMembers}
+	var barred target.Result
+	if len(env.Known) > 0 {
+		barred, _ = e.Resolve(env) // It has been resolved with the same groups.
+	}
+	return nameset.Of(append(s.Index.Unrouted(matched.List()), barred.Names...)...)
+}
+
+// judgement has both results of a condition.
+type judgement struct {
+	narrow, wide partial.Result
+	lacking      nameset.Set
+	advice       where.Advice
+}
+
+// matchCondition evaluates a condition for some machines.
+func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machines nameset.Set) (judgement, error) {
+	if err := CheckFactsReadable(ctx, machines.List()); err != nil {
+		return judgement{}, err
+	}
+	groups, err := s.findGroupsOf(ctx, cond)
+	if err != nil {
+		return judgement{}, err
+	}
+	advice, err := s.tr.CheckLabels(ctx, cond, s.mayKnowLabel)
+	if err != nil {
+		return judgement{}, err
+	}
+
+	members := make(map[string][]string, len(groups))
+	for text, g := range groups {
+		members[text] = s.view.Select(policy.Names, g.Members)
+	}
+	own := machines.Without(s.finder.ListBelow())
+	here, err := s.tr.Judge(ctx, cond, own.List(), members, nil)
+	if err != nil {
+		return judgement{}, err
+	}
+
+	routes := s.listRoutesTo(machines)
+	wide := s.prepareCondition(ctx, cond, groups, members)
+	all := membership.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
+	for _, r := range routes {
+		out := s.finder.Judge(ctx, wide, r)
+		all.Fit = append(all.Fit, out.Fit...)
+		all.Lacking = append(all.Lacking, out.Lacking...)
+		all.Unknown = append(all.Unknown, out.Unknown...)
+	}
+	vetoed := s.finder.ListVetoed(ctx, wide)
+
+	advice.Add(s.adviseOnCondition(cond, routes, here))
+	return judgement{
+		wide:    partial.Result{In: nameset.Of(all.Fit...).Without(vetoed), Unknown: nameset.Of(all.Unknown...).Without(vetoed)},
+		narrow:  s.matchNarrowCondition(cond, own, routes),
+		lacking: nameset.Of(all.Lacking...), advice: advice,
+	}, nil
+}
+
+// matchNarrowCondition leaves the decision to the wide result for the machines that this overlord judges by itself.
+func (s *selector) matchNarrowCondition(cond *where.Expr, own nameset.Set, routes []membership.Route) partial.Result {
+	if !s.isDual() {
+		return partial.Result{}
+	}
+
+	var in, unknown []string
+	for _, r := range routes {
+		v, hasAnswered := s.main.verdicts[r.Via]
+		for _, name := range r.Machines {
+			switch {
+			case nameset.Contains(v.Fit, name), s.tr.decidesAlone(cond, name):
+				in = append(in, name)
+			case !hasAnswered:
+				unknown = append(unknown, name)
+			}
+		}
+	}
+	return partial.Result{In: own.With(in...), Unknown: nameset.Of(unknown...)}
+}
+
+// findGroupsOf returns the wide groups that a condition reads, by their text in it.
+func (s *selector) findGroupsOf(ctx context.Context, cond *where.Expr) (map[string]partial.Group, error) {
+	groups := make(map[string]partial.Group)
+	if _, readsAll := cond.Groups(); readsAll && len(s.finder.Routes) > 0 {
+		for _, name := range s.listAllGroups() {
+			groups[name] = s.findWideGroup(ctx, name)
+		}
+	}
+
+	refs, err := GroupRefs(cond)
+	for text, name := range refs {
+		if _, exists := s.findNamedMembers(name); !exists {
+			const format = "--where: there is no group %q; groups: dominion group list%s"
+			return nil, call.Errorf(call.Invalid, format, name, s.main.silentSuffix(target.ErrGroup))
+		}
+		groups[text] = s.findWideGroup(ctx, name)
+	}
+	return groups, err
+}
+
+// prepareCondition returns a condition with the wide groups. The first answers of the sub-overlords rest on the narrow
+// ones, so they are asked again if that makes a difference.
+func (s *selector) prepareCondition(
+	ctx context.Context, cond *where.Expr, groups map[string]partial.Group, members map[string][]string,
+) membership.Condition {
+	c := membership.Condition{Expr: cond, Verdicts: s.main.listVerdicts()}
+	if len(s.finder.Routes) == 0 {
+		return c
+	}
+
+	refs, _ := GroupRefs(cond) // findGroupsOf has read them.
+	_, differs := cond.Groups()
+	for text, g := range groups {
+		named, _ := s.findNamedMembers(refs[text])
+		differs = differs || !nameset.Of(named...).Equal(nameset.Of(members[text]...))
+		c.InUnknownGroups = c.InUnknownGroups.With(slices.Concat(g.Unknown, g.Disputed)...)
+		c.InUnconfirmedGroups = c.InUnconfirmedGroups.With(g.Unconfirmed...)
+	}
+	c.Groups = nameset.Invert(members)
+	if differs {
+		answer := s.askForCondition(ctx, cond, members)
+		s.noteSilent(answer, cond)
+		c.Verdicts = answer.listVerdicts()
+	}
+	return c
+}
+
+// listRoutesTo returns the routes that orders take to those of some machines that are below sub-overlords.
+func (s *selector) listRoutesTo(machines nameset.Set) (routes []membership.Route) {
+	for _, r := range s.finder.Routes {
+		r.Machines = nameset.Of(r.Machines...).Intersect(machines).List()
+		if !r.IsSecond && len(r.Machines) > 0 {
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+// mayKnowLabel reports whether a sub-overlord has a label. One that is silent may have any key.
+func (s *selector) mayKnowLabel(u where.LabelUse) bool {
+	if s.IsRest || s.main.labelsBelow[u.String()] {
+		return true
+	}
+	return len(s.main.mute) > 0 && (u.Value == "" || s.tr.isLabelRecorded(u))
+}
