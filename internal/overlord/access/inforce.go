@@ -15,6 +15,7 @@ type Rights struct {
 	Roster *roster.Version // Roster is nil if there is none.
 
 	groups, labels uint64
+	sites          *directory.Directory // sites is nil unless the word of sub-overlords counts.
 }
 
 // sources has each thing that is in force, or its version. Its owner replaces it with each change.
@@ -57,9 +58,13 @@ func (ac *Control) InForce() *View {
 
 func (ac *Control) readSources() sources {
 	s := ac.Storage
+	d := ac.Directory.Last()
+	rights := Rights{Policy: ac.Policy(), Roster: ac.Roster.Load(), groups: s.Groups.Version(), labels: s.Labels.Version()}
+	if rights.Policy.ReadsSites() && len(d.ListSites()) > 0 {
+		rights.sites = d
+	}
 	return sources{
-		Rights:      Rights{ac.Policy(), ac.Roster.Load(), s.Groups.Version(), s.Labels.Version()},
-		Maintenance: s.Maintenance(), Restore: s.Restore(), Directory: ac.Directory.Last(),
+		Rights: rights, Maintenance: s.Maintenance(), Restore: s.Restore(), Directory: d,
 		MemberVersion: ac.Fleet.MemberVersion(), clones: ac.Fleet.CloneVersion(), ephemeral: s.Ephemeral.Version(),
 		listed: ac.Revocations(), unlisted: ac.unsigned.Load(), returned: ac.returned.Load(),
 		lockouts: ac.lockoutVersion.Load(),

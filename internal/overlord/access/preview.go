@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 
+	"dominion/internal/overlord/membership"
 	"dominion/internal/trust/policy"
 )
 
@@ -19,7 +20,12 @@ func isPreview(ctx context.Context) bool { return ctx.Value(previewKey{}) != nil
 // BindPolicy returns a policy that sees this overlord's groups, labels, methods and roster. It puts nothing in force.
 func (ac *Control) BindPolicy(p *policy.Policy) *policy.Policy {
 	return p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers).
-		WithLabels(ac.Storage.Labels.Of).WithSchemas(ac.methods.Versions).WithRoster(ac.findRosterPolicy)
+		WithLabels(ac.Storage.Labels.Of).WithSchemas(ac.methods.Versions).WithRoster(ac.findRosterPolicy).
+		WithSites(ac.findSites)
+}
+
+func (ac *Control) findSites(machines []string) policy.Sites {
+	return membership.NewFinder(ac.Directory.Last(), ac.Storage, machines)
 }
 
 func (ac *Control) findRosterPolicy() *policy.Policy {

@@ -253,7 +253,8 @@ func (jm *Manager) readRequest(ctx context.Context, m *apipb.CallRequest, rules 
 	if req.Whom, req.Scope, err = jm.routes.ScopeOf(m); err != nil {
 		return req, err
 	}
-	req.Clashing = jm.routes.Clashing(m, caller.ViewOf(ctx).Select(policy.Names, req.Unknown))
+	visible := caller.ViewOf(ctx).Select(policy.Names, req.Unknown)
+	req.Clashing, req.Undecided = jm.routes.ExplainUnknown(m, visible)
 	if rules != nil {
 		req.Rollout, err = jm.stagesOf(ctx, rules, req.Scope.Machines())
 	}
@@ -282,6 +283,9 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 	m, ok := jm.Methods.Lookup(p.Order.Method)
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
+	}
+	if !c.Local {
+		jm.targets.Records.CompleteForPolicy(ctx, p.Tree.All())
 	}
 	if err := jm.access.AdmitOn(ctx, p.PolicyRequest(), p.Tree.All(), p.Order.Job.String()); err != nil {
 		return nil, err

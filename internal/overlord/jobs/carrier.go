@@ -97,6 +97,9 @@ func (r *Running) delegateOnce(
 	if err := cmp.Or(r.awaitTime(ctx, s, withdraw), r.jm.checkSession(s), r.jm.Fleet.CloneError(hop)); err != nil {
 		return err
 	}
+	if err := r.awaitRights(ctx, s, withdraw); err != nil {
+		return err
+	}
 	if err := r.awaitClaim(ctx, hop); err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ import (
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/enrol"
+	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/job"
 	"dominion/internal/work/maintenance"
@@ -161,6 +162,27 @@ func (r *Running) refuseAgain() {
 func (r *Running) review() {
 	for _, refusal := range r.jm.judge.Now().Refusals(r.work, r.work.Machines) {
 		r.refuse(refusal)
+	}
+}
+
+// awaitRights delays an order for a sub-overlord while a missing record leaves the right on one of its machines open.
+func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw <-chan struct{}) error {
+	isBehind := func(m string) bool { return r.Run.Pending(m) && r.Run.NextHop(m) == s.Peer().Name }
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		if r.Run.Cancelled() || !slices.ContainsFunc(r.jm.judge.Now().ListUndecided(r.work).List(), isBehind) {
+			return nil
+		}
+		if err := s.Err(); err != nil {
+			return call.Errorf(call.NoSession, "%v", err)
+		}
+
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-withdraw:
+			withdraw = nil
+		case <-time.After(pause):
+		}
 	}
 }
 

@@ -163,6 +163,8 @@ func (j Moment) findDenial(w *Work) *denial {
 	}
 	for _, right := range w.Rights {
 		one := p.Decide(r, right, machines)
+		one.Denied = nameset.Subtract(one.Denied, one.Unknown.List()) // A missing record withdraws nothing.
+		d.undecided = d.undecided.With(one.Unknown.List()...)
 		d.timing, d.machines = append(d.timing, one.Timing...), append(d.machines, one.Denied...)
 		d.withdrawn = append(d.withdrawn, listWithdrawn(p, r, right, one)...)
 		if one.Denied != nil && !slices.Contains(d.rights, right.Method) {
@@ -177,6 +179,14 @@ func (j Moment) findDenial(w *Work) *denial {
 	w.denied.Store(d)
 	w.reviewed.CompareAndSwap(nil, d)
 	return d
+}
+
+// ListUndecided returns the machines of some work whose right depends on a missing word of a sub-overlord.
+func (j Moment) ListUndecided(w *Work) nameset.Set {
+	if d := j.findDenial(w); d != nil {
+		return d.undecided
+	}
+	return nameset.Set{}
 }
 
 // listWithdrawn returns the machines that a decision would deny without a freeze too.

@@ -128,10 +128,11 @@ func (j *Judge) Why(w *Work, machine string) *call.Error {
 // denial caches the machines that the policy denies, because a job asks for each of its machines in turn.
 type denial struct {
 	basis     access.Rights
-	machines  []string // machines is sorted.
-	withdrawn []string // withdrawn is sorted, and has the machines that are not only denied by a freeze.
-	rights    []string // Each of these is denied somewhere.
-	unmet     int      // A condition fails in this line of the policy.
+	machines  []string    // machines is sorted.
+	withdrawn []string    // withdrawn is sorted, and has the machines that are not only denied by a freeze.
+	rights    []string    // Each of these is denied somewhere.
+	undecided nameset.Set // undecided is not in machines.
+	unmet     int         // A condition fails in this line of the policy.
 	timing    policy.Timing
 	second    atomic.Int64 // The timing was last checked in this second.
 }

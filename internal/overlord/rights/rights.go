@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
@@ -136,7 +137,9 @@ func (a API) checkCall(
 		denial := &apipb.PolicyVerdict{Machines: target.Fold(slices.DeleteFunc(machines, isAnywhere)), Reason: why}
 		return &apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{denial}}, nil
 	}
-	d := p.Decide(request, policy.Call{Method: m.Method, Args: m.Args}, machines)
+	a.Targets.Records.CompleteForPolicy(ctx, machines)
+	asked := policy.Call{Method: m.Method, Args: m.Args}
+	d := p.Decide(request, asked, machines)
 	for _, implied := range policy.ListCalls(m.Method, m.Args)[1:] {
 		if also := p.Decide(request, implied, machines); also.Denied != nil && d.Denied == nil {
 			d = also
@@ -157,7 +160,8 @@ func (a API) checkCall(
 		})
 	}
 	if d.Denied != nil {
-		out.Verdicts = append(out.Verdicts, describeDenial(p, who, d))
+		onlyBySites := p.ListAllowedOnlyBySites(request, asked, caller.ViewOf(ctx).Select(policy.Facts, d.Denied))
+		out.Verdicts = append(out.Verdicts, describeDenials(p, who, d, onlyBySites, caller.ViewOf(ctx))...)
 	}
 	if machines[0] == policy.Anywhere {
 		out.Verdicts[0].Machines = ""
@@ -181,6 +185,28 @@ func (a API) describeRevoked(ctx context.Context, name string) string {
 	return "the login of " + name + " was revoked"
 }
 
+// describeDenials says for machines below sub-overlords which of the two evaluations of a line lacks them.
+func describeDenials(
+	p *policy.Policy, who policy.Subject, d policy.Decision, onlyBySites nameset.Set, view *policy.View,
+) (verdicts []*apipb.PolicyVerdict) {
+	add := func(machines nameset.Set, reason string) {
+		visible := nameset.Of(view.AllowUnknown().Select(policy.Names, machines.List())...)
+		visible = visible.Intersect(nameset.Of(d.Denied...))
+		if visible.Len() > 0 {
+			verdicts = append(verdicts, &apipb.PolicyVerdict{Machines: visible.String(), Reason: reason})
+			d.Denied = nameset.Subtract(d.Denied, visible.List())
+		}
+	}
+	add(d.Excluded, "a line allows it by this overlord's labels and groups, but those of a sub-overlord exclude it")
+	add(d.Unknown, "a line allows it by this overlord's labels and groups, but those of a sub-overlord are not known")
+	add(onlyBySites, "a line allows it only by a sub-overlord's labels or groups, which give no right; set them here")
+
+	if len(d.Denied) > 0 {
+		verdicts = append(verdicts, describeDenial(p, who, d))
+	}
+	return verdicts
+}
+
 func describeDenial(p *policy.Policy, who policy.Subject, d policy.Decision) *apipb.PolicyVerdict {
 	out := &apipb.PolicyVerdict{Machines: target.Fold(d.Denied)}
 	if len(d.Unmet) == 0 {
@@ -202,13 +228,16 @@ func describeDenial(p *policy.Policy, who policy.Subject, d policy.Decision) *ap
 // resolve also returns unknown names, since a policy holds for machines that have yet to enrol.
 func (a API) resolve(ctx context.Context, expr string) ([]string, error) {
 	r := &apipb.ResolveRequest{Target: expr}
-	found, err := a.Targets.Select(ctx, targets.QueryOf(r), 0)
+	found, err := a.Routes.ResolveByMap(mapchoice.With(ctx, mapchoice.Live), r)
 	if err != nil {
 		return nil, err
 	}
-	mapped, _ := a.Routes.ResolveByMap(mapchoice.With(ctx, mapchoice.Live), r) // Select has reported a bad target.
-	below, _ := target.Unfold(mapped.GetNames())
-	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(found.Names, found.Unknown, below))))
+	var names []string
+	for _, folded := range []string{found.Names, found.Unknown, found.Conflicts} {
+		some, _ := target.Unfold(folded) // They were just folded.
+		names = append(names, some...)
+	}
+	names = nameset.Sort(names)
 	if len(names) == 0 {
 		return nil, call.Errorf(call.NoMatch, "no machine matches %q", expr)
 	}
