@@ -59,13 +59,13 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 	case by == "":
 		return nil, nil
 	case strings.HasPrefix(by, label.Prefix):
-		for _, name := range names {
-			if value := jm.Storage.Labels.Of(name)[by[len(label.Prefix):]]; value != "" {
+		for name, labels := range jm.targets.AskForLabels(ctx, names) {
+			if value := labels[by[len(label.Prefix):]]; value != "" {
 				keys[name] = value
 			}
 		}
 		if len(keys) == 0 {
-			const text = "--order-by %s: no machine of the target has this label here; see: dominion label list"
+			const text = "--order-by %s: no machine of the target has this label; see: dominion label list"
 			return nil, call.Errorf(call.Invalid, text, by)
 		}
 	case fact:
@@ -81,6 +81,9 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 				keys[m.Name] = key
 			}
 		}
+		if err := jm.addFactsBelow(ctx, steps, names, keys); err != nil {
+			return nil, err
+		}
 	default:
 		if err := jm.groupOf(ctx, by, names, keys); err != nil {
 			return nil, err
@@ -92,6 +95,22 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 	return keys, nil
 }
 
+// addFactsBelow sets the keys of the machines below sub-overlords to a fact.
+func (jm *Manager) addFactsBelow(ctx context.Context, path, names []string, keys map[string]string) error {
+	below := slices.DeleteFunc(slices.Clone(names), jm.Directory.Now().IsOwn)
+	if len(below) == 0 {
+		return nil
+	}
+
+	facts, err := jm.routes.FetchFacts(ctx, below)
+	for name, doc := range facts {
+		if key := factAt(doc, path); key != "" {
+			keys[name] = key
+		}
+	}
+	return err
+}
+
 // groupOf sets each machine's key to its first matching group by name; by is "group" or "group=GLOB".
 func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys map[string]string) error {
 	_, glob, _ := strings.Cut(by, "=")
@@ -99,7 +118,7 @@ func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys 
 	if err != nil {
 		return call.Errorf(call.Invalid, "--order-by %s: %v", by, err)
 	}
-	groups, err := jm.targets.AllGroups(ctx, names)
+	groups, err := jm.targets.ListMembers(ctx, names, true, nil)
 	if err != nil {
 		return err
 	}
