@@ -8,6 +8,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/targets"
 )
 
 // Service serves dominion.v1.LabelService and dominion.v1.MaintenanceService.
@@ -17,13 +18,15 @@ type Service struct {
 	// nevertheless.
 	tellSchedules func(ctx context.Context, machines []string) []*apipb.Unreached
 
-	access *access.Control
-	jobs   *jobs.Manager
+	access  *access.Control
+	jobs    *jobs.Manager
+	targets *targets.Resolver
 }
 
 // New returns a Service.
 func New(
-	co *core.Core, ac *access.Control, jm *jobs.Manager, tellSchedules func(context.Context, []string) []*apipb.Unreached,
+	co *core.Core, ac *access.Control, jm *jobs.Manager, tr *targets.Resolver,
+	tellSchedules func(context.Context, []string) []*apipb.Unreached,
 ) *Service {
-	return &Service{Core: co, access: ac, jobs: jm, tellSchedules: tellSchedules}
+	return &Service{Core: co, access: ac, jobs: jm, targets: tr, tellSchedules: tellSchedules}
 }

@@ -45,7 +45,7 @@ func newService(t *testing.T) *Service {
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
 	noSchedules := func(context.Context, []string) []*apipb.Unreached { return nil }
-	return New(co, ac, jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac)), noSchedules)
+	return New(co, ac, jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac)), tr, noSchedules)
 }
 
 func as(t *testing.T, name string) context.Context {

@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
+	"dominion/internal/overlord/membership"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
@@ -24,31 +25,31 @@ const (
 
 // Labels implements LabelServiceHandler.
 func (s *Service) Labels(
-	_ context.Context, r *connect.Request[apipb.LabelsRequest],
+	ctx context.Context, r *connect.Request[apipb.LabelsRequest],
 ) (*connect.Response[apipb.LabelsResponse], error) {
 	names, err := target.Unfold(r.Msg.Machines)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
+	below := names
 	if r.Msg.Machines == "" {
-		names = s.Directory.Last().OmitRetired(s.Storage.Labels.Machines())
+		names = s.Directory.OmitRetired(s.Storage.Labels.Machines())
+		below = s.Directory.Now().Names.List()
 	}
-	machines := make(map[[2]string][]string)
+
+	table := make(labelTable)
 	for _, name := range names {
 		for key, value := range s.Storage.Labels.Of(name) {
-			machines[[2]string{key, value}] = append(machines[[2]string{key, value}], name)
+			table.add(key, value, "", name)
 		}
 	}
-	out := new(apipb.LabelsResponse)
-	for pair, names := range machines {
-		out.Labels = append(out.Labels, &apipb.Label{
-			Key: pair[0], Value: pair[1], Machines: target.Fold(names), Count: uint64(len(names)),
-		})
+	coverage := s.targets.DescribeLeftOut(ctx)
+	if r.Msg.Delegate && coverage != nil {
+		var sites *membership.Finder
+		sites, coverage = s.askSites(ctx, below)
+		s.addSiteLabels(table, sites)
 	}
-	slices.SortFunc(out.Labels, func(a, b *apipb.Label) int {
-		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Value, b.Value))
-	})
-	return connect.NewResponse(out), nil
+	return connect.NewResponse(&apipb.LabelsResponse{Labels: table.describe(), Coverage: coverage}), nil
 }
 
 // SetLabels implements LabelServiceHandler.

@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/membership"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
@@ -33,16 +34,29 @@ func (s *Service) ListMaintenance(
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
-	now := s.Storage.Maintenance()
-	open := now.SelectOpen()
+	open := s.Storage.Maintenance().SelectOpen()
+	below := names
 	if r.Msg.Machines == "" {
 		names = open.ListMachines()
+		below = s.Directory.Now().Names.List()
 	}
 	names = caller.ViewOf(ctx).Select(policy.Names, names)
-	if r.Msg.All {
-		return connect.NewResponse(storage.DescribeTable(open.SelectMachines(names))), nil
+
+	sites := new(membership.Finder)
+	coverage := s.targets.DescribeLeftOut(ctx)
+	if r.Msg.Delegate && coverage != nil {
+		sites, coverage = s.askSites(ctx, below)
 	}
-	return connect.NewResponse(&apipb.MaintenanceList{Maintenance: now.Describe(names)}), nil
+	if !r.Msg.All {
+		return connect.NewResponse(&apipb.MaintenanceList{Maintenance: s.describeLongest(sites, names), Coverage: coverage}), nil
+	}
+
+	out := storage.DescribeTable(open.SelectMachines(names))
+	atSites := s.listSiteMaintenance(sites, false)
+	out.Maintenance = append(out.Maintenance, atSites.Maintenance...)
+	out.Planned = append(out.Planned, atSites.Planned...)
+	out.Coverage = coverage
+	return connect.NewResponse(out), nil
 }
 
 // BeginMaintenance implements MaintenanceServiceHandler.
