@@ -12,28 +12,7 @@ import (
 	"dominion/internal/overlord/groupsource"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
-	"dominion/target"
 )
-
-// members returns a document's machines, sorted: its group's local members and those the parent names.
-func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) {
-	if d.Group == rules.Everybody {
-		return k.Fleet.Names(), nil
-	}
-	members, err := k.targets.Members(ctx, d.Group)
-	members = slices.Concat(members, selectNamedByParent(d, k.Fleet.Names()))
-	return slices.Sorted(slices.Values(members)), err
-}
-
-// selectNamedByParent returns the known machines that are in the parent's group of an inherited document.
-func selectNamedByParent(d rules.Opened, known []string) []string {
-	e, err := target.Parse(d.Signed.Members)
-	if err != nil {
-		return nil
-	}
-	above, _ := e.Resolve(target.Env{Known: known}) // empty if the expression names a group
-	return above.Names
-}
 
 // inForce returns the documents to send, those for everybody last.
 func (k *Keeper) inForce() (docs []rules.Opened) {
@@ -77,9 +56,13 @@ func (k *Keeper) prepareMessages(ctx context.Context) (_ delivery.Compose, err e
 
 	docs := k.inForce()
 	members := make([][]string, len(docs))
+	below := make([]groupBelow, len(docs))
 	for i, d := range docs {
 		if members[i], err = k.members(ctx, d); err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
 			return nil, err
+		}
+		if len(k.Fleet.Subs()) > 0 {
+			below[i] = k.findGroupBelow(ctx, d)
 		}
 	}
 
@@ -89,37 +72,38 @@ func (k *Keeper) prepareMessages(ctx context.Context) (_ delivery.Compose, err e
 			return nil
 		}
 
-		sub, chosen := s.Peer().Role == pki.Overlord, make([]bool, len(docs))
+		peer := s.Peer().Name
+		if s.Peer().Role == pki.Overlord {
+			return k.withReceipt(*delivery.NewMessage(listForSub(docs, below, peer)), peer)
+		}
+
+		chosen := make([]bool, len(docs))
 		for i := range docs {
-			_, chosen[i] = slices.BinarySearch(members[i], s.Peer().Name)
+			_, chosen[i] = slices.BinarySearch(members[i], peer)
 		}
-		key := fmt.Sprint(sub, chosen)
+		key := fmt.Sprint(chosen)
 		if messages[key] == nil {
-			messages[key] = delivery.NewMessage(k.listDocuments(docs, chosen, sub))
+			messages[key] = delivery.NewMessage(listForMachine(docs, chosen))
 		}
-		return k.withReceipt(*messages[key], s.Peer().Name)
+		return k.withReceipt(*messages[key], peer)
 	}, nil
 }
 
-// listDocuments returns the chosen documents. A sub-overlord gets all of them, with their members.
-func (k *Keeper) listDocuments(docs []rules.Opened, chosen []bool, sub bool) []rules.Signed {
+// listForSub returns all documents, with their members.
+func listForSub(docs []rules.Opened, groups []groupBelow, sub string) []rules.Signed {
 	list := []rules.Signed{}
 	for i, d := range docs {
-		fixed, _ := k.Storage.Group(d.Group)
-		switch live := k.Storage.LiveGroup(d.Group); {
-		case !sub:
-			d.Signed.Members = ""
-		case d.Signed.Members != "":
-		case live != nil && live.Where == "":
-			d.Signed.Members = live.Expr.String()
-		case live != nil:
-			labelled, _ := k.Storage.TrustedMembers(d.Group, k.Storage.Labels.Machines())
-			d.Signed.Members = target.Fold(labelled)
-		default:
-			d.Signed.Members = target.Fold(fixed)
-		}
-		if sub || chosen[i] {
-			list = append(list, d.Signed)
+		list = append(list, groups[i].describeTo(sub, d.Signed))
+	}
+	return list
+}
+
+// listForMachine returns the chosen documents.
+func listForMachine(docs []rules.Opened, chosen []bool) []rules.Signed {
+	list := []rules.Signed{}
+	for i, d := range docs {
+		if chosen[i] {
+			list = append(list, groupBelow{}.describeTo("", d.Signed))
 		}
 	}
 	return list

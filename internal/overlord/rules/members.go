@@ -1,0 +1,142 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"dominion/internal/minion/rules"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/text/nameset"
+	"dominion/internal/wire/session"
+	"dominion/target"
+)
+
+// members returns a document's machines, sorted: its group's local members and those the parent names.
+func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) {
+	if d.Group == rules.Everybody {
+		return k.Fleet.Names(), nil
+	}
+	members, err := k.targets.Members(ctx, d.Group)
+	if errors.Is(err, groupsource.ErrNoGroup) && k.targets.HasGroup(d.Group) { // Only a sub-overlord has it.
+		err = nil
+	}
+
+	dynamic, failed := k.judgeParentsGroup(ctx, d.Signed.Dynamic)
+	if failed != nil {
+		return nil, failed
+	}
+	members = slices.Concat(members, selectNamedByParent(d, k.Fleet.Names()), dynamic)
+	return slices.Sorted(slices.Values(members)), err
+}
+
+// selectNamedByParent returns the known machines that are in the parent's group of an inherited document.
+func selectNamedByParent(d rules.Opened, known []string) []string {
+	e, err := target.Parse(d.Signed.Members)
+	if err != nil {
+		return nil
+	}
+	above, _ := e.Resolve(target.Env{Known: known}) // empty if the expression names a group
+	return above.Names
+}
+
+func compileParentsGroup(g *rules.DynamicGroup) *storage.LiveGroup {
+	return directory.CompileGroup("", session.GroupDefinition{Target: g.Target, Where: g.Where})
+}
+
+// judgeParentsGroup returns this overlord's own members of a group from above, which may be nil. An invalid one has none.
+func (k *Keeper) judgeParentsGroup(ctx context.Context, g *rules.DynamicGroup) ([]string, error) {
+	if g == nil {
+		return nil, nil
+	}
+	group := compileParentsGroup(g)
+	above, err := targets.UnfoldLabels(g.Labels)
+	if err != nil || group.Invalid != nil || group.Condition == nil {
+		k.Log.Warn("the parent's group of some rules is invalid", "error", errors.Join(err, group.Invalid))
+		return nil, nil
+	}
+
+	named, _ := group.Expr.Resolve(target.Env{Known: k.Fleet.Names()}) // It names no group.
+	verdicts, err := k.targets.Judge(ctx, group.Condition, named.Names, nil, above)
+	return verdicts.Fit, err
+}
+
+// groupBelow tells the sub-overlords which machines a document is for.
+type groupBelow struct {
+	members string              // members is a target, and the same for all sub-overlords.
+	further map[string][]string // further has the members that only the sites' word gives, by direct sub-overlord.
+	dynamic *rules.DynamicGroup
+}
+
+// describeTo returns a document as a direct sub-overlord gets it.
+func (g groupBelow) describeTo(sub string, d rules.Signed) rules.Signed {
+	d.Members = strings.Trim(g.members+","+target.Fold(g.further[sub]), ",")
+	d.Dynamic = g.dynamic
+	return d
+}
+
+// findGroupBelow follows the last records of the sub-overlords. A condition on facts goes down to them instead.
+func (k *Keeper) findGroupBelow(ctx context.Context, d rules.Opened) groupBelow {
+	out := groupBelow{members: d.Signed.Members, dynamic: k.passConditionDown(d)}
+	if out.members != "" || d.Group == rules.Everybody {
+		return out
+	}
+
+	tree := k.Directory.Last()
+	live := k.Storage.LiveGroup(d.Group)
+	named, _ := k.Storage.Group(d.Group)
+	var found []string
+	if k.Config.OneFleet || (live != nil && live.ByLabels()) {
+		group, _ := k.targets.FindByRecords(ctx, d.Group, tree.Names.List()) // A group that is gone has no members.
+		found = group.Members
+	}
+
+	switch {
+	case live == nil:
+		out.members = target.Fold(named)
+	case live.Where == "":
+		named, _ = k.Storage.TrustedMembers(d.Group, found)
+		out.members = live.Expr.String()
+	default:
+		named, _ = k.Storage.TrustedMembers(d.Group, k.Storage.Labels.Machines())
+		isExcluded := func(name string) bool { return tree.IsBelow(name) && !nameset.Contains(found, name) }
+		named = slices.DeleteFunc(slices.Clone(named), isExcluded)
+		out.members = target.Fold(named)
+	}
+
+	out.further = make(map[string][]string)
+	for _, name := range nameset.Subtract(found, nameset.Of(named...).List()) {
+		for _, m := range tree.Find(name) {
+			out.further[m.Branch()] = append(out.further[m.Branch()], name)
+		}
+	}
+	return out
+}
+
+// passConditionDown returns nil unless the members of a document's group depend on facts.
+func (k *Keeper) passConditionDown(d rules.Opened) *rules.DynamicGroup {
+	group := k.Storage.LiveGroup(d.Group)
+	var inherited session.Labels
+	switch {
+	case d.Signed.Dynamic != nil:
+		group = compileParentsGroup(d.Signed.Dynamic)
+		inherited = d.Signed.Dynamic.Labels
+	case group == nil || !k.Config.OneFleet:
+		return nil
+	}
+	if group.Invalid != nil || group.Condition == nil || group.ByLabels() {
+		return nil
+	}
+
+	above, _ := targets.UnfoldLabels(inherited) // judgeParentsGroup reports the error.
+	labels, err := k.targets.FoldLabels(group.Condition, above)
+	if err != nil {
+		k.Log.Warn("rules do not reach the members below sub-overlords", "group", d.Group, "error", err)
+		return nil
+	}
+	return &rules.DynamicGroup{Target: group.Live, Where: group.Where, Labels: labels}
+}
