@@ -9,9 +9,11 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
+	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
+	"dominion/internal/text/nameset"
 	"dominion/target"
 )
 
@@ -77,10 +79,11 @@ func (s *Service) loadRouting(ctx context.Context) error {
 
 // batch is what some events add to the store.
 type batch struct {
-	now     time.Time
-	alerts  map[store.AlertQueue][]store.Alert
-	changed map[store.AlertSubject]store.OpenAlert
-	groups  map[string][]string // This caches sorted members. A group that cannot be read has nil.
+	now        time.Time
+	alerts     map[store.AlertQueue][]store.Alert
+	changed    map[store.AlertSubject]store.OpenAlert
+	groups     map[string]groupAnswer
+	unreadable map[string]bool // unreadable has the groups that have failed.
 
 	changedOutages map[string]bool // The key is a destination.
 	later          []store.Event   // later has the events that follow the one which is being routed.
@@ -107,8 +110,8 @@ func (s *Service) routeNext(ctx context.Context, last int64) (more bool, err err
 	s.mu.Unlock()
 	b := &batch{
 		now: time.Now(), alerts: make(map[store.AlertQueue][]store.Alert),
-		changed: make(map[store.AlertSubject]store.OpenAlert), groups: make(map[string][]string),
-		changedOutages: make(map[string]bool),
+		changed: make(map[store.AlertSubject]store.OpenAlert), groups: make(map[string]groupAnswer),
+		unreadable: make(map[string]bool), changedOutages: make(map[string]bool),
 	}
 	cursor, named := last, 0 // Without rows, the events have been pruned.
 	for i, row := range rows {
@@ -215,37 +218,58 @@ func (s *Service) filterOf(ctx context.Context, b *batch, d *destination, a noti
 	if d.Hook.Service == parked || a.Level < d.Hook.Level || a.Level == event.OK && d.Hook.Pages() {
 		return func(string) bool { return false }
 	}
-	var lists [][]string
+	if len(d.Hook.Groups) == 0 {
+		return func(string) bool { return true }
+	}
+
+	behind, concerned := s.listBehind(a, names)
+	var members nameset.Set
 	for _, group := range d.Hook.Groups {
-		lists = append(lists, s.membersOf(ctx, b, group, names))
+		members = members.With(s.findMembers(ctx, b, group, concerned).List()...)
 	}
-	return func(machine string) bool {
-		return len(lists) == 0 || slices.ContainsFunc(lists, func(members []string) bool {
-			_, found := slices.BinarySearch(members, machine)
-			return found || members == nil
-		})
-	}
+	return func(machine string) bool { return members.Has(machine) || members.Intersect(behind[machine]).Len() > 0 }
 }
 
-// membersOf returns the sorted members of a group, or nil if it cannot be read. A pattern is tried on the event's own
-// machines, which may be below a sub-overlord.
-func (s *Service) membersOf(ctx context.Context, b *batch, group string, names []string) []string {
-	members, cached := b.groups[group]
-	if cached {
-		return members
+// listBehind returns the machines below each sub-overlord that an alert reports as offline, and all that it concerns.
+func (s *Service) listBehind(a notify.Alert, names []string) (behind map[string]nameset.Set, all nameset.Set) {
+	d := s.Directory.Last()
+	behind = make(map[string]nameset.Set)
+	all = nameset.Of(names...)
+	for _, name := range names {
+		isSite := slices.ContainsFunc(d.Find(name), func(m directory.Machine) bool { return m.IsOverlord })
+		if a.Name == awayEvent && isSite {
+			behind[name] = d.ListBelow(name)
+			all = all.With(behind[name].List()...)
+		}
 	}
-	live := s.Storage.LiveGroup(group)
-	members, _, err := s.targets.FindMembers(ctx, group, names)
-	if members = append([]string{}, members...); err != nil {
-		s.Log.Warn("a group cannot be read, so its destinations get all alerts", "group", group, "error", err)
-		members = nil
-	}
-	slices.Sort(members)
-	if live == nil {
-		b.groups[group] = members
-	}
-	return members
+	return behind, all
 }
+
+// findMembers returns those of some machines that are in a group, or may be.
+func (s *Service) findMembers(ctx context.Context, b *batch, group string, among nameset.Set) nameset.Set {
+	known := b.groups[group]
+	unasked := among.Without(known.asked)
+	if unasked.Len() == 0 {
+		return known.members
+	}
+
+	if b.unreadable[group] {
+		return among
+	}
+	found, err := s.targets.FindOrAsk(ctx, group, unasked.List())
+	if err != nil {
+		s.Log.Warn("a group cannot be read, so its destinations get all alerts", "group", group, "error", err)
+		b.unreadable[group] = true
+		return among
+	}
+
+	possible := nameset.Of(slices.Concat(found.Members, found.Unknown)...).Intersect(unasked)
+	b.groups[group] = groupAnswer{asked: among, members: known.members.Intersect(among).With(possible.List()...)}
+	return b.groups[group].members
+}
+
+// groupAnswer is the last result of findMembers for a group. Several destinations often share the group.
+type groupAnswer struct{ asked, members nameset.Set }
 
 func (s *Service) saveBatch(ctx context.Context, b *batch, cursor int64) error {
 	dropped := make(map[store.AlertQueue]int64)
@@ -316,7 +340,7 @@ func (s *Service) pruneOpen(ctx context.Context) error {
 func (s *Service) missingGroups(h notify.Hook) (missing []string) {
 	for _, group := range h.Groups {
 		_, _, sourced := target.Source(group)
-		if _, fixed := s.Storage.Group(group); !sourced && !fixed && s.Storage.LiveGroup(group) == nil {
+		if !sourced && !s.targets.HasGroup(group) {
 			missing = append(missing, group)
 		}
 	}
