@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -199,7 +200,8 @@ type Config struct {
 	// Network has the port and the socket. Run takes it from its context.
 	Network sockets.Network `yaml:"-"`
 
-	hostNamed bool // Name was left out and defaults to the host's name
+	hostNamed bool            // Name was left out and defaults to the host's name
+	written   map[string]bool // written has the top-level keys to which the file gives a value.
 }
 
 // BlobConfig is the key blobs of overlord.yaml.
@@ -250,7 +252,24 @@ type Bytes = config.Bytes
 
 // LoadConfig reads a configuration file; see package config for its errors. It does not validate the
 // result, because flags may still change it. Check and overlord.Run validate it.
-func LoadConfig(path string) (Config, error) { return config.Load[Config](path) }
+func LoadConfig(path string) (Config, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return Config{}, fmt.Errorf("read configuration: %w", err)
+	}
+	defer f.Close()
+
+	text, err := io.ReadAll(io.LimitReader(f, config.MaxSize+1))
+	if err != nil {
+		return Config{}, fmt.Errorf("read configuration %s: %w", path, err)
+	}
+	c, err := config.Parse[Config](path, text)
+	if err != nil {
+		return Config{}, err
+	}
+	c.written, err = findWrittenKeys(text)
+	return c, err
+}
 
 // Check validates the configuration. The error names the key at fault.
 func (c Config) Check() error {
@@ -267,6 +286,7 @@ func (c Config) WithDefaults() (Config, error) {
 	c.MaxJobs = cmp.Or(c.MaxJobs, 1000)
 	c.Guard = cmp.Or(c.Guard, 100)
 	c.Version = cmp.Or(c.Version, "devel")
+	c.applyOneFleet()
 	if err := c.SSO.check(c.Parent != ""); err != nil {
 		return c, fmt.Errorf("sso: %w", err)
 	}
