@@ -19,7 +19,7 @@ import (
 // plainKeys are the keys of overlord.yaml and minion.yaml whose values get into the bundle. Of the other keys it has
 // only the names.
 const plainKeys = `name state listen address names overlords parent join pin policy log_level log_format metrics_listen
-	proxy_protocol_from grace max_jobs guard delegate delegate_views
+	proxy_protocol_from grace max_jobs guard one_fleet delegate delegate_views
 	live_map strict_orders max_running max_queued max_streams
 	modules_dir modules_push modules_memory_mb facts_dir checks_dir inventory inventory_skip autosign.names
 	autosign.networks groups.dir groups.life groups.timeout hooks.dir hooks.timeout hooks.allow_networks presence.after

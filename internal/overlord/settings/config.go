@@ -95,21 +95,23 @@ type Config struct {
 	// Default: `100`. Example: `20`.
 	Guard int `yaml:"guard"`
 	// If true, a tree of overlords behaves as one fleet: the labels and groups of sub-overlords count in every target,
-	// and `delegate`, `delegate_views` and `live_map` are true unless you set them to false. `dominion setup` turns this
-	// on for new fleets and new sub-overlords. See docs/operate/sub-overlords.md.
+	// and `delegate`, `delegate_views` and `live_map` are true unless you set them to false. With a policy here, a
+	// sub-overlord that has none refuses operators who connect to it. `dominion setup` turns this on for new fleets and
+	// new sub-overlords. See docs/operate/sub-overlords.md.
 	// Default: `false`. Example: `true`.
 	OneFleet bool `yaml:"one_fleet"`
 	// By default, also send orders to the machines below sub-overlords, by the routes in the map. A command can turn
-	// this off with `--delegate=false`. See docs/operate/sub-overlords.md.
-	// Default: `false`. Example: `true`.
+	// this off with `--delegate=false`. Func's programs obey this key only if it is written. See
+	// docs/operate/sub-overlords.md.
+	// Default: the value of `one_fleet`. Example: `true`.
 	Delegate bool `yaml:"delegate"`
 	// By default, include the machines below sub-overlords in `dominion machines`, `ping` and `status`. A command can
 	// turn this off with `--delegate=false`.
-	// Default: `false`. Example: `true`.
+	// Default: the value of `one_fleet`. Example: `true`.
 	DelegateViews bool `yaml:"delegate_views"`
 	// If true, orders with `--delegate` reach new machines without `dominion map build`. Func's programs keep to the
-	// map's file. `dominion setup` turns this on for new fleets. See docs/operate/sub-overlords.md.
-	// Default: `false`. Example: `true`.
+	// map's file. See docs/operate/sub-overlords.md.
+	// Default: the value of `one_fleet`. Example: `true`.
 	LiveMap bool `yaml:"live_map"`
 	// If true, the command line and the console refuse a change that contains a likely mistake, such as excluding a
 	// name that no machine has. `--force` overrides the refusal. If false, they only warn. `dominion setup` turns this
@@ -201,7 +203,7 @@ type Config struct {
 	Network sockets.Network `yaml:"-"`
 
 	hostNamed bool            // Name was left out and defaults to the host's name
-	written   map[string]bool // written has the top-level keys to which the file gives a value.
+	written   map[string]bool // written has the top-level keys to which the file gives a value, or that are inherited.
 }
 
 // BlobConfig is the key blobs of overlord.yaml.
@@ -284,9 +286,8 @@ func (c Config) WithDefaults() (Config, error) {
 	c.LogLevel = cmp.Or(c.LogLevel, "info")
 	c.Grace = cmp.Or(c.Grace, Duration(30*time.Second))
 	c.MaxJobs = cmp.Or(c.MaxJobs, 1000)
-	c.Guard = cmp.Or(c.Guard, 100)
 	c.Version = cmp.Or(c.Version, "devel")
-	c.applyOneFleet()
+	c.applyOrderDefaults()
 	if err := c.SSO.check(c.Parent != ""); err != nil {
 		return c, fmt.Errorf("sso: %w", err)
 	}
