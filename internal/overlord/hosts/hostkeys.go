@@ -19,6 +19,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
@@ -41,7 +42,8 @@ type joined struct {
 	Address string `json:"address"` // host:port
 	Pin     string `json:"pin"`     // of the root
 
-	book *addressBook
+	book     *addressBook
+	settings *settingsBook
 }
 
 // sharedFiles lists the files that the hosts of an overlord share. tls.crt comes last, so a directory with
@@ -65,7 +67,7 @@ func (hs *Host) ServeKeys(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, call.DetailOf(err), http.StatusForbidden)
 		return
 	}
-	hs.Addresses.exchange(w, r)
+	hs.exchangeWithHost(w, r)
 	files := make(map[string][]byte)
 	for _, name := range sharedFiles() {
 		b, err := hs.Dir.ReadFile(name)
@@ -132,10 +134,11 @@ func hostTime(leaf *x509.Certificate) time.Time {
 // joinHost fetches the shared keys, or newer ones, from the host that this one joins. It returns nil if
 // this host joins none or has the root's key. If it has keys already, a failed fetch is not an error.
 func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
-	from := &joined{book: hs.Addresses}
+	from := &joined{book: hs.Addresses, settings: hs.settings}
 	_, missing := hs.Dir.Root().Stat(statedir.RootKey)
 	switch b, err := hs.Dir.ReadFile(fileJoined); {
 	case err == nil && missing == nil: // the root's key was restored to this host
+		hs.settings.loadInherited()
 		return nil, nil
 	case err == nil:
 		if err := json.Unmarshal(b, from); err != nil {
@@ -144,6 +147,7 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 		if hs.Config.Join != "" {
 			from.Address = hs.Config.Join
 		}
+		hs.settings.loadInherited()
 		if err := from.fetch(ctx, hs.Dir, ""); err != nil {
 			hs.Log.Info("no newer keys from the other host; keeping the current ones", "address", from.Address, "error", err)
 		}
@@ -157,7 +161,11 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 		return nil, err
 	}
 	from.Address, from.Pin = hs.Config.Join, hs.Config.Pin
+	hs.settings.inherited = make(settings.OrderKeys)
 	if err := from.fetchWithToken(ctx, hs); err != nil {
+		return nil, err
+	}
+	if err := hs.settings.saveInherited(); err != nil {
 		return nil, err
 	}
 	b, err := json.Marshal(from)
@@ -224,6 +232,7 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	req.Header.Set(headerHosts, j.book.own())
+	j.settings.addToRequest(req.Header)
 	resp, err := (&http.Client{Transport: t}).Do(req)
 	if err != nil {
 		return nil, err
@@ -236,6 +245,7 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 	switch resp.StatusCode {
 	case http.StatusOK:
 		j.book.learn(resp.Header)
+		j.settings.learnFromAnswer(j.Address, resp.Header)
 		return b, nil
 	case http.StatusForbidden:
 		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(truncate.Bytes(string(b), 1000)))
@@ -336,6 +346,7 @@ func olderThanLocal(dir *pki.Dir, came *x509.Certificate, now time.Time) bool {
 // nil if this host does not listen yet.
 func (hs *Host) OpenHosts(ctx context.Context, ln net.Listener) (err error) {
 	hs.Addresses, hs.hosted.machines = openAddressBook(hs, ln), readHosted(hs.Dir.Path())
+	hs.settings = newSettingsBook(hs)
 	hs.joinedTo, err = hs.joinHost(ctx)
 	return err
 }

@@ -24,6 +24,7 @@ type Host struct {
 	serve   func(*tls.Conn)
 
 	hosted      hosted
+	settings    *settingsBook
 	joinedTo    *joined                   // where this host got its keys; nil: it is the first
 	joining     sync.Mutex                // held while another host gets the keys
 	askedKeys   atomic.Pointer[time.Time] // when another host last fetched them

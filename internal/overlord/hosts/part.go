@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/core"
 )
@@ -16,7 +17,7 @@ func (hs *Host) Part() core.Part {
 		Load:    hs.loadMove,
 		Tasks:   []core.Task{core.Every(5*time.Second, "follow a move", hs.excuseOldAgents)},
 		Run:     hs.KeepShared,
-		Notices: hs.MoveNotices,
+		Notices: func() []*apipb.Notice { return append(hs.MoveNotices(), hs.settings.listNotices(&hs.Config)...) },
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewMoveServiceHandler(hs, options))
 		},

@@ -208,7 +208,7 @@ func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 	}
 	if path := req.URL.Path; (path == PathKeys || path == pathRenew) && r.fromHost(req) {
 		if path == PathKeys {
-			r.hs.Addresses.exchange(w, req)
+			r.hs.exchangeWithHost(w, req)
 			r.serveKeys(w)
 		} else {
 			r.serveRenewal(w, req)
@@ -345,5 +345,6 @@ func (hs *Host) AwaitStore(ctx context.Context, ln net.Listener) (err error) {
 	if hs.Standby != nil && hs.Standby.close() && err == nil {
 		err = hs.LoadKeys() // they may have been renewed meanwhile
 	}
+	hs.settings.applyInherited(&hs.Config) // A standby has gone on inheriting until now.
 	return err
 }
