@@ -103,7 +103,7 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 	if _, err := os.Stat(want.TokenFile); want.TokenFile != "" && err != nil {
 		return cli.Usagef("--token-file: the service needs a file: %v", err)
 	}
-	file, err := setup.Configure[settings.Config](settings.DefaultConfig, []setup.Key{
+	file, err := setup.Configure[settings.Config](settings.DefaultConfig, append([]setup.Key{
 		{Name: "name", Value: want.Name},
 		{Name: "address", Value: want.Address},
 		{Name: "listen", Value: want.Listen},
@@ -115,9 +115,7 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		{Name: "join", Value: want.Join},
 		{Name: "pin", Value: want.Pin},
 		{Name: "token_file", Value: absolute(want.TokenFile)},
-		s.enableForNewFleet("strict_orders", want),
-		s.enableForNewFleet("live_map", want),
-	}...)
+	}, s.listKeysForNewOverlord(want)...)...)
 	if err != nil {
 		return cli.BadConfig(err)
 	}
@@ -156,20 +154,26 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 	return s.awaitOverlord(ctx, state)
 }
 
-// enableForNewFleet turns a setting on for a new fleet. The scripts of an existing one must keep working, also at
-// a new sub-overlord or standby host.
-func (s *setupRun) enableForNewFleet(name string, want settings.Config) setup.Key {
-	key := setup.Key{Name: name, Value: "", Yield: true}
+// listKeysForNewOverlord returns the safer settings that only a new overlord gets, because existing scripts must keep
+// working. A standby host inherits them instead. A sub-overlord gets no strict_orders, since its fleet may be old.
+func (s *setupRun) listKeysForNewOverlord(want settings.Config) []setup.Key {
 	file, err := setup.Configure[settings.Config](settings.DefaultConfig)
-	if err != nil || cmp.Or(want.Parent, want.Join, file.Value.Parent, file.Value.Join) != "" {
-		return key // The caller reads the file too, and reports its error.
+	if err != nil {
+		return nil // The caller reads the file too, and reports its error.
 	}
 
 	state := cmp.Or(s.a.State, file.Value.State, settings.DefaultState)
-	if _, err := os.Stat(filepath.Join(state, statedir.TLSCert)); errors.Is(err, fs.ErrNotExist) {
-		key.Value = true
+	_, err = os.Stat(filepath.Join(state, statedir.TLSCert))
+	isNew := errors.Is(err, fs.ErrNotExist)
+	if !isNew || cmp.Or(want.Join, file.Value.Join) != "" {
+		return nil
 	}
-	return key
+
+	keys := []setup.Key{{Name: "one_fleet", Value: true, Yield: true}}
+	if cmp.Or(want.Parent, file.Value.Parent) == "" {
+		keys = append(keys, setup.Key{Name: "strict_orders", Value: true, Yield: true})
+	}
+	return keys
 }
 
 // confineNewOverlord leaves an overlord that has run before as it is, because its hooks may need anything.
