@@ -17,6 +17,7 @@ import (
 	"dominion/call"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/core"
+	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/wire/session"
 	"dominion/module"
@@ -29,7 +30,7 @@ const (
 	offerTime   = 5 * time.Second // timeout for a machine to send its offer
 	offerAgain  = 5 * time.Minute // longest delay before a late or busy machine is asked again
 	offerPulls  = 16              // machines that are asked at a time
-	belowGather = time.Second     // delay that batches changes before the parent is told
+	belowGather = time.Second     // least time between two updates for the parent
 )
 
 var errOfferLate = fmt.Errorf("no answer within %s", offerTime)
@@ -52,7 +53,8 @@ type Catalogue struct {
 	asking   map[offerDigest]chan struct{}
 	last     map[string]string // by machine: its last digest, if that offer is not known yet
 	made     *offered          // cached result of compose; nil: stale
-	telling  bool              // a goroutine is about to tell the parent
+	telling  bool              // a goroutine runs sendChanges
+	isUntold bool              // the offers have changed since the last update for the parent
 }
 
 // New returns a catalogue of the built-in methods.
@@ -390,23 +392,33 @@ func nameFolder(by map[offerDigest][]string) func([]offerDigest) string {
 
 // tellParent schedules an update of the offers for the parent. The caller holds c.mu.
 func (c *Catalogue) tellParent() {
-	if c.telling || c.Parent == nil || c.Parent.Agent == nil {
+	if c.Parent == nil || c.Parent.Agent == nil {
 		return
 	}
-	c.telling = true
-	c.Background.Go(func() {
-		late := time.NewTimer(belowGather)
-		defer late.Stop()
-		select {
-		case <-late.C:
-		case <-c.Life.Done():
+	c.isUntold = true
+	if !c.telling {
+		c.telling = true
+		c.Background.Go(c.sendChanges)
+	}
+}
+
+// sendChanges tells the parent at once, so that a call can follow a module's push. It batches the changes that follow.
+func (c *Catalogue) sendChanges() {
+	for c.takeUntoldChange() {
+		c.Parent.Agent.OfferBelow(c.Life, c.below())
+		if await.Sleep(c.Life, belowGather) != nil {
 			return
 		}
-		c.mu.Lock()
-		c.telling = false
-		c.mu.Unlock()
-		c.Parent.Agent.OfferBelow(c.Life, c.below())
-	})
+	}
+}
+
+// takeUntoldChange reports whether the parent lacks a change. If it lacks none, the caller must stop sending.
+func (c *Catalogue) takeUntoldChange() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.telling = c.isUntold
+	c.isUntold = false
+	return c.telling
 }
 
 // below returns the offered methods in the form that the parent gets.
