@@ -20,7 +20,8 @@ import (
 var metaLimits = meta.NewKey[session.PolicyLimits]("limits_above", meta.JSON, meta.Fail)
 
 // An operator's certificate is valid at every overlord. A sub-overlord without a policy would so be a way around the
-// teams of its parent, and it therefore serves no operators while the parent has them.
+// teams of its parent, and it therefore serves no operators while the parent has them. With one_fleet, that holds for
+// any policy.
 
 type limits struct {
 	above  atomic.Value // It holds a session.PolicyLimits.
@@ -34,9 +35,8 @@ func (ac *Control) limitsAbove() session.PolicyLimits {
 
 func (ac *Control) limitsForSubs() session.PolicyLimits {
 	above, p := ac.limitsAbove(), ac.Policy()
-	return session.PolicyLimits{
-		Calls: above.Calls || p.HasTeamsOrConditions(), Reading: above.Reading || p.LimitsReading(),
-	}
+	limitsCalls := p.HasTeamsOrConditions() || (ac.Config.OneFleet && p != nil)
+	return session.PolicyLimits{Calls: above.Calls || limitsCalls, Reading: above.Reading || p.LimitsReading()}
 }
 
 func (ac *Control) useLimits(text []byte) error {

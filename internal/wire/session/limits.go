@@ -5,6 +5,17 @@ const MethodLimits = "session.limits"
 
 // PolicyLimits says what the policies above a sub-overlord restrict.
 type PolicyLimits struct {
-	Calls   bool `json:"calls,omitempty"`   // One has teams or conditions.
+	Calls   bool `json:"calls,omitempty"`   // One has teams or conditions, or its overlord has one_fleet.
 	Reading bool `json:"reading,omitempty"` // One has rights to read.
 }
+
+// PolicyState says how a sub-overlord treats operators who connect to it.
+type PolicyState string
+
+// The states.
+const (
+	PolicyUnknown PolicyState = ""       // It or an overlord on the way is a release up to 0.5.0.
+	PolicyOwn     PolicyState = "own"    // Its own policy decides.
+	PolicyOpen    PolicyState = "open"   // It has no policy, and allows everything.
+	PolicyClosed  PolicyState = "closed" // It refuses them because of PolicyLimits.
+)

@@ -226,6 +226,8 @@ type MapResult struct {
 
 	// Problems are those of the overlord itself, on the first page after MapArgs.Details. Nil means unknown.
 	Problems []MapProblem `json:"problems,omitzero"`
+	// Policy is on the first page.
+	Policy PolicyState `json:"policy,omitempty"`
 
 	// Census has all machines that Machines lacks. With it there is no further page.
 	Census *MapCensus `json:"census,omitempty"`

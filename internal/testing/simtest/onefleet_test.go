@@ -1,0 +1,68 @@
+package simtest
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"dominion/internal/minion"
+)
+
+const pingOnlyPolicy = `- {operators: root, methods: "*", targets: "*"}
+- {operators: dev, methods: test.ping, targets: "*"}
+`
+
+// startTreeWithPolicy starts a top whose policy has no teams, conditions or rights to read, and two levels of sites
+// without a policy.
+func startTreeWithPolicy(top *site, isOneFleet bool) (mid, low *site) {
+	top.config.OneFleet = isOneFleet
+	top.config.Policy = top.write("policy.yaml", pingOnlyPolicy)
+	top.start(0)
+	mid = top.sub("mid")
+	low = mid.sub("low")
+	low.enrol("app1")
+	return mid, low
+}
+
+func TestOneFleetClosesSitesWithoutAPolicy(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		mid, low := startTreeWithPolicy(top, true)
+		dev := top.login("dev")
+		dev.do("call app1 test.ping")
+		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("no policy like its parent's")
+		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy like its parent's")
+
+		top.Down()
+		low.restart()
+		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy like its parent's")
+	})
+}
+
+func TestPlainPolicyLeavesSitesOpenWithoutOneFleet(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		_, low := startTreeWithPolicy(top, false)
+		top.login("dev").do("call app1 test.ping --context dev --overlord", low.Address)
+	})
+}
+
+func TestPushedModuleIsKnownAtTheTopAtOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, top *site) {
+		top.config.OneFleet = true
+		top.start(0)
+		low := top.sub("mid").sub("low")
+		low.minionWith("low-1", minion.Config{ModulesDir: low.makeDir("pushed"), ModulesPush: true})
+		top.root.sees("call low-1 test.ping", "low-1")
+		time.Sleep(newsTime)
+
+		const methods = `[{"name": "get", "doc": "B.", "effect": "read"}]`
+		for i, name := range []string{"first", "second"} {
+			description := `{"name": "` + name + `", "doc": "A.", "methods": ` + methods + `}`
+			script := "#!/bin/sh\ncase $1 in describe) echo '" + description + "';; *) echo {};; esac\n"
+			noError(t, os.Chmod(top.write(name, script), 0o700))
+			top.root.do("module push low-1 --yes-count 1 ./" + name)
+
+			time.Sleep(time.Duration(i) * newsTime) // A change that follows another one waits for its batch.
+			top.root.do("call low-1 " + name + ".get")
+		}
+	})
+}
