@@ -45,9 +45,10 @@ const apiLevel = 5
 // Status implements FleetServiceHandler.
 func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
 	o := a.o
+	delegates := o.Config.DelegatesByDefault(r.Header().Get(mapchoice.Header) == mapchoice.File)
 	brief := &apipb.StatusResponse{
 		Level: apiLevel, DelegateViews: o.Config.DelegateViews, SubOverlords: uint64(len(o.Fleet.Subs())),
-		StrictOrders: o.Config.StrictOrders, Name: o.Config.Name, Delegate: o.Config.Delegate, OneFleet: o.Config.OneFleet,
+		StrictOrders: o.Config.StrictOrders, Name: o.Config.Name, Delegate: delegates, OneFleet: o.Config.OneFleet,
 	}
 	began := time.Now()
 	if r.Msg.Brief {
@@ -72,7 +73,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		Name: o.Config.Name, Version: o.Config.Version, StartedAtMs: apipb.Millis(o.Started), TimeMs: apipb.Millis(time.Now()), Minions: uint64(known), Connected: uint64(up),
 		PendingRequests: uint64(pending), LogId: o.Storage.LogID(), LogSize: uint64(o.Storage.LogSize()), AuditProblem: o.Storage.AuditProblem(),
 		RunningJobs: uint64(o.jobs.Table.Count()), RevocationNumber: o.access.Revocations().Number(), RootKeyHere: o.Keys.Root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.Keys.Pin(),
-		Parent: o.Parent.Status(), RootHost: o.rootHostPB(), Delegate: o.Config.Delegate, Nodes: nodes,
+		Parent: o.Parent.Status(), RootHost: o.rootHostPB(), Delegate: delegates, Nodes: nodes,
 		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.notices(),
 	}
 	out.OneFleet = brief.OneFleet
@@ -149,7 +150,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	out.Maintenance = a.o.machines.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
 	if call.CheckMethod(r.Msg.Method) == nil {
 		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
-		out.Delegate = a.o.Config.Delegate
+		out.Delegate = a.o.Config.DelegatesByDefault(r.Header().Get(mapchoice.Header) == mapchoice.File)
 	}
 	return connect.NewResponse(out), nil
 }

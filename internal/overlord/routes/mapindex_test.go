@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/targets"
 )
@@ -17,7 +18,7 @@ import (
 func opened(t *testing.T) *Router {
 	t.Helper()
 	co := coretest.Open(t)
-	return New(co, nil, targets.New(co, nil))
+	return New(co, access.New(co, nil), targets.New(co, nil))
 }
 
 func TestFleetIndex(t *testing.T) {

@@ -64,6 +64,7 @@ func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (out session.
 		return out, err
 	}
 
+	out.Policy = rt.access.ReportPolicyState()
 	if in.Details {
 		out.Problems = rt.reportProblems(ctx)
 	}

@@ -54,6 +54,7 @@ type report struct {
 	groups   map[string][]string  // The key is a machine's name.
 	detailed bool
 	problems []session.MapProblem // problems is nil if the overlord, or one on the way, is too old for them.
+	policy   session.PolicyState
 
 	// These are set only for a census.
 	classes []*session.MapClass // classes has the class of each of machines, or nil if its row is complete.
@@ -259,6 +260,7 @@ func (p *prober) keepPage(path delegation.Path, r *report, page session.MapResul
 		r.problems = limitProblems(page.Problems)
 		size += len(r.problems) * maxProblemText
 	}
+	r.policy = cmp.Or(r.policy, page.Policy)
 	r.machines, r.detailed = append(r.machines, page.Machines...), page.Detailed
 	if err := p.spend(branch, size); err != nil || !p.opt.ask.Groups {
 		return err

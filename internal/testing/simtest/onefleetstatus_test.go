@@ -1,0 +1,52 @@
+package simtest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"dominion/internal/overlord/statedir"
+)
+
+func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {
+	for name, tt := range map[string]struct {
+		isOneFleet bool
+		text       string
+	}{
+		"closed": {isOneFleet: true, text: "no policy like this one"},
+		"open":   {isOneFleet: false, text: "no policy, so every operator"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, top *site) {
+				mid, low := startTreeWithPolicy(top, tt.isOneFleet)
+				top.root.do("status").prints("mid, mid/low: " + tt.text)
+
+				noError(t, os.WriteFile(filepath.Join(mid.config.State, statedir.Policy), []byte(pingOnlyPolicy), 0o600))
+				mid.restart()
+				top.root.sees("status", " mid/low: "+tt.text).lacks("mid, ")
+
+				low.Down()
+				top.root.try("status").lacks("no policy")
+			})
+		})
+	}
+}
+
+func TestFuncKeepsItsMeaningWithOneFleet(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		top.config.OneFleet = true
+		top.start(1)
+		east := top.sub("east")
+		east.enrol("far1")
+
+		top.root.do("call * test.ping").prints("far1")
+		top.root.do("func * call test ping").prints("m01").lacks("far1")
+		top.root.do("func * ping").prints("m01").lacks("far1")
+		top.root.try("func * call --delegate test ping").tells("no map")
+
+		top.root.do("map build")
+		east.enrol("far2")
+		top.root.do("func * call test ping").lacks("far1")
+		top.root.do("func * call --delegate test ping").prints("far1").lacks("far2")
+	})
+}
