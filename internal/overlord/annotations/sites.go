@@ -26,7 +26,7 @@ func (s *Service) askSites(ctx context.Context, machines []string) (*membership.
 }
 
 // visitRecords calls visit for each record on the routes that orders take, the highest overlord of a machine first.
-func visitRecords(f *membership.Finder, visit func(machine, site string, r session.MachineRecord)) {
+func visitRecords(f *membership.Finder, visit func(machine, site string, r directory.Record)) {
 	for _, r := range f.Routes {
 		if r.IsSecond {
 			continue
@@ -56,12 +56,12 @@ func (t labelTable) add(key, value, site, machine string) {
 func (s *Service) addSiteLabels(t labelTable, f *membership.Finder) {
 	last := ""
 	var taken []string
-	visitRecords(f, func(machine, site string, r session.MachineRecord) {
+	visitRecords(f, func(machine, site string, r directory.Record) {
 		if machine != last {
 			last = machine
 			taken = slices.AppendSeq(taken[:0], maps.Keys(s.Storage.Labels.Of(machine)))
 		}
-		for key, value := range r.Labels {
+		for key, value := range r.Labels() {
 			if !slices.Contains(taken, key) {
 				taken = append(taken, key)
 				t.add(key, value, site, machine)
@@ -99,7 +99,7 @@ func (s *Service) listSiteMaintenance(f *membership.Finder, onlyLongest bool) *a
 	}
 	now := time.Now()
 	periods := make(map[string][]period)
-	visitRecords(f, func(machine, site string, r session.MachineRecord) {
+	visitRecords(f, func(machine, site string, r directory.Record) {
 		for _, p := range r.Maintenance {
 			if p.UntilMs > now.UnixMilli() && (!onlyLongest || p.SinceMs <= now.UnixMilli()) {
 				periods[machine] = append(periods[machine], period{MapMaintenance: p, site: site})
@@ -161,7 +161,7 @@ func (s *Service) DescribeForOrder(ctx context.Context, folded string, delegates
 	}
 
 	var resting []string
-	visitRecords(membership.NewFinder(d, s.Storage, machines), func(machine, _ string, r session.MachineRecord) {
+	visitRecords(membership.NewFinder(d, s.Storage, machines), func(machine, _ string, r directory.Record) {
 		if len(r.Maintenance) > 0 {
 			resting = append(resting, machine)
 		}

@@ -8,14 +8,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unique"
 
 	"dominion/call"
-	"dominion/internal/machine/label"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
-	"dominion/internal/text/nameset"
-	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -25,8 +21,6 @@ const (
 	MaxBranchRecords = 32 << 20
 
 	maxVersion = 64
-	maxText    = 500 // maxText bounds the operator and the reason of a maintenance.
-	entryBytes = 16  // entryBytes is what a name, label, group or maintenance counts beside its text.
 )
 
 // Records is what one sub-overlord has last said of the machines at all levels below it. It never changes.
@@ -38,7 +32,7 @@ type Records struct {
 	Catalogue session.GroupCatalogue
 	Size      int // Size is what the records count against MaxBranchRecords.
 
-	machines map[string]*session.MachineRecord
+	machines map[string]*Record
 	resting  int // resting counts the maintenances of all machines.
 	dynamic  map[string]func() *storage.LiveGroup
 }
@@ -66,8 +60,13 @@ func (r *Records) HasLabel(key, value string) bool {
 	if r == nil {
 		return false
 	}
+	line := key + "="
+	if value != "" {
+		line += value + "\n"
+	}
+	inner := "\n" + line
 	for _, record := range r.machines {
-		if found := record.Labels[key]; found != "" && (value == "" || value == found) {
+		if strings.HasPrefix(record.labels, line) || strings.Contains(record.labels, inner) {
 			return true
 		}
 	}
@@ -88,7 +87,7 @@ func (r *Records) Apply(pages []session.DirectoryResult, room int) (*Records, er
 		return nil, errMalformed("the version has %d bytes", len(first.Version))
 	}
 
-	next := &Records{Via: r.Via, machines: make(map[string]*session.MachineRecord)}
+	next := &Records{Via: r.Via, machines: make(map[string]*Record)}
 	if first.IsChange {
 		*next = *r
 		next.machines = maps.Collect(maps.All(r.machines))
@@ -167,14 +166,13 @@ func (r *Records) addPage(page session.DirectoryResult, room int) error {
 		if err != nil {
 			return errMalformed("%v", err)
 		}
-		record, err := checkRecord(shared.MachineRecord)
+		record, err := readRecord(shared.MachineRecord)
 		if err != nil {
 			return err
 		}
 
-		size := MeasureRecord(record)
 		for _, name := range names {
-			work += size
+			work += record.size
 			r.put(name, record)
 			if max(r.Size, work) > room {
 				return ErrTooManyRecords()
@@ -188,71 +186,17 @@ func (r *Records) addPage(page session.DirectoryResult, room int) error {
 }
 
 // put sets the record of a machine, or deletes it for nil.
-func (r *Records) put(name string, record *session.MachineRecord) {
+func (r *Records) put(name string, record *Record) {
 	if old := r.machines[name]; old != nil {
-		r.Size -= len(name) + MeasureRecord(old)
+		r.Size -= len(name) + old.size
 		r.resting -= len(old.Maintenance)
 		delete(r.machines, name)
 	}
 	if record != nil {
-		r.Size += len(name) + MeasureRecord(record)
+		r.Size += len(name) + record.size
 		r.resting += len(record.Maintenance)
 		r.machines[name] = record
 	}
-}
-
-// checkRecord returns a valid copy of a record, which shares its texts with other records.
-func checkRecord(in session.MachineRecord) (*session.MachineRecord, error) {
-	if err := label.Set(in.Labels).Check(); err != nil {
-		return nil, errMalformed("%v", err)
-	}
-
-	out := &session.MachineRecord{SinceMs: in.SinceMs}
-	if len(in.Labels) > 0 {
-		out.Labels = make(map[string]string, len(in.Labels))
-	}
-	for key, value := range in.Labels {
-		out.Labels[unique.Make(key).Value()] = value
-	}
-	for _, group := range in.Groups {
-		if err := checkGroupName(group); err != nil {
-			return nil, err
-		}
-		out.Groups = append(out.Groups, unique.Make(group).Value())
-	}
-	out.Groups = nameset.Sort(out.Groups)
-	for _, p := range in.Maintenance {
-		p.Operator = truncate.Line(p.Operator, maxText)
-		p.Reason = truncate.Line(p.Reason, maxText)
-		p.SinceMs = BoundTime(p.SinceMs)
-		p.UntilMs = BoundTime(p.UntilMs)
-		out.Maintenance = append(out.Maintenance, p)
-	}
-	return out, nil
-}
-
-// BoundTime drops a time that RFC 3339 cannot write, since one such time would spoil a whole list.
-func BoundTime(ms int64) int64 {
-	const year10000 = 253_402_300_800_000
-	if ms < 0 || ms >= year10000 {
-		return 0
-	}
-	return ms
-}
-
-// MeasureRecord estimates the encoded size of a record.
-func MeasureRecord(r *session.MachineRecord) int {
-	size := 2 * entryBytes
-	for key, value := range r.Labels {
-		size += len(key) + len(value) + entryBytes
-	}
-	for _, group := range r.Groups {
-		size += len(group) + entryBytes
-	}
-	for _, p := range r.Maintenance {
-		size += len(p.Operator) + len(p.Reason) + 6*entryBytes
-	}
-	return size
 }
 
 func measureCatalogue(c session.GroupCatalogue) int {
@@ -264,16 +208,16 @@ func measureCatalogue(c session.GroupCatalogue) int {
 }
 
 // ShareRecords folds the names of those of some machines that have the same record, and returns the others.
-func ShareRecords(
-	names []string, records map[string]*session.MachineRecord,
+func ShareRecords[R any](
+	names []string, records map[string]*R, encode func(*R) session.MachineRecord,
 ) (shared []session.SharedRecord, without []string) {
-	machines := make(map[*session.MachineRecord][]string)
+	machines := make(map[*R][]string)
 	for _, name := range names {
 		machines[records[name]] = append(machines[records[name]], name)
 	}
 	for record, names := range machines {
 		if record != nil {
-			shared = append(shared, session.SharedRecord{Machines: target.Fold(names), MachineRecord: *record})
+			shared = append(shared, session.SharedRecord{Machines: target.Fold(names), MachineRecord: encode(record)})
 		}
 	}
 	return shared, machines[nil]
@@ -287,7 +231,7 @@ type storedRecords struct {
 
 // MarshalJSON implements json.Marshaler.
 func (r *Records) MarshalJSON() ([]byte, error) {
-	shared, _ := ShareRecords(slices.Sorted(maps.Keys(r.machines)), r.machines)
+	shared, _ := ShareRecords(slices.Sorted(maps.Keys(r.machines)), r.machines, (*Record).encode)
 	page := session.DirectoryResult{Version: r.Version, Records: shared, Catalogue: &r.Catalogue}
 	return json.Marshal(storedRecords{Via: r.Via, DirectoryResult: page})
 }

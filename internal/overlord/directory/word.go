@@ -42,21 +42,21 @@ func (d *Directory) ListWords(via string) (words Words) {
 }
 
 // FindRecord returns false if the machine's record has not arrived, or is that of a predecessor.
-func (w Word) FindRecord(name string) (_ session.MachineRecord, isKnown bool) {
+func (w Word) FindRecord(name string) (_ Record, isKnown bool) {
 	places := w.d.Find(name)
 	at := slices.IndexFunc(places, func(m Machine) bool { return m.Via == w.via })
 	isOnlyInAMap := at < 0 && !w.isUnheard
 	if w.Records == nil {
-		return session.MachineRecord{}, isOnlyInAMap
+		return Record{}, isOnlyInAMap
 	}
 
 	record := w.Records.machines[name]
 	switch {
 	case record == nil:
 		isNeverReported := w.Records.Version == "" && w.Path != w.via
-		return session.MachineRecord{}, isOnlyInAMap || isNeverReported
-	case at >= 0 && places[at].SinceMs != record.SinceMs:
-		return session.MachineRecord{}, false
+		return Record{}, isOnlyInAMap || isNeverReported
+	case at >= 0 && places[at].SinceMs != record.sinceMs:
+		return Record{}, false
 	}
 	return *record, true
 }
@@ -69,7 +69,7 @@ func (words Words) FindLabels(name string) (labels label.Set, isKnown bool) {
 		if !isKnown {
 			return nil, false
 		}
-		labels = label.Merge(record.Labels, labels)
+		labels = label.Merge(record.Labels(), labels)
 	}
 	return labels, true
 }

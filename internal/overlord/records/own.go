@@ -204,7 +204,8 @@ func (s *snapshot) makePage(in session.DirectoryArgs) session.DirectoryResult {
 		}
 	}
 
-	shared, gone := directory.ShareRecords(names, s.machines)
+	encode := func(r *session.MachineRecord) session.MachineRecord { return *r }
+	shared, gone := directory.ShareRecords(names, s.machines, encode)
 	page.Records = shared
 	page.Gone = target.Fold(gone)
 	return page

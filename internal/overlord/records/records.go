@@ -27,6 +27,8 @@ import (
 const (
 	// askTime limits the silence of a sub-overlord, so that the operator has an answer within 5 s.
 	askTime = 4500 * time.Millisecond
+	// backgroundTime is that limit if nobody waits. It lets large records cross a slow link.
+	backgroundTime = 10 * time.Minute
 	// pollPause lies between two questions to a sub-overlord that sends no news, or keeps failing.
 	pollPause = time.Minute
 )
@@ -127,7 +129,7 @@ func (k *Keeper) followSites(ctx context.Context) {
 		}
 		due, pause := k.listDue(incomplete)
 		for _, via := range due {
-			questions.Go(func() { k.Refresh(ctx, []string{via}) })
+			questions.Go(func() { k.refreshWithin(ctx, backgroundTime, []string{via}) })
 		}
 		_ = await.Sleep(ctx, min(4*time.Since(began), time.Second)) // A wave of changes must not take a whole core.
 
@@ -182,8 +184,16 @@ func (k *Keeper) planQuestion(s *site, r *directory.Records, isIncomplete bool) 
 
 // Refresh asks the sub-overlords at some paths what has changed. It returns the sorted names of those that fail.
 func (k *Keeper) Refresh(ctx context.Context, paths []string) (silent []string) {
+	return k.refreshWithin(ctx, askTime, paths)
+}
+
+func (k *Keeper) refreshWithin(ctx context.Context, wait time.Duration, paths []string) (silent []string) {
+	if len(paths) == 0 {
+		return nil
+	}
+
 	var mu sync.Mutex
-	subquery.AskEach(ctx, askTime, slices.Values(paths), func(ctx context.Context, via string) {
+	subquery.AskEach(ctx, wait, slices.Values(paths), func(ctx context.Context, via string) {
 		if k.refreshSite(ctx, via) != nil {
 			mu.Lock()
 			defer mu.Unlock()

@@ -91,11 +91,12 @@ type placeClass struct {
 func (a TreeAPI) classifyPlaces(ctx context.Context, s *survey, all []string, groups bool) (*apipb.Census, error) {
 	out, view := new(apipb.Census), caller.ViewOf(ctx)
 	names := view.Select(policy.Names, all)
+	addRecords := a.prepareRecords(ctx, s, names)
 	if groups {
 		if err := a.addOwnGroups(ctx, s, all); err != nil {
 			return nil, err
 		}
-		out.LabelKeys = a.listLabelKeys(s, view.Select(policy.Facts, names))
+		out.LabelKeys = a.listLabelKeys(s, view.Select(policy.Facts, names), addRecords)
 	}
 
 	var (
@@ -103,9 +104,15 @@ func (a TreeAPI) classifyPlaces(ctx context.Context, s *survey, all []string, gr
 		last    *placeClass
 	)
 	byKey, periods := make(map[placeKey]*placeClass), a.Storage.Maintenance()
+	hasMaintenanceBelow := a.Directory.Last().HasMaintenance()
 	for _, name := range names {
 		for _, p := range s.places[name] {
 			key := classifyPlace(p, name, periods)
+			if hasMaintenanceBelow && !key.inMaintenance {
+				recorded := &apipb.Minion{Name: name}
+				addRecords(recorded, p)
+				key.inMaintenance = recorded.Maintenance != nil
+			}
 			if groups {
 				key.groups = strings.Join(s.listGroups(p, name), " ")
 			}
@@ -145,12 +152,18 @@ func classifyPlace(p place, name string, periods *storage.Maintenance) placeKey 
 	return key
 }
 
-// listLabelKeys returns the sorted keys of the labels that some machines have, here or at their own overlords.
-func (a TreeAPI) listLabelKeys(s *survey, names []string) []string {
+// listLabelKeys returns the sorted keys of the labels that some machines have, at any overlord.
+func (a TreeAPI) listLabelKeys(s *survey, names []string, addRecords func(*apipb.Minion, place)) []string {
 	used := make(label.Set)
+	recorded := new(apipb.Minion)
 	for _, name := range names {
 		maps.Copy(used, a.Storage.Labels.Of(name))
 		for _, p := range s.places[name] {
+			recorded.Name = name
+			recorded.Labels = nil
+			addRecords(recorded, p)
+			maps.Copy(used, recorded.Labels)
+
 			if class := p.class(); class != nil {
 				for _, key := range class.LabelKeys {
 					used[key] = ""

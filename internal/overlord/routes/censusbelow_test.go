@@ -132,6 +132,8 @@ func TestSiteThatIsSendingIsNotUnreachable(t *testing.T) {
 			m := must(delegation.Build(t.Context(), limitProbeSilence(top.Probe, listWait), delegation.Options{}))
 			return m.Count().Machines == thinSite+2
 		})
+		link.perSecond.Store(0)
+		top.fetchRecords()
 		slowly("the group", thinRate/8, func() bool {
 			got, err := top.byMap("@all", "")
 			return err == nil && got.Count == 1 && got.Silent == ""

@@ -82,9 +82,10 @@ func TestNamesThatDoNotFitInAnAnswerAreRefused(t *testing.T) {
 	}
 	s.Fleet.Load(names, nil)
 	s.setLiveGroup("all", "*", "")
-	coretest.WriteFile(t, s.Core, fileMap, "{a1}")
+	coretest.SetGroup(t, s.Core, "listed", names...)
+	coretest.WriteFile(t, s.Core, fileMap, "{low: {a1}}")
 	wantCode(t, errOf(s.foldedGroups(t.Context())), call.TooMany, "the members of its groups")
-	wantCode(t, errOf(s.byMap("*", `"all" in groups`)), call.TooMany, "name them in the target, as in @all")
+	wantCode(t, errOf(s.byMap("*", `"listed" in groups`)), call.TooMany, "name them in the target, as in @listed")
 	wantCode(t, errOf(s.targets.GroupsBelow(t.Context(), []byte(`{"where":"name != \"\""}`))), call.TooMany, "the names of")
 }
 

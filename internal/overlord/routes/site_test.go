@@ -262,3 +262,9 @@ func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
 	}
 	return routes.Index, nil
 }
+
+// fetchRecords does what the overlord does by itself when a sub-overlord connects.
+func (s *site) fetchRecords() {
+	must(s.summary())
+	s.targets.Records.Refresh(s.t.Context(), s.Directory.Last().ListSites())
+}

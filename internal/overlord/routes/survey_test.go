@@ -137,6 +137,7 @@ func TestPingReachesEveryLevel(t *testing.T) {
 		top, mid := mixedTree(t)
 		mid.join("hung", nil, t.Context().Done())
 		coretest.SetGroup(t, top.Core, "site", "a1")
+		top.fetchRecords()
 		got := must(top.ping(&apipb.PingRequest{Target: "@site,a2,b1,c1,d1,hung,o2,site,twin"}))
 		wantLines(t, "pongs", pongLines(got),
 			pong("a1", "", call.OK, false, ""),
@@ -258,7 +259,7 @@ func TestFaultOfTheStoreIsNoShortList(t *testing.T) {
 	}
 	s.faults.FailAll("targets.(*Resolver).evaluateGroup")
 	fails(errOf(page()), errOf(s.list(nil)), errOf(s.byMap("@debian", "")), problem(`"debian" in groups`))
-	s.faults.FailAll("routes.(*groupsFinder).question")
+	s.faults.FailAll("targets.(*selector).makeQuestion")
 	fails(errOf(s.byMap("*", `"debian" in groups`)))
 	s.faults.FailAll("targets.(*Resolver).Judge")
 	fails(errOf(s.byMap("*", `facts.os == "a"`)), problem(`facts.os == "a"`))

@@ -11,7 +11,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
@@ -135,13 +134,12 @@ func (a TreeAPI) Minions(
 		Unknown: target.Fold(found.Unknown), Silent: target.Fold(found.Silent), Undecided: target.Fold(found.Undecided),
 		Summary: a.summarize(ctx, s, true),
 	}
-	a.targets.Records.Refresh(ctx, s.listOutdatedSites(names))
-	d := a.Directory.Last()
+	addRecords := a.prepareRecords(ctx, s, names)
 	for _, name := range names {
 		_, clashes := slices.BinarySearch(found.Conflicts, name)
 		for _, p := range s.places[name] {
 			row := s.describePlace(p, clashes, r.Msg.Groups)
-			addRecords(row.Minion, d.ListWords(p.at.via), p.said == nil)
+			addRecords(row.Minion, p)
 			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
 			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
 			row.Minion.HasStringFunctions = a.hasStringFunctionsBelow(p.said)
@@ -153,46 +151,10 @@ func (a TreeAPI) Minions(
 
 // addOwnGroups adds this overlord's groups to its report. They may have members at every level.
 func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) error {
-	all, err := a.targets.ListMembers(ctx, among, a.Config.OneFleet, s.answered)
+	coversTree := a.Config.OneFleet && len(s.subs) > 0
+	all, err := a.targets.ListMembers(ctx, among, coversTree, s.answered)
 	s.reports[""].groups = nameset.Invert(all)
 	return err
-}
-
-// listOutdatedSites returns the paths of the sub-overlords that are above the own overlord of some machine, and have
-// answered. A machine's row has only the word of its own overlord.
-func (s *survey) listOutdatedSites(names []string) (paths []string) {
-	routes := make(map[*station]bool)
-	for _, name := range names {
-		for _, p := range s.places[name] {
-			routes[p.at] = true
-		}
-	}
-	for at := range routes {
-		for depth := 1; depth < len(at.path); depth++ {
-			if via := at.path[:depth].String(); s.reports[via] != nil {
-				paths = append(paths, via)
-			}
-		}
-	}
-	return nameset.Sort(paths)
-}
-
-// addRecords gives a machine the labels and the maintenance of the sub-overlords above its own one. If that is silent,
-// its last record counts too.
-func addRecords(m *apipb.Minion, words directory.Words, isSilent bool) {
-	if !isSilent && len(words) > 0 {
-		words = words[:len(words)-1]
-	}
-	now := time.Now().UnixMilli()
-	for _, w := range slices.Backward(words) {
-		record, _ := w.FindRecord(m.Name)
-		m.Labels = label.Merge(m.Labels, record.Labels)
-		for _, p := range record.Maintenance {
-			if p.SinceMs <= now && p.UntilMs > max(now, m.Maintenance.GetUntilMs()) {
-				m.Maintenance = directory.DescribeMaintenance(p, m.Name, "")
-			}
-		}
-	}
 }
 
 // describePlace returns the row of a machine. With groups it has those of each overlord above the machine.

@@ -90,7 +90,8 @@ func (k *Keeper) findGroupBelow(ctx context.Context, d rules.Opened) groupBelow 
 	live := k.Storage.LiveGroup(d.Group)
 	named, _ := k.Storage.Group(d.Group)
 	var found []string
-	if k.Config.OneFleet || (live != nil && live.ByLabels()) {
+	readsRecords := k.Config.OneFleet || (live != nil && live.ByLabels())
+	if readsRecords && len(tree.ListSites()) > 0 {
 		group, _ := k.targets.FindByRecords(ctx, d.Group, tree.Names.List()) // A group that is gone has no members.
 		found = group.Members
 	}

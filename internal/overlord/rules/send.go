@@ -61,9 +61,7 @@ func (k *Keeper) prepareMessages(ctx context.Context) (_ delivery.Compose, err e
 		if members[i], err = k.members(ctx, d); err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
 			return nil, err
 		}
-		if len(k.Fleet.Subs()) > 0 {
-			below[i] = k.findGroupBelow(ctx, d)
-		}
+		below[i] = k.findGroupBelow(ctx, d)
 	}
 
 	messages := make(map[string]*delivery.Message)

@@ -178,7 +178,7 @@ func (s *selector) makeQuestion(ctx context.Context, groups []string, cond *wher
 		const format = "the target names %d groups; at most %d are allowed"
 		return session.GroupsArgs{}, call.Errorf(call.Invalid, format, len(groups), session.MaxGroups)
 	}
-	if err := s.findOwnMembers(ctx, groups); err != nil || cond == nil || s.Index == nil {
+	if err := s.findOwnMembers(ctx, groups); err != nil || cond == nil || len(s.finder.Routes) == 0 {
 		return session.GroupsArgs{Names: groups}, err
 	}
 

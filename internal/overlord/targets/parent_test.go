@@ -72,6 +72,7 @@ func TestConditionBelow(t *testing.T) {
 	}
 
 	s := o.newSelector(t.Context(), scope, nil)
+	s.findRoutes()
 	args, err := s.makeQuestion(t.Context(), []string{"b", "a"}, compile(`"Site" in groups || "other" in groups`))
 	if err != nil || fmt.Sprint(args.Names) != "[a b other site]" || len(args.Members) != 1 || args.Members["Site"] != "mail1,web1" {
 		t.Errorf("question = %+v, %v", args, err)
