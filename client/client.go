@@ -112,7 +112,7 @@ func (c *Client) Close() error {
 // Resolved lists the machines that a target currently matches.
 type Resolved struct {
 	Names      []string // known machines, sorted
-	Unknown    []string // literal names in the target that the overlord does not know, sorted
+	Unknown    []string // literal names in the target that the overlord does not know, sorted; see also Unjudged
 	UsesGroups bool     // there is a group or a condition, so only the overlord can check Names
 	Guard      int      // a change on more machines than this needs confirmation; a destroy always does
 
@@ -122,7 +122,8 @@ type Resolved struct {
 	Conflicts, Silent []string
 
 	// Unjudged are matching machines for which Options.Where could not be evaluated, usually because facts
-	// are missing. They are sorted, and left out of Names.
+	// are missing. They are sorted, and left out of Names. A machine that is in Unknown too may match, but a
+	// sub-overlord in Silent did not say so. An order reports it as unreachable.
 	Unjudged []string
 	// Drawn is how many machines Options.Sample was drawn from; zero without a sample.
 	Drawn int
@@ -293,6 +294,8 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if err != nil {
 		return nil, err
 	}
+	c.reportLeftOut(ctx, r)
+
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
 	job.Maintenance, job.Offline = r.Maintenance, r.Offline

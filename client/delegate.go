@@ -11,7 +11,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
+	"dominion/internal/work/mistake"
 	"dominion/target"
 )
 
@@ -80,15 +82,41 @@ func (r Resolved) unreached() []string {
 	return slices.Compact(all)
 }
 
+// findUndecided returns the machines that may match, but whose sub-overlord did not say so.
+func (r Resolved) findUndecided() nameset.Set {
+	return nameset.Of(r.Unjudged...).Intersect(nameset.Of(r.Unknown...))
+}
+
+// reportLeftOut gives a notice of the machines that neither an order nor its results will have. A caller with
+// Options.OnResolve has seen them. Dominion's own front ends collect mistakes, and choose their own words.
+func (c *Client) reportLeftOut(ctx context.Context, r Resolved) {
+	if c.opt.OnResolve != nil || mistake.IsCollected(ctx) {
+		return
+	}
+
+	for _, hint := range r.Hints {
+		c.conn.notify("%s", hint)
+	}
+	if len(r.Silent) > 0 {
+		c.conn.notify("no answer from %s: machines may be missing", target.Fold(r.Silent))
+	}
+	if unjudged := nameset.Subtract(r.Unjudged, r.Unknown); len(unjudged) > 0 {
+		c.conn.notify("left out, because the condition cannot be evaluated for them: %s", target.Fold(unjudged))
+	}
+}
+
 // unreachableEvents returns the results of an order that is not sent, because its whole target is unreachable.
 func (c *Client) unreachableEvents(r Resolved) []Event {
 	why := "no machine of this name is enrolled"
 	if c.opt.Delegate {
 		why = "it is not in " + c.nameMap()
 	}
+	undecided := r.findUndecided().List()
+
 	var out []Event
 	for _, g := range []Group{
-		{Names: r.Unknown, Detail: why},
+		{Names: nameset.Subtract(r.Unknown, undecided), Detail: why},
+		{Names: undecided, Detail: errtext.Undecided},
 		{Names: r.Conflicts, Detail: "machines with different keys share this name; see: dominion map show"},
 	} {
 		if len(g.Names) > 0 {
@@ -118,7 +146,7 @@ func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing
 }
 
 // Delegates reports whether the overlord's configuration makes commands delegate by default. That setting
-// does not affect Options.
+// does not affect Options: to reach the machines that the command does, give the result to Options.Delegate.
 func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	c.mu.Lock()
 	p := c.prefetched

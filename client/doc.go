@@ -1,9 +1,14 @@
 // Package client gives orders to a fleet through its overlord. The dominion
 // command does everything through it, and so can any Go program:
 //
-//	c, err := client.New(ctx, "web*", client.Options{})
+//	conn, err := client.Dial(ctx, client.Endpoint{})
 //	if err != nil { … }
-//	defer c.Close()
+//	defer conn.Close()
+//	conn.OnNotice(func(message string) { log.Print(message) })
+//	delegate, err := conn.Delegates(ctx) // Reach the machines that the command does.
+//	if err != nil { … }
+//	c, err := conn.Target("web*", client.Options{Delegate: delegate})
+//	if err != nil { … }
 //	job, err := c.Call(ctx, "service.status", map[string]any{"name": "chronyd"})
 //	if err != nil { … }
 //	defer job.Close()
@@ -31,7 +36,11 @@
 // map build), or of the map in Options.MapFile. The order is signed once for all of them and goes
 // down the tree, and the results come back as usual. A named machine is unreachable if it is not in
 // the map, or if another machine has the same name (Resolved.Conflicts). Groups include those of
-// all sub-overlords; Resolved.Silent lists the sub-overlords that did not answer.
+// all sub-overlords; Resolved.Silent lists the sub-overlords that did not answer. If the target
+// depends on such an answer, a machine gets no order, and is reported as unreachable.
+//
+// Options.Delegate does not follow the overlord's keys delegate and one_fleet; Conn.Delegates
+// returns their setting. The function of Conn.OnNotice learns which machines an order leaves out.
 //
 // # Jobs outlive the client
 //

@@ -53,12 +53,23 @@ func ExampleJob_ByMachine() {
 	defer site.end()
 	ctx := context.Background()
 
-	c, err := client.New(ctx, "web*!web2", client.Options{Endpoint: client.Endpoint{State: site.state}, Delegate: true})
+	conn, err := client.Dial(ctx, client.Endpoint{State: site.state})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	defer c.Close()
+	defer conn.Close()
+	conn.OnNotice(func(message string) { fmt.Println(message) }) // Notices name the machines that are left out.
+	delegate, err := conn.Delegates(ctx)                         // The dominion command has this default.
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	c, err := conn.Target("web*!web2", client.Options{Delegate: delegate})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
 	job, err := c.Call(ctx, "test.ping", nil)
 	if err != nil {
 		fmt.Println(err)

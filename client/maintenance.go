@@ -101,7 +101,7 @@ func (c *Client) listPlanned(ctx context.Context, names []string) ([]*apipb.Main
 		return nil, err
 	}
 
-	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true}
+	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true, Delegate: status.Msg.GetOneFleet()}
 	resp, err := c.conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(ask))
 	if call.CodeOf(err) == call.Denied { // A limited login may not ask. The overlord still spares the machines.
 		return nil, nil

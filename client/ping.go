@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/text/errtext"
+	"dominion/internal/text/nameset"
 	"dominion/target"
 )
 
@@ -21,6 +22,9 @@ type Pings struct {
 	counts call.Counts
 	last   *apipb.Pong
 	end    *apipb.PingEvent // It is a pointer, so that Pings stays comparable.
+
+	// undecided has the folded machines that a filter may include. The overlord is not asked to ping them.
+	undecided string
 }
 
 // Ping pings every machine of the target over its session, without an order or a job. It waits for
@@ -47,18 +51,21 @@ func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 	req := &apipb.PingRequest{
 		Target: c.target, Exclude: c.opt.Exclude, Limit: uint64(c.opt.Limit), TimeoutMs: uint64(max(wait.Milliseconds(), 1)),
 	}
+	var undecided nameset.Set
 	if c.narrows() {
 		r, err := resolve(ctx)
 		if err != nil {
 			return nil, err
 		}
-		req.Narrow, req.Among = true, target.Fold(slices.Concat(r.Names, r.unreached()))
+		undecided = r.findUndecided()
+		req.Narrow = true
+		req.Among = nameset.Of(r.Names...).With(r.unreached()...).Without(undecided).String()
 	}
 	stream, err := ping(ctx, connect.NewRequest(req))
 	if err != nil {
 		return nil, fmt.Errorf("ping %q: %w", c.target, err)
 	}
-	return &Pings{target: c.asked(), stream: stream}, nil
+	return &Pings{target: c.asked(), stream: stream, undecided: undecided.String()}, nil
 }
 
 // Close stops listening for answers.
@@ -87,6 +94,14 @@ func (p *Pings) Hints() []string { return p.end.GetHints() }
 // minion. An error ends the sequence.
 func (p *Pings) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {
+		undecided, _ := target.Unfold(p.undecided) // Ping has folded them.
+		for _, name := range undecided {
+			p.counts.Add(call.Unreachable, 1)
+			if !yield(call.Result{Machine: name, Code: call.UnknownName, Detail: errtext.Undecided}, nil) {
+				return
+			}
+		}
+
 		for p.stream.Receive() {
 			m := p.stream.Msg()
 			for _, pong := range m.GetPongs() {
@@ -97,7 +112,10 @@ func (p *Pings) Results() iter.Seq2[call.Result, error] {
 			}
 			if m.GetClosed() != nil {
 				p.end = m
-				if err := p.close(countsOf(m.GetClosed())); err != nil {
+				theirs := countsOf(m.GetClosed())
+				theirs.Targeted += len(undecided)
+				theirs.Unreachable += len(undecided)
+				if err := p.close(theirs); err != nil {
 					yield(call.Result{}, err)
 				}
 				return

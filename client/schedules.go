@@ -13,7 +13,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/mistake"
@@ -380,9 +379,9 @@ func (c *Client) chooseMachines(
 	if err := c.WithDelegate(true).checkStepConditions(ctx, MethodSteps, plan.Encode(), r.Names); err != nil {
 		return r, nil, err
 	}
-	if doubtful := nameset.Subtract(r.Unknown, nameset.Subtract(r.Unknown, r.Unjudged)); len(doubtful) > 0 {
-		return r, nil, call.Errorf(call.Conflict, "%s does not answer, and may have %s in an excluded group; "+
-			"try again when it is back", target.Fold(r.Silent), phrase.ReadableNames(doubtful))
+	if undecided := r.findUndecided(); undecided.Len() > 0 {
+		return r, nil, call.Errorf(call.Conflict, "%s did not say whether the target includes %s; try again later",
+			cmp.Or(target.Fold(r.Silent), "a sub-overlord"), phrase.ReadableNames(undecided.List()))
 	}
 	names := slices.Sorted(slices.Values(slices.Concat(r.Names, r.Unknown)))
 	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {

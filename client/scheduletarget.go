@@ -38,7 +38,7 @@ func (c *Client) resolveAgain(ctx context.Context, old Schedule) (*retargeting, 
 		return nil, err
 	}
 
-	undecided = nameset.Sort(slices.Concat(undecided, r.Conflicts))
+	undecided = nameset.Sort(slices.Concat(undecided, r.Conflicts, r.findUndecided().List()))
 	kept := nameset.Subtract(signed, nameset.Subtract(signed, undecided))
 	r.Names = nameset.Sort(append(nameset.Subtract(r.Names, undecided), kept...))
 	r.Unknown = nameset.Subtract(r.Unknown, undecided)

@@ -47,7 +47,8 @@ type Options struct {
 	// MapFile is a local map file (dominion map build --map FILE) to route by. It is read for each order
 	// and sent with it. It requires Delegate. Empty: the overlord's own map.
 	MapFile string
-	// OnResolve receives the resolved target before anything is signed. It may be nil.
+	// OnResolve receives the resolved target before anything is signed. If it is nil, the function of Conn.OnNotice
+	// gets a message about the machines that an order leaves out.
 	OnResolve func(Resolved)
 
 	// Wait is how long the order waits for offline machines to come back, at most call.MaxLife. Then it

@@ -157,12 +157,12 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 	return plan, err
 }
 
-// matchInTree returns the machines of a target at every level.
+// matchInTree returns the machines of a target at every level, with the undecided ones.
 func (t *targetRemoval) matchInTree(ctx context.Context, expr string, o client.Options) nameset.Set {
 	o.Delegate = true
 	c, _ := t.remover.Conn.Target(expr, o)                     // plan has parsed it.
 	found, _ := c.Resolve(mapchoice.With(ctx, mapchoice.Live)) // An older overlord may have no map.
-	return nameset.Of(found.Names...)
+	return nameset.Of(found.Names...).With(order.ListUndecided(found)...)
 }
 
 // confirm has the user type the number of machines, unless a flag has confirmed it.

@@ -94,7 +94,7 @@ func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 			return err
 		}
 		req.Changes[0].Machines = target.Fold(names)
-		return a.changeLabels(ctx, conn, req, label.Table{})
+		return which.Judge(a.changeLabels(ctx, conn, req, label.Table{}, which.Undecided))
 	})
 	cmd.ValidArgsFunction = a.completeLabel
 	which.Register(cmd)
@@ -104,7 +104,9 @@ func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 }
 
 // changeLabels sends a request and shows its outcome. source is the table that it was made of, if any.
-func (a *app) changeLabels(ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest, source label.Table) error {
+func (a *app) changeLabels(
+	ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest, source label.Table, undecided []string,
+) error {
 	changed, unknown, differences, err := sendLabels(ctx, conn, r)
 	if err != nil {
 		return err
@@ -115,6 +117,7 @@ func (a *app) changeLabels(ctx context.Context, conn *client.Conn, r *apipb.SetL
 		doc := document.LabelsChanged{
 			DryRun: r.DryRun, Changed: append([]string{}, changed...),
 			Unknown: append([]string{}, append(unknown, source.Unknown...)...), Skipped: source.Skipped,
+			Unreachable: undecided,
 		}
 		if differences != nil {
 			doc.Differences = document.DifferencesOf(differences)

@@ -108,7 +108,7 @@ func (a *app) importLabels(
 	}
 
 	req := &apipb.SetLabelsRequest{Changes: foldLabelRows(table.Labels), DryRun: f.dryRun}
-	return a.changeLabels(ctx, conn, req, table)
+	return a.changeLabels(ctx, conn, req, table, nil)
 }
 
 // explainTableError puts the file's name before each mistake.

@@ -203,7 +203,7 @@ func (m *maintaining) runAtOverlord(ctx context.Context, cmd *cobra.Command, wor
 	if err != nil {
 		return err
 	}
-	return m.showChange(change)
+	return m.which.Judge(m.showChange(change))
 }
 
 // runHere works on the agent of this machine, without an overlord.

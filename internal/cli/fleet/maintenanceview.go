@@ -53,12 +53,16 @@ func (m *maintaining) showChange(c admin.MaintenanceChange) error {
 	defer m.printNotes(c.Notes)
 
 	switch {
+	case m.a.Output == cli.OutJSON && !m.a.CSV && (m.end || m.cancel):
+		return m.a.Document(document.MaintenanceList{
+			Maintenance: document.PeriodsOf(c.Periods), Unreachable: m.which.Undecided,
+		})
 	case m.a.Output != cli.OutText && (m.end || m.cancel || m.here):
 		return cli.List(m.a.App, "maintenance", document.PeriodsOf(c.Periods), nil, nil)
 	case m.a.Output != cli.OutText:
 		return m.a.Document(document.MaintenanceBegun{
 			Maintenance: document.PeriodsOf(c.Periods), Jobs: append([]string{}, c.Jobs...),
-			MayRun: document.UnreachedOf(c.Unreached), Steps: c.Steps,
+			MayRun: document.UnreachedOf(c.Unreached), Steps: c.Steps, Unreachable: m.which.Undecided,
 		})
 	case m.end && len(c.Periods) == 0 && len(c.Notes) > 0:
 		return m.a.Text("there was no maintenance to end; for a planned one, give --cancel\n")

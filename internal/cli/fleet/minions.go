@@ -35,7 +35,8 @@ groups, labels and facts.
 
 With --delegate the list includes the machines below sub-overlords, and the
 column VIA names the sub-overlord of each. If a sub-overlord does not answer,
-its machines are taken from the map and shown as unreachable.
+its machines are taken from the map and shown as unreachable. If only that
+sub-overlord knows whether TARGET includes them, the exit status is 3.
 
 --fields and --sort take name, state, since, last_seen, version, address, note,
 dial_address, fingerprint, cert_expires, facts_at, overlord, groups, via,
@@ -125,10 +126,10 @@ func (a *app) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	}
 	a.tellFurtherDown(ctx, name, tree)
 	switch {
-	case len(found.docs) == 0 && v.target != "" && found.unknown == "":
-		return call.Errorf(call.NoMatch, "no machine matches %q", v.target)
-	case found.unknown != "":
+	case found.unknown != "", v.undecided.Len() > 0:
 		return cli.QuietExit(cli.ExitIncomplete)
+	case len(found.docs) == 0 && v.target != "":
+		return call.Errorf(call.NoMatch, "no machine matches %q", v.target)
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ import (
 	"dominion/internal/front/machinelist"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/nameset"
 	"dominion/internal/work/mistake"
-	"dominion/target"
 )
 
 // minionsView holds the options of dominion machines.
@@ -37,6 +37,8 @@ type minionsView struct {
 
 	details       bool // details adds groups and labels to the table, and the facts below it.
 	keepsUnjudged bool // request also names the machines that the condition cannot judge.
+
+	undecided nameset.Set // undecided has the machines that may match, but whose sub-overlord did not say so.
 }
 
 func (v *minionsView) register(a *app, cmd *cobra.Command) {
@@ -104,10 +106,15 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 	if err != nil {
 		return nil, err
 	}
+	v.undecided = nameset.Of(order.ListUndecided(r)...)
+
+	among := slices.Concat(r.Names, r.Unknown, r.Conflicts)
 	if v.keepsUnjudged {
-		r.Names = append(r.Names, r.Unjudged...)
+		among = append(among, r.Unjudged...)
 	}
-	req.Target, req.Narrow, req.Among = expr, true, target.Fold(slices.Concat(r.Names, r.Unknown, r.Conflicts))
+	req.Target = expr
+	req.Narrow = true
+	req.Among = nameset.Of(among...).String()
 	return req, nil
 }
 
@@ -158,7 +165,7 @@ func (v *minionsView) show(a *app, docs []machinelist.Machine) error {
 		return row
 	}
 	if len(v.fields) == 0 && a.Output != cli.OutText && v.opt.Delegate {
-		return cli.List(a.App, "minions", treeMinionDocs(docs), nil, nil)
+		return cli.List(a.App, "minions", treeMinionDocs(docs, v.undecided), nil, nil)
 	}
 	if len(v.fields) == 0 || a.Output == cli.OutText {
 		return cli.List(a.App, "minions", docs, head, cells)

@@ -14,6 +14,8 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/machinelist"
+	"dominion/internal/front/order"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -110,10 +112,17 @@ func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apip
 		return minionList{}, err
 	}
 	out := minionList{unknown: resp.Msg.GetUnknown(), notes: listTreeNotes(resp.Msg.GetSummary())}
-	if silent := resp.Msg.GetSilent(); silent != "" {
+	silent, _ := target.Unfold(resp.Msg.GetSilent()) // The client has validated the answer.
+	undecided, _ := target.Unfold(resp.Msg.GetUndecided())
+	switch {
+	case v.undecided.Len() > 0: // request has named them.
+	case len(undecided) > 0:
+		out.notes = append(out.notes, order.DescribeUndecided(undecided, silent))
+	case len(silent) > 0:
 		out.notes = append(out.notes,
-			target.Readable(silent)+" did not report the members of its groups: machines may be missing")
+			phrase.ReadableNames(silent)+" did not report the members of its groups: machines may be missing")
 	}
+	v.undecided = v.undecided.With(undecided...)
 	out.docs = machinelist.OfTree(resp.Msg)
 	return out, nil
 }
@@ -145,12 +154,15 @@ type treeMinionDoc struct {
 	machinelist.Machine
 	State string `json:"state"`
 	Via   string `json:"via"` // It is empty for the overlord's own machines.
+
+	// IsUndecided reports that the machine's sub-overlord did not say whether the target includes it.
+	IsUndecided bool `json:"undecided,omitempty" csv:"optional"`
 }
 
-func treeMinionDocs(docs []machinelist.Machine) []treeMinionDoc {
+func treeMinionDocs(docs []machinelist.Machine, undecided nameset.Set) []treeMinionDoc {
 	out := make([]treeMinionDoc, len(docs))
 	for i, d := range docs {
-		out[i] = treeMinionDoc{d, d.State(), d.Via}
+		out[i] = treeMinionDoc{Machine: d, State: d.State(), Via: d.Via, IsUndecided: undecided.Has(d.Name)}
 	}
 	return out
 }

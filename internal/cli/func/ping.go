@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/order"
 	"dominion/internal/text/phrase"
 )
 
@@ -112,8 +113,11 @@ they are connected.`,
 				return err
 			}
 		}
-		if len(r.Unknown) > 0 {
-			return cli.ExitWith(cli.ExitIncomplete, "no machine is named "+phrase.FoldedNames(r.Unknown))
+		if missing := order.ListMissing(r); len(missing) > 0 {
+			return cli.ExitWith(cli.ExitIncomplete, "no machine is named "+phrase.FoldedNames(missing))
+		}
+		if undecided := order.ListUndecided(r); len(undecided) > 0 {
+			return cli.ExitWith(cli.ExitIncomplete, order.DescribeUndecided(undecided, r.Silent))
 		}
 		return nil
 	})

@@ -200,7 +200,9 @@ func (o *Ordering) tellStart(ctx context.Context, job *client.Job) {
 	}
 	v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
 		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
-	if len(job.Unknown) > 0 {
+	if len(job.Unknown) > 0 && len(job.Silent)+len(job.Conflicts) > 0 { // The reasons were told before.
+		v.Tell("it does not start on %s", phrase.ReadableNames(job.Unknown))
+	} else if len(job.Unknown) > 0 {
 		v.Tell("no machine is named %s", phrase.ReadableNames(job.Unknown))
 	}
 	if held := o.Sender.HeldMachines(ctx, job); held != "" {

@@ -13,18 +13,20 @@ import (
 	"dominion/internal/trust/roster"
 )
 
-// showPreview shows the machines that an order would reach. It fails if there are none, or if one would deny it
-// or is cloned.
+// showPreview shows the machines that an order would reach. It fails if there are none, or if one would deny it,
+// is cloned or is undecided.
 func (v *View) showPreview(d *document.Preview) error {
 	denied := document.Check{Verdicts: d.Verdicts}.ListMachines(roster.AnswerDenied)
 	switch err := v.writePreview(d, denied); {
 	case err != nil:
 		return err
+	case d.Count == 0 && len(d.Unreachable) > 0:
+		return cli.ExitWith(cli.ExitIncomplete, "no machine would get the order")
 	case d.Count == 0:
 		return cli.ExitWith(cli.ExitNoMatch, "no machine would get the order")
 	case d.IsRefused && len(denied) < d.Count:
 		return cli.ExitWith(cli.ExitIncomplete, "no machine would get the order; leave out the denied ones with -x")
-	case len(denied) > 0, len(d.Cloned) > 0:
+	case len(denied) > 0, len(d.Cloned) > 0, len(d.Unreachable) > 0:
 		return cli.QuietExit(cli.ExitIncomplete)
 	}
 	return nil

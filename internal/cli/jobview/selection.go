@@ -10,7 +10,6 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/order"
-	"dominion/internal/text/nameset"
 	"dominion/internal/wire/mapchoice"
 )
 
@@ -18,6 +17,17 @@ import (
 type Selection struct {
 	cli.TargetFlags
 	delegate cli.DelegateFlags
+
+	// Undecided has the machines that ResolveNames has left out, because their sub-overlord did not answer.
+	Undecided []string
+}
+
+// Judge returns the error of the command's work. Without one, undecided machines still make the command fail.
+func (s *Selection) Judge(err error) error {
+	if err == nil && len(s.Undecided) > 0 {
+		return cli.QuietExit(cli.ExitIncomplete)
+	}
+	return err
 }
 
 // Register adds the flags to cmd.
@@ -45,7 +55,7 @@ func ResolveNames(
 	names, found.Conflicts = slices.Concat(found.Names, found.Conflicts), nil // What is set belongs to the name.
 	if r.Options.Where == "" {
 		// A machine below a sub-overlord counts if it is spelled out, so the advice to add --delegate would be wrong.
-		names = append(names, nameset.Subtract(found.Unknown, found.Unjudged)...)
+		names = append(names, order.ListMissing(found)...)
 		found.Hints = slices.DeleteFunc(found.Hints, func(hint string) bool {
 			name, _, _ := strings.Cut(hint, ": ")
 			return slices.Contains(found.Unknown, name)
@@ -53,8 +63,15 @@ func ResolveNames(
 	}
 	slices.Sort(names)
 	sender.TellMissed(found, &r.Options)
-	if len(names) == 0 {
+	s.Undecided = order.ListUndecided(found)
+
+	switch {
+	case len(names) > 0:
+		return names, nil
+	case len(s.Undecided) == 0:
 		return nil, cli.ExitWith(cli.ExitNoMatch, "no known machine matches "+target)
+	case a.Output == cli.OutText:
+		return nil, s.Judge(nil)
 	}
-	return names, nil
+	return nil, s.Judge(a.Document(map[string][]string{"unreachable": s.Undecided}))
 }

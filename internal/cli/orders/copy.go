@@ -174,8 +174,9 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	if err != nil {
 		return order.Outcome{}, err
 	}
-	if len(r.Unknown) > 0 && v.App.ErrTerm { // The upload may take hours, and the results come only after it.
-		v.Tell("no machine is named %s", phrase.ReadableNames(r.Unknown))
+	// The upload may take hours, and the results come only after it.
+	if missing := order.ListMissing(r); len(missing) > 0 && v.App.ErrTerm {
+		v.Tell("no machine is named %s", phrase.ReadableNames(missing))
 	}
 	c.unfailed = make(map[string]bool, len(r.Names))
 	for _, name := range r.Names {

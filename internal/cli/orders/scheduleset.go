@@ -168,7 +168,13 @@ func (a *app) setSchedule(
 	list.DryRun = f.drift || f.dryRun
 	var named client.Resolved
 	f.options.OnResolve = func(r client.Resolved) {
+		r = order.WithoutUndecided(r) // The client refuses them.
 		r.Hints = nil
+		if len(r.Conflicts) > 0 && !r.UsesGroups { // The overlord chooses the machines of a pattern later.
+			v.Tell("machines with different keys share the name: %s; to see where the schedule runs: "+
+				"dominion schedule show %s", phrase.ReadableNames(r.Conflicts), words[0])
+			r.Conflicts = nil
+		}
 		(&order.Sender{Face: v}).TellMissed(r, &f.options)
 		named = r
 		if len(r.Unknown) > 0 {

@@ -93,9 +93,17 @@ func (a *app) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 	for _, hint := range r.Hints {
 		a.Note("dominion ssh-config: %s", hint)
 	}
-	if len(r.Unknown) > 0 {
-		return call.Errorf(call.NoMatch, "no machine is called %s", phrase.FoldedNames(r.Unknown))
+	if missing := order.ListMissing(r); len(missing) > 0 {
+		return call.Errorf(call.NoMatch, "no machine is called %s", phrase.FoldedNames(missing))
 	}
+	var incomplete error
+	if undecided := order.ListUndecided(r); len(undecided) > 0 {
+		incomplete = cli.ExitWith(cli.ExitIncomplete, order.DescribeUndecided(undecided, r.Silent))
+	}
+	if len(r.Names) == 0 && incomplete != nil {
+		return incomplete
+	}
+
 	proxy, err := a.proxyCommand(conn, way, opt)
 	if err != nil {
 		return err
@@ -108,7 +116,10 @@ func (a *app) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 	if err != nil {
 		return err
 	}
-	return a.Write([]byte(text))
+	if err := a.Write([]byte(text)); err != nil {
+		return err
+	}
+	return incomplete
 }
 
 // proxyCommand returns the words that run dominion connect with this command's overlord and route, from

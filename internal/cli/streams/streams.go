@@ -65,6 +65,9 @@ func (o Order) dialer(ctx context.Context, conn *client.Conn, note func(string))
 		for _, hint := range r.Hints {
 			note(hint)
 		}
+		if undecided := order.ListUndecided(r); len(undecided) > 0 {
+			note(order.DescribeUndecided(undecided, r.Silent))
+		}
 	}
 	c, err := o.Way.NewClient(ctx, conn, o.Target, o.Method, &o.Options)
 	return &streamDialer{client: c, method: o.Method, note: note}, err

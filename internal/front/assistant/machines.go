@@ -14,6 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/front/machinelist"
+	"dominion/internal/front/order"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -53,10 +54,11 @@ func (s Selection) adviseOnSyntax(err error) error {
 
 // refuseUnknown keeps a mistyped name from passing for a machine that has nothing to report.
 func refuseUnknown(found client.Resolved) error {
-	if len(found.Unknown) == 0 {
+	missing := order.ListMissing(found)
+	if len(missing) == 0 {
 		return nil
 	}
-	return call.Errorf(call.NoMatch, "no machine is named %s", phrase.FoldedNames(found.Unknown))
+	return call.Errorf(call.NoMatch, "no machine is named %s", phrase.FoldedNames(missing))
 }
 
 const machinesHelp = `Lists machines with their state, facts and labels, or their open events (alerts). It uses what the
@@ -92,11 +94,12 @@ func listMachines(ctx context.Context, c *session, in machinesArguments) (any, e
 		return nil, err
 	}
 
-	machines, err := c.describeMachines(ctx, in, found.Names)
+	names := slices.Concat(found.Names, order.ListUndecided(found)) // Those are listed as unreachable.
+	machines, err := c.describeMachines(ctx, in, names)
 	if err != nil {
 		return nil, err
 	}
-	events, err := c.listOpenEvents(ctx, in.Selection, found.Names)
+	events, err := c.listOpenEvents(ctx, in.Selection, names)
 	if err != nil {
 		return nil, err
 	}

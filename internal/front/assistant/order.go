@@ -49,8 +49,14 @@ func (c *session) prepareOrder(
 	if err != nil {
 		return nil, err
 	}
+	undecided := order.ListUndecided(listed)
+	if len(listed.Names) == 0 && len(undecided) > 0 {
+		return nil, advise(call.Errorf(call.Conflict, "%s", order.DescribeUndecided(undecided, listed.Silent)),
+			"Try again later, or tell the person.")
+	}
+
 	options.Where = s.Where
-	if options.Delegate, err = c.needsMap(ctx, listed.Names); err != nil {
+	if options.Delegate, err = c.needsMap(ctx, slices.Concat(listed.Names, undecided)); err != nil {
 		return nil, err
 	}
 

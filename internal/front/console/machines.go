@@ -15,8 +15,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/client"
 	"dominion/internal/front/admin"
 	"dominion/internal/front/machinelist"
+	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/machine/label"
 	"dominion/internal/machine/where"
@@ -113,13 +115,15 @@ func readSearch(text string) (expr, condition string) {
 }
 
 // searchMachines returns the machines that fit the address. The overlord evaluates conditions, and groups that the list
-// lacks.
+// lacks or that a silent sub-overlord may have changed.
 func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machinesPage) ([]machinelist.Machine, error) {
 	d.Target, d.Where = readSearch(d.Query.Get("q"))
 	names, err := l.match(d.Target, l.names)
-	if d.Where != "" || errors.Is(err, target.ErrGroup) {
+	isSilent := func(o *apipb.TreeOverlord) bool { return o.GetProblem() != "" }
+	mayBeUndecided := strings.Contains(d.Target, "@") && slices.ContainsFunc(l.Tree.GetSummary().GetOverlords(), isSilent)
+	if d.Where != "" || mayBeUndecided || errors.Is(err, target.ErrGroup) {
 		mistake.Report(ctx, where.FindTextOrderings(d.Where)...)
-		names, err = c.resolveInTree(ctx, l, d.Target, d.Where)
+		names, err = c.resolveInTree(ctx, l, d)
 	}
 	var found []machinelist.Machine
 	state, via, at := d.Query.Get("state"), d.Query.Get("via"), 0
@@ -133,18 +137,27 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 	return found, err
 }
 
-func (c *Console) resolveInTree(ctx context.Context, l *machineList, expr, condition string) ([]string, error) {
+// resolveInTree returns the machines of a search. It names the undecided ones in d.Problem, so nobody can pick them.
+func (c *Console) resolveInTree(ctx context.Context, l *machineList, d *machinesPage) ([]string, error) {
 	resolve := c.conn.Fleet.Resolve
 	if l.Tree != nil {
 		resolve = c.conn.Tree.Resolve
 	}
-	resp, err := resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: expr, Where: condition}))
+	resp, err := resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: d.Target, Where: d.Where}))
 	if call.CodeOf(err) == call.NoMatch {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
 	mistake.Report(ctx, resp.Msg.GetWhereMistakes()...)
+
+	var found client.Resolved
+	found.Unknown, _ = target.Unfold(resp.Msg.GetUnknown()) // The client has validated the answer.
+	found.Unjudged, _ = target.Unfold(resp.Msg.GetUnjudged())
+	found.Silent, _ = target.Unfold(resp.Msg.GetSilent())
+	if undecided := order.ListUndecided(found); len(undecided) > 0 {
+		d.Problem = "Some machines are " + order.DescribeUndecided(undecided, found.Silent)
+	}
 	return target.Unfold(resp.Msg.GetNames())
 }
 

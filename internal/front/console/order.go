@@ -181,7 +181,7 @@ func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft) er
 	s.TellMissed(found, &d.request.Options)
 	d.Count, d.Guarded = len(found.Names), found.Guards(d.Schema.Effect)
 	d.Names = ui.Shorten(phrase.ReadableNames(found.Names), 2000)
-	d.Unknown = ui.Shorten(phrase.ReadableNames(found.Unknown), 500)
+	d.Unknown = ui.Shorten(phrase.ReadableNames(order.ListMissing(found)), 500)
 	away := slices.DeleteFunc(slices.Clone(found.Names), func(name string) bool {
 		known := l.find(name)
 		return len(known) == 0 || known[0].Connected

@@ -41,6 +41,9 @@ func PeriodsOf(t maintenance.Table) []Maintenance {
 type MaintenanceList struct {
 	Maintenance []Maintenance `json:"maintenance"`
 	Planned     []Maintenance `json:"planned,omitempty"`
+
+	// Unreachable has the machines that may match, but whose sub-overlord did not say so.
+	Unreachable []string `json:"unreachable,omitempty"`
 }
 
 // String returns a note for people.
@@ -55,4 +58,7 @@ type MaintenanceBegun struct {
 	MayRun      []Unreached   `json:"may_run"` // These machines could not be told.
 
 	Steps []StoppedSteps `json:"steps,omitempty"`
+
+	// Unreachable has the machines that may match, but whose sub-overlord did not say so. They get no maintenance.
+	Unreachable []string `json:"unreachable,omitempty"`
 }

@@ -30,6 +30,9 @@ type Preview struct {
 	Conflicts []string `json:"conflicts,omitempty"` // names shared by machines with different keys; not reached
 	Silent    []string `json:"silent,omitempty"`    // sub-overlords that did not report their groups' members
 	Ways      []Way    `json:"ways,omitempty"`
+
+	// Unreachable has the machines that may match, but whose sub-overlord did not say so.
+	Unreachable []string `json:"unreachable,omitempty"`
 }
 
 // Way is the JSON form of one route and the machines that it leads to.

@@ -7,6 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
@@ -94,13 +95,38 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 var excludesGroup = lazyregexp.New(`(!|\^| -x ).*@`)
 
 // ListRerunMachines returns the machines that have not answered a job. It fails if the job's target may exclude some of
-// them, because their sub-overlord did not report its groups.
+// them, because their sub-overlord did not answer.
 func ListRerunMachines(ctx context.Context, conn *client.Conn, job *client.JobInfo) ([]string, error) {
 	if job.Delegate && job.Unknown != "" && excludesGroup().MatchString(job.Target) {
 		return nil, call.Errorf(call.Invalid, "%s may be in a group that the job excludes; repeat your command with "+
 			"--rerun %s", job.Unknown, job.ID)
 	}
+	if job.Delegate && job.Unknown != "" {
+		if err := refuseUndecided(ctx, conn, job); err != nil {
+			return nil, err
+		}
+	}
 	return conn.Unanswered(ctx, job.ID.String())
+}
+
+// refuseUndecided fails if a job has results of machines that its target may not have included.
+func refuseUndecided(ctx context.Context, conn *client.Conn, info *client.JobInfo) error {
+	job, err := conn.Watch(ctx, info.ID, client.WatchOptions{Now: true})
+	if err != nil {
+		return err
+	}
+	defer job.Close()
+
+	for e, err := range job.Events() {
+		if err != nil {
+			return err
+		}
+		if g, ok := e.(*client.Group); ok && g.Code == call.UnknownName && g.Detail == errtext.Undecided {
+			return call.Errorf(call.Invalid, "it is unknown whether the job's target includes %s; repeat your "+
+				"command with --rerun %s", phrase.ReadableNames(g.Names), info.ID)
+		}
+	}
+	return nil
 }
 
 // repetition is a closed job on its way to a rerun.

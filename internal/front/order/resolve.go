@@ -20,16 +20,14 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	for _, hint := range r.LabelHints {
 		tell("%s", hint)
 	}
-	switch {
-	case len(r.Unjudged) == 0:
-	case o.Where == "":
-		tell("left out, because %s may have them in an excluded group: %s",
-			phrase.FoldedNames(r.Silent), phrase.FoldedNames(r.Unjudged))
-	case len(r.Silent) > 0:
+	TellUndecided(tell, r)
+	switch decided := WithoutUndecided(r); {
+	case len(decided.Unjudged) == 0:
+	case len(decided.Silent) > 0: // An overlord up to 0.5.0 does not tell the two reasons apart.
 		tell("left out, because --where got no answer from %s, or they lack its %s: %s",
 			phrase.FoldedNames(r.Silent), lacked, phrase.FoldedNames(r.Unjudged))
 	default:
-		tell("left out, because they lack %s that --where needs: %s", lacked, phrase.FoldedNames(r.Unjudged))
+		tell("left out, because they lack %s that --where needs: %s", lacked, phrase.FoldedNames(decided.Unjudged))
 	}
 	for _, m := range r.Maintenance {
 		tell("left out %s", m)
@@ -50,7 +48,7 @@ func (s *Sender) TellMissed(r client.Resolved, o *client.Options) {
 	for _, hint := range r.Hints {
 		s.Face.Tell("%s", hint)
 	}
-	if len(r.Silent) > 0 {
+	if len(r.Silent) > 0 && len(ListUndecided(r)) == 0 {
 		s.Face.Tell("%s did not report the members of its groups: machines may be missing",
 			phrase.ReadableNames(r.Silent))
 	}
@@ -111,9 +109,9 @@ func (s *Sender) preview(
 	}
 	d := &document.Preview{
 		Method: schema.Name, Effect: string(schema.Effect), Count: len(r.Names),
-		Names: slices.Concat([]string{}, r.Names), Unknown: slices.Concat([]string{}, r.Unknown),
+		Names: slices.Concat([]string{}, r.Names), Unknown: slices.Concat([]string{}, ListMissing(r)),
 		Guarded: r.Guards(schema.Effect) && len(r.Names) > 0, Conflicts: r.Conflicts, Silent: r.Silent,
-		Maintenance: document.MaintenanceOf(r.Maintenance), Offline: r.Offline,
+		Maintenance: document.MaintenanceOf(r.Maintenance), Offline: r.Offline, Unreachable: ListUndecided(r),
 	}
 	if d.Count > 0 {
 		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, args, r.Names, request.PreviewAt)

@@ -105,7 +105,7 @@ func (s *Sender) chooseScheduled(ctx context.Context, schedule client.Schedule, 
 	if err != nil {
 		return nil, r.explainNoMatch(err)
 	}
-	return found.Names, s.chooseWay(ctx, found.Names, r)
+	return found.Names, s.chooseWay(ctx, slices.Concat(found.Names, ListUndecided(found)), r)
 }
 
 func narrowToSchedule(name string, own []string, r *Request) error {

@@ -38,6 +38,7 @@ type Upgrade struct {
 	released  bool     // The agents are upgraded by copy.put and command.run.
 	confirmed bool     // The user has confirmed the number of machines.
 	filtered  bool     // names has fewer machines than the target alone.
+	where     string   // where is the condition, if the last order needs it to report undecided machines.
 	names     []string // These machines are upgraded. They are sorted.
 	copied    []string // These machines were sent a copy.put.
 }
@@ -94,6 +95,7 @@ func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 	if u.filtered { // otherwise the job shows the target as it was given
 		r.Options = u.narrow(r.Options, u.names)
 		r.Options.Among = slices.Concat(u.names, unknown)
+		r.Options.Where = u.where
 	}
 	return u.Sender.Send(ctx, r)
 }
@@ -118,9 +120,9 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 		return nil, err
 	}
 	opt := &u.Request.Options
-	TellFiltered(u.Sender.Face.Tell, opt, r)
+	TellFiltered(u.Sender.Face.Tell, opt, WithoutUndecided(r)) // The last order names those.
 	if showsNames {
-		u.Sender.Face.Tell("signing for %s", target.Fold(slices.Concat(r.Names, r.Unknown, r.Conflicts)))
+		u.Sender.Face.Tell("signing for %s", target.Fold(slices.Concat(r.Names, ListMissing(r), r.Conflicts)))
 	}
 	switch {
 	case opt.Confirmed != 0 && opt.Confirmed != len(r.Names):
@@ -134,6 +136,9 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 	}
 	u.names, u.confirmed = r.Names, opt.Confirmed != 0
 	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0 || len(r.Maintenance)+len(r.Offline) > 0
+	if len(ListUndecided(r)) > 0 {
+		u.where = opt.Where
+	}
 	opt.Where, opt.Rerun, opt.Sample, opt.Connected = "", "", client.Sample{}, false
 	return slices.Concat(r.Unknown, r.Conflicts), nil
 }

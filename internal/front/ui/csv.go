@@ -24,12 +24,16 @@ type sheet struct {
 	rows    []map[string]string
 }
 
-// ColumnsOf returns the JSON keys of a row's flat fields, so the header does not depend on the data.
+// ColumnsOf returns the JSON keys of a row's flat fields, so the header does not depend on the data. A field
+// with the tag csv:"optional" is the exception: its column comes last, if a row has a value.
 func ColumnsOf(t reflect.Type) (columns []string) {
 	if t.Kind() != reflect.Struct {
 		return nil
 	}
 	for _, f := range reflect.VisibleFields(t) {
+		if f.Tag.Get("csv") == "optional" {
+			continue
+		}
 		of := f.Type
 		if of.Kind() == reflect.Pointer {
 			of = of.Elem()

@@ -46,6 +46,8 @@ const (
 	OwnPolicy       = "this machine's policy "    // since 0.3.0: the start for a schedule that it refuses
 
 	WouldNotRestart = "the agent would not come back after a restart: " // after 0.3.0: the start of a warning
+
+	Undecided = "its sub-overlord did not say whether the target includes it" // after 0.5.0: a whole detail
 )
 
 // Since 0.3.0, an overlord knows these two refusals of its parent by their whole text.

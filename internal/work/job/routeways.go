@@ -6,6 +6,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/target"
 )
 
@@ -23,7 +24,7 @@ const (
 	detailNoMap  = "it is not in the map"
 
 	// DetailUndecided is the result of a machine that the target may or may not include.
-	DetailUndecided = "its sub-overlord did not say whether the target includes it"
+	DetailUndecided = errtext.Undecided
 )
 
 // ways holds the routes to the machines of a plan.
