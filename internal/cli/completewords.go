@@ -236,7 +236,7 @@ func (a *App) CompleteLabelPaths(cmd *cobra.Command, typed string) []string {
 // AskLabels returns completions for the labels that are in use, each as spell writes it.
 func (a *App) AskLabels(cmd *cobra.Command, spell func(document.Label) string) []string {
 	words, _ := a.Ask(cmd, func(ctx context.Context, conn *client.Conn) (words []string, err error) {
-		labels, err := admin.ListLabels(ctx, conn, nil)
+		labels, _, err := admin.ListLabels(ctx, conn, nil, false)
 		for _, l := range labels {
 			words = append(words, spell(l))
 		}

@@ -51,6 +51,8 @@ func (a *app) groupListCmd() *cobra.Command {
 		Use: "list", Short: "List the groups",
 		Long: `List shows the groups that the overlord keeps.
 
+` + treeListHelp + `
+
 With --sources it shows the group sources instead: the programs in
 /etc/dominion/groups.d on the overlord's host, each with the groups that it
 provides and any problem. In a target, write such a group as @SOURCE/GROUP.`,
@@ -64,9 +66,11 @@ provides and any problem. In a target, write such a group as @SOURCE/GROUP.`,
 		if sources {
 			return a.showSources(ctx, conn)
 		}
-		return a.showGroups(ctx, conn, "")
+		return a.showGroups(ctx, cmd, conn, "")
 	})
 	cmd.Flags().BoolVar(&sources, "sources", false, "list the programs that provide groups")
+	cmd.Flags().Bool("delegate", false, groupsBelowUsage)
+	cmd.MarkFlagsMutuallyExclusive("sources", "delegate")
 	return cmd
 }
 
@@ -89,36 +93,69 @@ func (a *app) showSources(ctx context.Context, conn *client.Conn) error {
 }
 
 func (a *app) groupShowCmd() *cobra.Command {
-	return &cobra.Command{
-		Use: "show NAME", Short: "Show one group", Example: `  # Show a group
+	cmd := &cobra.Command{
+		Use: "show NAME", Short: "Show one group",
+		Long: "Show lists the members of one group.\n\n" + treeListHelp,
+		Example: `  # Show a group
   dominion group show web
   # Show a group from a program
   dominion group show batch/idle`,
 		Args: cli.Args(1, 1, "a group's name"), ValidArgsFunction: a.CompleteGroup,
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			return a.showGroups(ctx, conn, cli.GroupName(words[0]))
-		}),
 	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		return a.showGroups(ctx, cmd, conn, cli.GroupName(words[0]))
+	})
+	cmd.Flags().Bool("delegate", false, groupsBelowUsage)
+	return cmd
 }
 
-func (a *app) showGroups(ctx context.Context, conn *client.Conn, name string) error {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name}))
+const groupsBelowUsage = "also show the groups of sub-overlords (default: the key one_fleet in overlord.yaml)"
+
+// showGroups shows one group, or all if name is empty. It fails if some members are undecided.
+func (a *app) showGroups(ctx context.Context, cmd *cobra.Command, conn *client.Conn, name string) error {
+	scope, err := askListScope(ctx, cmd, conn)
 	if err != nil {
 		return err
 	}
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name, Delegate: scope.isWhole}))
+	if call.CodeOf(err) == call.NotFound && scope.hasSites && !scope.isWhole {
+		a.Note("%s: left out the groups of sub-overlords; to see them, add --delegate", cmd.CommandPath())
+	}
+	if err != nil {
+		return err
+	}
+
 	var docs []document.Group
 	for _, g := range resp.Msg.GetGroups() {
 		docs = append(docs, document.GroupOf(g))
 	}
-	return a.listGroups(docs)
+	if err := a.listGroups(docs, scope); err != nil {
+		return err
+	}
+
+	a.tellCoverage(cmd, scope, resp.Msg.GetCoverage())
+	var incomplete error
+	for _, g := range docs {
+		if g.Undecided != "" {
+			a.Note("%s: it is unknown whether @%s includes %s", cmd.CommandPath(), g.Name, target.Readable(g.Undecided))
+			incomplete = cli.QuietExit(cli.ExitIncomplete)
+		}
+	}
+	return incomplete
 }
 
-func (a *app) listGroups(docs []document.Group) error {
-	return cli.List(a.App, "groups", docs, []string{"NAME", "MACHINES", "MEMBERS", "LIVE"}, func(g document.Group) []string {
+func (a *app) listGroups(docs []document.Group, scope listScope) error {
+	head := scope.addSiteCell([]string{"NAME", "MACHINES", "MEMBERS", "LIVE"}, "SITES")
+	return cli.List(a.App, "groups", docs, head, func(g document.Group) []string {
 		if a.OutTerm {
 			g.Members = target.Readable(g.Members)
 		}
-		return []string{g.Name, strconv.FormatUint(g.Count, 10), g.Members, strings.TrimSuffix(g.Live+" where "+g.Where, " where ")}
+		sites := strings.Join(g.Sites, ", ")
+		if sites != "" && !g.IsOnlyAtSites {
+			sites = "also " + sites
+		}
+		live := strings.TrimSuffix(g.Live+" where "+g.Where, " where ")
+		return scope.addSiteCell([]string{g.Name, strconv.FormatUint(g.Count, 10), g.Members, live}, sites)
 	})
 }
 
@@ -160,7 +197,7 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			if done.GetUnchanged() {
 				a.NoteUnchanged(setting)
 			}
-			return a.listGroups([]document.Group{document.GroupOf(done.GetGroup())})
+			return a.listGroups([]document.Group{document.GroupOf(done.GetGroup())}, listScope{})
 		}),
 	}
 	cli.PreviewFlag(cmd, &isPreview)

@@ -3,7 +3,10 @@ package fleet
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -155,7 +158,9 @@ func (a *app) labelListCmd() *cobra.Command {
 		Short: "List the labels, each with its machines",
 		Long: `List shows the labels that were set on this overlord, with one row for each key
 and value. To get one row for each machine instead, run
-"dominion machines --fields name,labels".`,
+"dominion machines --fields name,labels".
+
+` + treeListHelp,
 		Example: `  # List all labels
   dominion label list
   # Show those of one machine
@@ -171,19 +176,42 @@ and value. To get one row for each machine instead, run
 		if err != nil {
 			return err
 		}
-		docs, err := admin.ListLabels(ctx, conn, names)
+		scope, err := askListScope(ctx, cmd, conn)
 		if err != nil {
 			return err
 		}
-		return cli.List(a.App, "labels", docs, []string{"KEY", "VALUE", "COUNT", "MACHINES"}, func(l document.Label) []string {
-			if a.OutTerm {
-				l.Machines = target.Readable(l.Machines)
-			}
-			return []string{l.Key, l.Value, strconv.FormatUint(l.Count, 10), l.Machines}
-		})
+		docs, coverage, err := admin.ListLabels(ctx, conn, names, scope.isWhole)
+		if err != nil {
+			return err
+		}
+
+		defer a.tellCoverage(cmd, scope, coverage)
+		return which.Judge(a.showLabels(docs, scope))
 	})
 	which.Register(cmd)
 	return cmd
+}
+
+func (a *app) showLabels(docs []document.Label, scope listScope) error {
+	shorten := func(folded string) string {
+		if a.OutTerm {
+			return target.Readable(folded)
+		}
+		return folded
+	}
+
+	head := scope.addSiteCell([]string{"KEY", "VALUE", "COUNT", "MACHINES"}, "SITES")
+	return cli.List(a.App, "labels", docs, head, func(l document.Label) []string {
+		var sites []string
+		for _, site := range slices.Sorted(maps.Keys(l.Sites)) {
+			if machines := l.Sites[site]; machines != l.Machines {
+				site += " (" + shorten(machines) + ")"
+			}
+			sites = append(sites, site)
+		}
+		row := []string{l.Key, l.Value, strconv.FormatUint(l.Count, 10), shorten(l.Machines)}
+		return scope.addSiteCell(row, strings.Join(sites, ", "))
+	})
 }
 
 // completeLabel completes the target, and then the labels that are in use.

@@ -9,9 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/admin"
+	"dominion/internal/front/document"
 	"dominion/internal/minion"
 	"dominion/internal/minion/agent"
 	"dominion/internal/minion/identity"
@@ -47,6 +49,8 @@ the last one is over. A new period replaces only a period that you set yourself
 for the same machines. If there are several, remove (or --end) and cancel (or
 --cancel) prefer a period that all the given machines share, and one that you
 set yourself. They list the periods that remain.
+
+` + treeListHelp + `
 
 With --here, root on a machine puts that machine into maintenance without the
 overlord. Its agent then refuses orders that change something, even those with
@@ -183,11 +187,7 @@ func (m *maintaining) runAtOverlord(ctx context.Context, cmd *cobra.Command, wor
 		return err
 	}
 	if m.list {
-		periods, err := admin.ListMaintenance(ctx, conn, names)
-		if err != nil {
-			return err
-		}
-		return m.showList(periods)
+		return m.listAtOverlord(ctx, cmd, conn, names)
 	}
 
 	maintainer, err := admin.NewMaintainer(ctx, conn)
@@ -204,6 +204,21 @@ func (m *maintaining) runAtOverlord(ctx context.Context, cmd *cobra.Command, wor
 		return err
 	}
 	return m.which.Judge(m.showChange(change))
+}
+
+// listAtOverlord shows the maintenance of some machines, or of all if there are none.
+func (m *maintaining) listAtOverlord(ctx context.Context, cmd *cobra.Command, conn *client.Conn, names []string) error {
+	scope, err := askListScope(ctx, cmd, conn)
+	if err != nil {
+		return err
+	}
+	periods, coverage, err := admin.ListMaintenance(ctx, conn, names, scope.isWhole)
+	if err != nil {
+		return err
+	}
+
+	defer m.a.tellCoverage(cmd, scope, coverage)
+	return m.which.Judge(m.showList(periods, scope))
 }
 
 // runHere works on the agent of this machine, without an overlord.
@@ -243,7 +258,7 @@ func (m *maintaining) runHere() error {
 			"maintenance and still accepts changes")
 	}
 	if m.list {
-		return m.showList(change.Periods)
+		return m.showList(document.ListSitePeriods("", change.Periods), listScope{})
 	}
 	return m.showChange(change)
 }

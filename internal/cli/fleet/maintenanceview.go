@@ -15,30 +15,41 @@ import (
 )
 
 // showList prints periods. Planned ones stand apart, since scripts take each row for a machine that is out now.
-func (m *maintaining) showList(periods maintenance.Table) error {
-	planned := periods.Select(func(_ string, p maintenance.Period) bool { return p.IsPlanned })
-	begun := periods.Without(planned)
+func (m *maintaining) showList(periods []document.SitePeriod, scope listScope) error {
+	var begun, planned []document.SitePeriod
+	for _, p := range periods {
+		if p.IsPlanned {
+			planned = append(planned, p)
+		} else {
+			begun = append(begun, p)
+		}
+	}
+
 	switch {
 	case m.a.Output == cli.OutJSON && !m.a.CSV:
 		return m.a.Document(document.MaintenanceList{
-			Maintenance: document.PeriodsOf(begun), Planned: document.PeriodsOf(planned),
+			Maintenance: document.SitePeriodsOf(begun), Planned: document.SitePeriodsOf(planned),
+			Unreachable: m.which.Undecided,
 		})
 	case m.a.Output != cli.OutText:
-		m.printNotes(admin.DescribePeriods("left out", planned))
-		return cli.List(m.a.App, "maintenance", document.PeriodsOf(begun), nil, nil)
+		for _, p := range planned {
+			m.printNotes(admin.DescribePeriods("left out", maintenance.TableOf(p.Machines, p.Period)))
+		}
+		return cli.List(m.a.App, "maintenance", document.SitePeriodsOf(begun), nil, nil)
 	}
 
-	head := []string{"MACHINES", "UNTIL", "BY", "REASON"}
-	err := cli.List(m.a.App, "", begun.ListPeriods(), head, func(p maintenance.Shared) []string {
-		return []string{m.a.Fold(p.Machines), phrase.StampOf(&p.Until), p.By, p.Reason}
+	head := scope.addSiteCell([]string{"MACHINES", "UNTIL", "BY", "REASON"}, "SITE")
+	err := cli.List(m.a.App, "", begun, head, func(p document.SitePeriod) []string {
+		return scope.addSiteCell([]string{m.a.Fold(p.Machines), phrase.StampOf(&p.Until), p.By, p.Reason}, p.Site)
 	})
 	if err != nil || len(planned) == 0 {
 		return err
 	}
 
-	head = []string{"PLANNED", "FROM", "UNTIL", "BY", "REASON"}
-	return cmp.Or(m.a.Text("\n"), cli.List(m.a.App, "", planned.ListPeriods(), head, func(p maintenance.Shared) []string {
-		return []string{m.a.Fold(p.Machines), phrase.StampOf(&p.Since), phrase.StampOf(&p.Until), p.By, p.Reason}
+	head = scope.addSiteCell([]string{"PLANNED", "FROM", "UNTIL", "BY", "REASON"}, "SITE")
+	return cmp.Or(m.a.Text("\n"), cli.List(m.a.App, "", planned, head, func(p document.SitePeriod) []string {
+		row := []string{m.a.Fold(p.Machines), phrase.StampOf(&p.Since), phrase.StampOf(&p.Until), p.By, p.Reason}
+		return scope.addSiteCell(row, p.Site)
 	}))
 }
 

@@ -71,14 +71,20 @@ func ReadLabelOutcome(
 	return changed, unknown, nil
 }
 
-// ListLabels returns the labels of some machines, or of all if there are none.
-func ListLabels(ctx context.Context, conn *client.Conn, machines []string) (docs []document.Label, err error) {
-	resp, err := conn.Labels.Labels(ctx, connect.NewRequest(&apipb.LabelsRequest{Machines: target.Fold(machines)}))
+// ListLabels returns the labels of some machines, or of all if there are none. With inTree they include those that were
+// set at sub-overlords.
+func ListLabels(
+	ctx context.Context, conn *client.Conn, machines []string, inTree bool,
+) (docs []document.Label, _ *apipb.Coverage, _ error) {
+	ask := &apipb.LabelsRequest{Machines: target.Fold(machines), Delegate: inTree}
+	resp, err := conn.Labels.Labels(ctx, connect.NewRequest(ask))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, l := range resp.Msg.GetLabels() {
-		docs = append(docs, document.Label{Key: l.Key, Value: l.Value, Count: l.Count, Machines: l.Machines})
+		docs = append(docs, document.Label{
+			Key: l.Key, Value: l.Value, Count: l.Count, Machines: l.Machines, Sites: l.Sites,
+		})
 	}
-	return docs, nil
+	return docs, resp.Msg.GetCoverage(), nil
 }

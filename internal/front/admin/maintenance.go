@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -52,21 +54,53 @@ func NewMaintainer(ctx context.Context, conn *client.Conn) (*Maintainer, error) 
 		m.operator = "root" // Only root may use the socket.
 	}
 
-	m.before, err = ListMaintenance(ctx, conn, nil)
+	m.before, err = readOwnPeriods(ctx, conn)
 	if err != nil && call.CodeOf(err) != call.Denied { // The change itself names the right that is missing.
 		return nil, err
 	}
 	return m, nil
 }
 
-// ListMaintenance returns the begun and planned periods of some machines, or of all if there are none.
-func ListMaintenance(ctx context.Context, conn *client.Conn, machines []string) (maintenance.Table, error) {
-	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(machines), All: true}
-	resp, err := conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(ask))
+// readOwnPeriods returns the begun and planned periods that were set at the overlord itself. Only these can be changed.
+func readOwnPeriods(ctx context.Context, conn *client.Conn) (maintenance.Table, error) {
+	resp, err := conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(&apipb.ListMaintenanceRequest{All: true}))
 	if err != nil {
 		return nil, err
 	}
 	return readPeriods(resp.Msg)
+}
+
+// ListMaintenance returns the begun and planned periods of some machines, or of all if there are none. With inTree they
+// include those that were set at sub-overlords. They are in the order of their machines.
+func ListMaintenance(
+	ctx context.Context, conn *client.Conn, machines []string, inTree bool,
+) (list []document.SitePeriod, _ *apipb.Coverage, _ error) {
+	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(machines), All: true, Delegate: inTree}
+	resp, err := conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(ask))
+	if err != nil {
+		return nil, nil, err
+	}
+
+	bySite := make(map[string]*apipb.MaintenanceList)
+	for i, m := range slices.Concat(resp.Msg.GetMaintenance(), resp.Msg.GetPlanned()) {
+		part := cmp.Or(bySite[m.GetSite()], new(apipb.MaintenanceList))
+		bySite[m.GetSite()] = part
+		if i < len(resp.Msg.GetMaintenance()) {
+			part.Maintenance = append(part.Maintenance, m)
+		} else {
+			part.Planned = append(part.Planned, m)
+		}
+	}
+
+	for _, site := range slices.Sorted(maps.Keys(bySite)) {
+		periods, err := readPeriods(bySite[site])
+		if err != nil {
+			return nil, nil, err
+		}
+		list = append(list, document.ListSitePeriods(site, periods)...)
+	}
+	slices.SortStableFunc(list, func(a, b document.SitePeriod) int { return cmp.Compare(a.Machines[0], b.Machines[0]) })
+	return list, resp.Msg.GetCoverage(), nil
 }
 
 func readPeriods(answer *apipb.MaintenanceList) (maintenance.Table, error) {

@@ -8,6 +8,9 @@ type Label struct {
 	Value    string `json:"value"`
 	Count    uint64 `json:"count"`
 	Machines string `json:"machines"` // The names are folded.
+
+	// Sites has, for each sub-overlord at which the label was set, the folded machines that it has labelled.
+	Sites map[string]string `json:"sites,omitempty"`
 }
 
 // LabelsChanged is the JSON form of the outcome of setting or removing labels.

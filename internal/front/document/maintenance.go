@@ -14,24 +14,48 @@ type Maintenance struct {
 	Until    time.Time `json:"until"`
 	Operator string    `json:"operator"`
 	Reason   string    `json:"reason"`
+
+	// Site is the sub-overlord at which the maintenance was set, if any.
+	Site string `json:"site,omitempty" csv:"optional"`
 }
 
 // MaintenanceOf returns a document for each machine.
 func MaintenanceOf(list []client.Maintenance) (docs []Maintenance) {
 	for _, m := range list {
 		for _, name := range m.Names {
-			docs = append(docs, Maintenance{name, m.Since.UTC(), m.Until.UTC(), m.Operator, m.Reason})
+			docs = append(docs, Maintenance{
+				Machine: name, Since: m.Since.UTC(), Until: m.Until.UTC(), Operator: m.Operator, Reason: m.Reason,
+			})
 		}
 	}
 	return docs
 }
 
 // PeriodsOf returns a document for each period of each machine. It is never nil.
-func PeriodsOf(t maintenance.Table) []Maintenance {
-	docs := []Maintenance{}
+func PeriodsOf(t maintenance.Table) []Maintenance { return SitePeriodsOf(ListSitePeriods("", t)) }
+
+// SitePeriod is a period with its machines, and the sub-overlord at which it was set, if any.
+type SitePeriod struct {
+	maintenance.Shared
+	Site string
+}
+
+// ListSitePeriods returns the periods that were set at one site. An empty site is the overlord that was asked.
+func ListSitePeriods(site string, t maintenance.Table) (list []SitePeriod) {
 	for _, p := range t.ListPeriods() {
+		list = append(list, SitePeriod{Shared: p, Site: site})
+	}
+	return list
+}
+
+// SitePeriodsOf returns a document for each machine of each period. It is never nil.
+func SitePeriodsOf(list []SitePeriod) []Maintenance {
+	docs := []Maintenance{}
+	for _, p := range list {
 		for _, name := range p.Machines {
-			docs = append(docs, Maintenance{name, p.Since, p.Until, p.By, p.Reason})
+			docs = append(docs, Maintenance{
+				Machine: name, Since: p.Since, Until: p.Until, Operator: p.By, Reason: p.Reason, Site: p.Site,
+			})
 		}
 	}
 	return docs
@@ -48,7 +72,11 @@ type MaintenanceList struct {
 
 // String returns a note for people.
 func (m Maintenance) String() string {
-	return "in maintenance " + maintenance.Period{Until: m.Until, By: m.Operator, Reason: m.Reason}.String()
+	period := maintenance.Period{Until: m.Until, By: m.Operator, Reason: m.Reason}
+	if m.Site != "" {
+		return "in maintenance at " + m.Site + " " + period.String()
+	}
+	return "in maintenance " + period.String()
 }
 
 // MaintenanceBegun is the JSON form of a new maintenance, and of the work that it stops.

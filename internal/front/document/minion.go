@@ -42,7 +42,10 @@ func MinionOf(m *apipb.Minion) Minion {
 	}
 	if p := m.GetMaintenance(); p != nil {
 		since, until := time.UnixMilli(p.GetSinceMs()).UTC(), time.UnixMilli(p.GetUntilMs()).UTC()
-		d.Maintenance = &Maintenance{d.Name, since, until, p.GetOperator(), p.GetReason()}
+		d.Maintenance = &Maintenance{
+			Machine: d.Name, Since: since, Until: until, Operator: p.GetOperator(), Reason: p.GetReason(),
+			Site: p.GetSite(),
+		}
 	}
 	return d
 }

@@ -1,0 +1,65 @@
+package fleet
+
+import (
+	"context"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/target"
+)
+
+// treeListLevel is the API level from which lists of labels, groups and maintenances can cover the tree.
+const treeListLevel = 5
+
+const treeListHelp = `With --delegate, or with one_fleet in overlord.yaml, the list also has what was
+set at sub-overlords, and names the sub-overlord in the last column. If one does
+not answer, the list has its last known entries, and the command names it.`
+
+// listScope says how much of the tree a list of labels, groups or maintenances covers.
+type listScope struct {
+	isWhole  bool // isWhole reports whether the list asks for the entries of sub-overlords.
+	hasSites bool
+	isOld    bool // isOld reports whether the overlord can list only its own entries.
+}
+
+// askListScope follows --delegate, or else the overlord's configuration.
+func askListScope(ctx context.Context, cmd *cobra.Command, conn *client.Conn) (listScope, error) {
+	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	if err != nil {
+		return listScope{}, err
+	}
+
+	status := resp.Msg
+	s := listScope{hasSites: status.GetSubOverlords() > 0, isOld: status.GetLevel() < treeListLevel}
+	s.isWhole = status.GetOneFleet() && status.GetDelegateViews() && !cli.IsLimited(conn)
+	if cmd.Flags().Changed("delegate") {
+		s.isWhole, _ = cmd.Flags().GetBool("delegate") // The command has registered the flag.
+	}
+	return s, nil
+}
+
+// addSiteCell appends the column for sub-overlords to a row, if the list covers any.
+func (s listScope) addSiteCell(row []string, cell string) []string {
+	if s.isWhole && s.hasSites && !s.isOld {
+		return append(row, cell)
+	}
+	return row
+}
+
+// tellCoverage names the sub-overlords whose entries a list lacks.
+func (a *app) tellCoverage(cmd *cobra.Command, s listScope, c *apipb.Coverage) {
+	name := cmd.CommandPath()
+	if s.isWhole && s.hasSites && s.isOld {
+		a.Note("%s: left out what was set at sub-overlords, because the overlord's program is too old", name)
+	}
+	if sites := c.GetLeftOut(); sites != "" {
+		a.Note("%s: left out what was set at %s; to see all, add --delegate", name, target.Readable(sites))
+	}
+	if sites := c.GetSilent(); sites != "" {
+		a.Note("%s: no answer from %s: what was set there may be missing or out of date", name, target.Readable(sites))
+	}
+}
