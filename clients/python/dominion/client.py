@@ -19,18 +19,8 @@ from dominion.errors import Error, Incomplete, NoMatch
 
 Steps = Union[str, "os.PathLike[str]", Sequence[Mapping[str, object]]]  # a file, or the list that it would have
 
-_WARNINGS = (
-    "left out",
-    "likely mistake: ",
-    "no machine has the label ",
-    "no machine is known ",
-    "no machine matches ",
-    "'*' leaves out ",
-    "version ",
-    "not enrolled: ",
-    "unknown: ",
-)
-_MAINTENANCE_NOTES = ("kept the maintenance ", "replaced the maintenance ", "ended the maintenance ")
+# These lines only sum up a job's answers. The indented lines after the second kind belong to it.
+_SUMMARY = re.compile(r"(?m)^[^:\n]+: (\d+ targeted: .*|\d[a-z\d, ]* of [\d,]+ machines?[a-z ]*:.*(\n[ \t].*)*)$")
 
 
 @dataclass(frozen=True)
@@ -228,13 +218,13 @@ class Client:
 
 
 def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
-    """Raise the program's error, or else warn of the machines and labels that the caller would miss."""
-    text = messages.decode(errors="replace").strip() or f"dominion ended with status {status}"
+    """Raise the program's error, or else pass on each of its notices as a warning."""
+    text = messages.decode(errors="replace").strip()
     if status not in good:
-        raise NoMatch(text) if status == program.NO_MATCH else Error(text)
-    for line in text.splitlines():
-        if line.partition(": ")[2].startswith(_WARNINGS + _MAINTENANCE_NOTES):
-            warnings.warn(line, stacklevel=4)
+        kind = {program.NO_MATCH: NoMatch, program.INCOMPLETE: Incomplete}.get(status, Error)
+        raise kind(text or f"dominion ended with status {status}")
+    for line in filter(None, _SUMMARY.sub("", text).splitlines()):
+        warnings.warn(line, stacklevel=4)
 
 
 def _read_steps(steps: Steps) -> tuple[str, bytes]:

@@ -231,7 +231,7 @@ func (a *app) askInventory(
 	for _, line := range gaps.Describe() {
 		tell("%s", line)
 	}
-	a.tellFurtherDown(ctx, cmd.CommandPath(), tree)
+	a.tellFurtherDown(ctx, cmd.CommandPath(), which.target, tree)
 	if !gaps.IsIncomplete() {
 		return nil
 	}

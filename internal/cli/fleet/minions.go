@@ -124,7 +124,7 @@ func (a *app) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	if found.unknown != "" {
 		tell("no machine is named %s", found.unknown)
 	}
-	a.tellFurtherDown(ctx, name, tree)
+	a.tellFurtherDown(ctx, name, v.target, tree)
 	switch {
 	case found.unknown != "", v.undecided.Len() > 0:
 		return cli.QuietExit(cli.ExitIncomplete)

@@ -108,7 +108,7 @@ func (a *app) ping(ctx context.Context, cmd *cobra.Command, expr string, opt cli
 		for _, hint := range pings.Hints() {
 			a.Note("%s: %s", name, hint)
 		}
-		a.tellFurtherDown(ctx, name, tree)
+		a.tellFurtherDown(ctx, name, expr, tree)
 	}
 	for r, err := range pings.Results() {
 		if err == nil {

@@ -104,7 +104,7 @@ func (a *app) showStatus(ctx context.Context, cmd *cobra.Command, conn *client.C
 	} else {
 		err = a.Write([]byte(a.FormatAdvice(statusTable(d))))
 	}
-	if closing != "" && a.Output == cli.OutText {
+	if closing != "" {
 		a.Note("%s: %s", cmd.CommandPath(), closing)
 	}
 	if err == nil && (failing || isFailing(d, strict)) {

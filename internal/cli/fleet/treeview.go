@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"strings"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -74,12 +75,17 @@ func (v treeView) askSummary(ctx context.Context) *apipb.TreeSummary {
 	return resp.Msg
 }
 
-// tellFurtherDown ends a text about the overlord's own machines with a count of the others, on standard error.
-func (a *app) tellFurtherDown(ctx context.Context, name string, v treeView) {
-	isForPeople := (a.Output == cli.OutText || a.CSV) && !a.Quiet
-	if v.whole || !v.hasSubs || !isForPeople {
+// tellFurtherDown ends a list of the overlord's own machines with a count of the others, on standard error.
+// A program that has spelled out its machines needs no such count.
+func (a *app) tellFurtherDown(ctx context.Context, name, expr string, v treeView) {
+	if v.whole || !v.hasSubs || a.Quiet {
 		return
 	}
+	isSpelledOut := expr != "" && !strings.ContainsAny(expr, "*?[@")
+	if isSpelledOut && a.Output != cli.OutText && !a.CSV {
+		return
+	}
+
 	_ = a.Stdout.Flush() // a sub-overlord may be slow; the last flush reports any error
 	if line := countFurtherDown(v.askSummary(ctx)); line != "" {
 		a.Note("%s: %s", name, line)

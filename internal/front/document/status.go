@@ -34,6 +34,7 @@ type Status struct {
 	Parent       *Parent          `json:"parent,omitempty"`          // of a sub-overlord
 	Nodes        *Nodes           `json:"nodes,omitempty"`           // absent if this overlord does not provision
 	Delegate     bool             `json:"delegate,omitempty"`        // orders are routed by the map by default
+	OneFleet     bool             `json:"one_fleet,omitempty"`       // a tree of overlords behaves as one fleet
 	NextEnd      *CertificateEnd  `json:"next_end,omitempty"`        // the certificate that ends first
 	Ending       []CertificateEnd `json:"ending,omitempty"`          // certificates whose renewal is overdue
 	Policy       []string         `json:"policy_warnings,omitempty"` // policy lines that give root on an overlord's host
@@ -56,7 +57,7 @@ func StatusOf(s *apipb.StatusResponse) Status {
 		Minions: s.GetMinions(), Connected: s.GetConnected(), Pending: s.GetPendingRequests(), RunningJobs: s.GetRunningJobs(),
 		LogID: s.GetLogId(), LogSize: s.GetLogSize(), AuditProblem: s.GetAuditProblem(), StoreProblem: s.GetStoreProblem(), StoreWarning: s.GetStoreWarning(),
 		Revocations: s.GetRevocationNumber(), RootKeyHere: s.GetRootKeyHere(), Pin: s.GetPin(), RootHost: s.GetRootHost(),
-		Delegate: s.GetDelegate(), Policy: s.GetPolicyWarnings(),
+		Delegate: s.GetDelegate(), OneFleet: s.GetOneFleet(), Policy: s.GetPolicyWarnings(),
 		Away: s.GetAway(), AwayNames: s.GetAwayNames(), Cloned: s.GetClonedNames(), Refusals: Refusals{s.GetRefusing(), s.GetRefusingNames()},
 	}
 	if p := s.GetParent(); p != nil {
