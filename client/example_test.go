@@ -96,6 +96,7 @@ func exampleSite() *site {
 	s.mapFile = filepath.Join(s.dir, "map")
 	write(s, s.mapFile, []byte("dc1:\n    web1: {}\n    web2: {}\n"))
 	f := newFake(s, "dc1", "web1", "web2")
+	f.delegate = true
 	f.resolve = func(r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 		e, err := target.Parse(r.GetTarget())
 		if err != nil || !r.GetDelegate() {

@@ -52,7 +52,7 @@ func TestFleetPython(t *testing.T) {
 	modules := filepath.Join(program.Source(t), "clients/python")
 	top, _, _ := tree(t, program.Today(t))
 	top.root.run("map", "build").exits(0)
-	for _, want := range glob(t, modules+"/tests/*.out", 8) {
+	for _, want := range glob(t, modules+"/tests/*.out", 9) {
 		// -S leaves only the standard library.
 		c := top.python(modules).run("-S", "-W", "error", strings.TrimSuffix(want, "out")+"py")
 		if diff := cmp.Diff(fileText(t, want), c.out.String()); diff != "" || !c.cmd.ProcessState.Success() {

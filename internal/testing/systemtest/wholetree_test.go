@@ -87,7 +87,7 @@ func countFurtherDown(top, dc2 *site) {
 	for _, words := range []string{"minions", "ping *", "status"} {
 		top.root.do(words).tells("5 more machines below 3 sub-overlords; to see all, add --delegate\n").
 			lacks("rack1", "VIA", "via", "missing")
-		top.root.do(words+" -o json").tellsNothing().lacks("rack1", "via")
+		top.root.do(words+" -o json").tells("5 more machines below").lacks("rack1", "via")
 	}
 	top.root.do("minions -o csv").lacks("via")
 	top.root.do("ping * -q").silent().tellsNothing()

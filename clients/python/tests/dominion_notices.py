@@ -1,0 +1,17 @@
+"""A list that leaves out the machines below sub-overlords warns of that. The summary of a job is no warning."""
+
+import warnings
+
+import dominion
+
+fleet = dominion.Client()
+for ask in (
+    fleet.machines,
+    fleet.inventory,
+    lambda: fleet.machines("top-1"),
+    lambda: list(dominion.Client(delegate=True).call("low-1,gone", "test.ping")),
+):
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        ask()
+    print(any("--delegate" in str(w.message) for w in caught) if caught else "no warning")
