@@ -91,6 +91,8 @@ func declareFields() map[string]fields {
 			"minions": rows,
 			"unknown": folded,
 			"silent":  folded,
+
+			"undecided": folded,
 		},
 		"TreeMinion": {
 			"via":    route,
@@ -217,6 +219,13 @@ func declareFields() map[string]fields {
 			"members": omittable(folded),
 			"live":    text,
 			"where":   text,
+
+			"sites":     omittable(route),
+			"undecided": folded,
+		},
+		"Coverage": {
+			"left_out": folded,
+			"silent":   folded,
 		},
 		"GroupSource": {
 			"name":    group,
@@ -235,6 +244,7 @@ func declareFields() map[string]fields {
 			"key":      labelKey,
 			"value":    text,
 			"machines": omittable(folded),
+			"sites":    mapOf(route, folded),
 		},
 		"SetLabelsResponse": {
 			"changed": folded,
@@ -248,6 +258,7 @@ func declareFields() map[string]fields {
 			"machines": folded,
 			"operator": text,
 			"reason":   text,
+			"site":     route,
 		},
 		"BeginMaintenanceResponse": {
 			"jobs": jobID,
