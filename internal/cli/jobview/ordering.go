@@ -15,6 +15,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 )
 
@@ -89,14 +90,14 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	o.Request, v.method = out.Request, out.Request.Method
 	in.quiet.Store(v.Live != nil || v.Aside != nil || v.Raw)
 	in.Follow(job)
-	o.tellStart(ctx, job)
+	o.tellStart(ctx, job, out.Undecided)
 	o.tellUnsentInput()
 	defer o.tellUnsentInput() // A slow writer has had more time by then.
 	if job.UsesGroups && v.App.ErrTerm && v.App.Output == cli.OutText && !v.App.Quiet {
 		v.Tell("%q names %s", o.Request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}
 	if o.Async && !job.ID.IsZero() {
-		return o.detach(ctx, job)
+		return o.detach(ctx, job, out.Undecided)
 	}
 	if v.Live != nil || v.Raw {
 		defer SurviveBrokenPipes()()
@@ -177,8 +178,9 @@ func (v *View) explainClosedPipe(job *client.Job) error {
 	return cli.ExitWith(cli.ExitClosedPipe, fmt.Sprintf(text, job.ID))
 }
 
-// detach prints the job's id as soon as the overlord has the job.
-func (o *Ordering) detach(ctx context.Context, job *client.Job) error {
+// detach prints the job's id as soon as the overlord has the job. It fails if some machines are undecided, because
+// they will never get the order.
+func (o *Ordering) detach(ctx context.Context, job *client.Job, undecided []string) error {
 	v := o.View
 	if err := order.AwaitAccepted(job, func(e client.Event) error { return v.event(job, e) }); err != nil {
 		return v.explainBreak(ctx, job, err)
@@ -186,24 +188,29 @@ func (o *Ordering) detach(ctx context.Context, job *client.Job) error {
 	if !v.App.Quiet && !o.HasFixedTimeout {
 		o.tellLimits(job)
 	}
-	if v.App.Output == cli.OutText {
-		return v.App.Text("%s\n", job.ID)
+
+	doc := map[string]any{"job": job.ID.String()}
+	var incomplete error
+	if len(undecided) > 0 {
+		doc["unreachable"] = undecided
+		incomplete = cli.QuietExit(cli.ExitIncomplete)
 	}
-	return v.App.Document(map[string]string{"job": job.ID.String()})
+	if v.App.Output == cli.OutText {
+		return cmp.Or(v.App.Text("%s\n", job.ID), incomplete)
+	}
+	return cmp.Or(v.App.Document(doc), incomplete)
 }
 
 // tellStart prints when a timed order starts, and which machines need the overlord at that time.
-func (o *Ordering) tellStart(ctx context.Context, job *client.Job) {
+func (o *Ordering) tellStart(ctx context.Context, job *client.Job, undecided []string) {
 	v, at := o.View, o.Request.Options.At
 	if at.IsZero() || !job.Accepted() {
 		return
 	}
 	v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
 		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
-	if len(job.Unknown) > 0 && len(job.Silent)+len(job.Conflicts) > 0 { // The reasons were told before.
-		v.Tell("it does not start on %s", phrase.ReadableNames(job.Unknown))
-	} else if len(job.Unknown) > 0 {
-		v.Tell("no machine is named %s", phrase.ReadableNames(job.Unknown))
+	if missing := nameset.Subtract(job.Unknown, undecided); len(missing) > 0 {
+		v.Tell("no machine is named %s", phrase.ReadableNames(missing))
 	}
 	if held := o.Sender.HeldMachines(ctx, job); held != "" {
 		v.Tell("the overlord holds the order for %s until the start time, so the overlord must be running then; "+

@@ -54,6 +54,8 @@ type Outcome struct {
 	Preview *document.Preview // It stands for the dry run of a method that has none.
 	// IsDryRun reports whether the arguments ask for a dry run. It is also set if sending them has failed.
 	IsDryRun bool
+	// Undecided has the machines that get no order, because their sub-overlord did not say whether they match.
+	Undecided []string
 }
 
 // NoMachineError says that no machine would get an order. Its text is complete, with the next step if there is one.
@@ -65,7 +67,9 @@ func (e NoMachineError) Error() string { return string(e) }
 // mistake in the request, such as an unknown method, is an error with the code Invalid.
 func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	r.Options.Confirm, r.Options.Reconnect = s.confirmer(r.DryRun), s.Reconnect
+	var undecided []string
 	r.Options.OnResolve = func(found client.Resolved) {
+		undecided = ListUndecided(found)
 		if r.SkipHints {
 			found.Hints = nil
 		}
@@ -101,6 +105,7 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	}
 	out.IsDryRun = HasDryRun(schema) && asksDryRun(args)
 	out.Job, err = c.Call(ctx, r.Method, json.RawMessage(args))
+	out.Undecided = undecided
 	return out, r.explainNoMatch(err)
 }
 

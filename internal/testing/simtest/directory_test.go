@@ -203,8 +203,8 @@ func TestSilentSiteDefeatsNoExclusion(t *testing.T) {
 		top.Await(1)
 
 		ran := top.ledger("ran")
-		top.root.try("run web*!@db --wait-for 1h --shell --", ran.Line).exits(3).tells("in an excluded group: web1")
-		top.root.do("label set web* -x @db rack=7").tells("in an excluded group: web1")
+		top.root.try("run web*!@db --wait-for 1h --shell --", ran.Line).exits(3).tells(undecidedNote)
+		top.root.ends(3, "label set web* -x @db rack=7").tells(undecidedNote)
 		top.root.do("label list").prints("web2").lacks("web[1,2]")
 		top.root.try("schedule set often web*!@db --every 10s --shell --", ran.Line).tells("east", "web1")
 		east.Up()

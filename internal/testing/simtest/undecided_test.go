@@ -36,7 +36,7 @@ func TestUndecidedMachineIsNamedAndGetsNothing(t *testing.T) {
 					neverTells("no machine is", "not in the map", "they lack")
 			}
 			try("call", "test.ping -o json").tells(undecidedNote).account("web1", "web2")
-			try("run", "-o json --dry-run -- true").tells(undecidedNote).prints(`"unreachable"`, `"unknown": []`)
+			try("run", "-o json --dry-run -- true").tells(undecidedNote).prints(`"unreachable"`, `"unknown": null`)
 			try("run", "--at +10s -- true").tells(undecidedNote)
 			try("ping", "-o json").tells("east").account("web1", "web2")
 			try("machines", "-o jsonl").tells(undecidedNote).prints(`"undecided":true`, "web2")

@@ -34,6 +34,7 @@ func testDelegateWhere(t *testing.T, binary string) {
 	call("*-1", "test.ping", "--where", `"web" in groups && facts.memory_bytes > 0`).exits(0).prints("low-1,mid-1,top-1 (3): ok: true")
 	// One that is not there is named, and so are its machines.
 	low.overlord.signal(syscall.SIGSTOP)
-	call("*", "test.ping", "--dry-run", "--where", "facts.memory_bytes > 0").exits(0).prints("on 4 machines: low,mid,mid-1,top-1").tells("low did not report", "left out, because --where got no answer from low, or they lack its facts: low-1")
+	call("*", "test.ping", "--dry-run", "--where", "facts.memory_bytes > 0").exits(3).
+		prints("on 4 machines: low,mid,mid-1,top-1").tells("low did not say whether the target includes them: low-1")
 	low.overlord.signal(syscall.SIGCONT)
 }
