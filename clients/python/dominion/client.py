@@ -19,8 +19,15 @@ from dominion.errors import Error, Incomplete, NoMatch
 
 Steps = Union[str, "os.PathLike[str]", Sequence[Mapping[str, object]]]  # a file, or the list that it would have
 
-# These lines only sum up a job's answers. The indented lines after the second kind belong to it.
-_SUMMARY = re.compile(r"(?m)^[^:\n]+: (\d+ targeted: .*|\d[a-z\d, ]* of [\d,]+ machines?[a-z ]*:.*(\n[ \t].*)*)$")
+# These messages are no notices: a job's progress, its counts, and the reasons that its answers have too.
+_SUMMARY = re.compile(
+    r"""^[^:\n]+:\ (
+        stage\ \d+\ of\ .*
+        | \d+\ targeted:\ .*
+        | \d[a-z\d,\ ]*\ of\ [\d,]+\ machines?[a-z\ ]*:.*(\n[\ \t].*)*
+    )$""",
+    re.MULTILINE | re.VERBOSE,
+)
 
 
 @dataclass(frozen=True)
