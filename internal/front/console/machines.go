@@ -120,7 +120,8 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 	d.Target, d.Where = readSearch(d.Query.Get("q"))
 	names, err := l.match(d.Target, l.names)
 	isSilent := func(o *apipb.TreeOverlord) bool { return o.GetProblem() != "" }
-	mayBeUndecided := strings.Contains(d.Target, "@") && slices.ContainsFunc(l.Tree.GetSummary().GetOverlords(), isSilent)
+	hasSilentSite := slices.ContainsFunc(l.Tree.GetSummary().GetOverlords(), isSilent)
+	mayBeUndecided := hasSilentSite && strings.Contains(d.Target, "@")
 	if d.Where != "" || mayBeUndecided || errors.Is(err, target.ErrGroup) {
 		mistake.Report(ctx, where.FindTextOrderings(d.Where)...)
 		names, err = c.resolveInTree(ctx, l, d)

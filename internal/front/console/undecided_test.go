@@ -1,0 +1,48 @@
+package console
+
+import (
+	"context"
+	"net/url"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/api/apipb/apipbconnect"
+	"dominion/client"
+	"dominion/internal/front/machinelist"
+)
+
+// silentTree is a tree in which east has not said whether its machine web1 matches.
+type silentTree struct{ apipbconnect.TreeServiceClient }
+
+func (silentTree) Resolve(
+	context.Context, *connect.Request[apipb.ResolveRequest],
+) (*connect.Response[apipb.ResolveResponse], error) {
+	answer := &apipb.ResolveResponse{Names: "web2", Unknown: "web1", Unjudged: "web1", Silent: "east"}
+	return connect.NewResponse(answer), nil
+}
+
+func TestSearchNamesAnUndecidedMachineAndDoesNotOfferIt(t *testing.T) {
+	tree := &apipb.TreeMinionsResponse{
+		Summary: &apipb.TreeSummary{Overlords: []*apipb.TreeOverlord{{Path: "east", Problem: "no session"}}},
+		Minions: []*apipb.TreeMinion{
+			{Minion: &apipb.Minion{Name: "db1"}, Groups: []string{"prod"}},
+			{Minion: &apipb.Minion{Name: "web1"}, Via: "east"},
+			{Minion: &apipb.Minion{Name: "web2"}},
+		},
+	}
+	l := &machineList{Survey: machinelist.Survey{Machines: machinelist.OfTree(tree), Tree: tree}}
+	l.index()
+	c := &Console{conn: &client.Conn{Fleet: apipbconnect.NewFleetServiceClient(nil, ""), Tree: silentTree{}}}
+	d := &machinesPage{Query: query{Values: url.Values{"q": {"*!@prod"}}}}
+
+	found, err := c.searchMachines(t.Context(), l, d)
+	if got := foldMachines(found); err != nil || got != "web2" {
+		t.Errorf("the search finds %q, %v; want web2", got, err)
+	}
+	if !strings.Contains(d.Problem, "east did not say whether the target includes them: web1") {
+		t.Errorf("the page says %q; want the site and its machine", d.Problem)
+	}
+}
