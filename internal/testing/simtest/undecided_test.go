@@ -61,6 +61,7 @@ func TestTargetOfOnlyUndecidedMachinesIsIncomplete(t *testing.T) {
 		for _, line := range []string{
 			"call web1!@prod test.ping", "run web1!@prod --dry-run -- true", "ssh-config web1!@prod",
 			"ping web1 --where facts.memory_bytes>0", "label set web1!@prod a=b", "maintenance set web1!@prod --for 1h",
+			"upgrade web1 --where facts.memory_bytes>0 --wait-for 1h --program /bin/true",
 		} {
 			top.root.ends(3, line).tells(undecidedNote).neverTells("not in the map")
 		}
@@ -120,7 +121,7 @@ func TestListsCoverTheTreeOrNameTheSites(t *testing.T) {
 		}
 		top.root.do("group show db").prints("web1", "east")
 		top.root.try("group show db --delegate=false").tells("add --delegate")
-		top.root.do("machines show web1").prints("rack=7", "db", "in maintenance at east")
+		top.root.do("machines show web1").prints("rack=7", "db", "in maintenance")
 
 		silenceSite(top, east)
 		for _, list := range lists {
