@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -45,9 +46,10 @@ const apiLevel = 5
 // Status implements FleetServiceHandler.
 func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
 	o := a.o
-	delegates := o.Config.DelegatesByDefault(r.Header().Get(mapchoice.Header) == mapchoice.File)
+	subs := len(o.Fleet.Subs())
+	delegates := o.delegatesByDefault(r.Header())
 	brief := &apipb.StatusResponse{
-		Level: apiLevel, DelegateViews: o.Config.DelegateViews, SubOverlords: uint64(len(o.Fleet.Subs())),
+		Level: apiLevel, DelegateViews: o.Config.ShowsTreeByDefault(subs > 0), SubOverlords: uint64(subs),
 		StrictOrders: o.Config.StrictOrders, Name: o.Config.Name, Delegate: delegates, OneFleet: o.Config.OneFleet,
 	}
 	began := time.Now()
@@ -91,6 +93,10 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		out.Census = o.countMachines(ctx, r.Msg.Census, began)
 	}
 	return connect.NewResponse(out), nil
+}
+
+func (o *Overlord) delegatesByDefault(request http.Header) bool {
+	return o.Config.DelegatesByDefault(len(o.Fleet.Subs()) > 0, request.Get(mapchoice.Header) == mapchoice.File)
 }
 
 // countMachines returns the census for a status, or nil. The status is open to callers who may list no machines: one
@@ -150,7 +156,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	out.Maintenance = a.o.machines.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
 	if call.CheckMethod(r.Msg.Method) == nil {
 		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
-		out.Delegate = a.o.Config.DelegatesByDefault(r.Header().Get(mapchoice.Header) == mapchoice.File)
+		out.Delegate = a.o.delegatesByDefault(r.Header())
 	}
 	return connect.NewResponse(out), nil
 }

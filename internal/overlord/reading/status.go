@@ -16,6 +16,7 @@ func NarrowStatus(co *core.Core, v *policy.View, all *apipb.StatusResponse) *api
 		LogSize: all.LogSize, RevocationNumber: all.RevocationNumber, RootKeyHere: all.RootKeyHere, Pin: all.Pin,
 		Parent: all.Parent, RootHost: all.RootHost, Delegate: all.Delegate, Level: all.Level,
 		DelegateViews: all.DelegateViews, SubOverlords: all.SubOverlords, StrictOrders: all.StrictOrders,
+		OneFleet: all.OneFleet,
 		Notices: []*apipb.Notice{{
 			Subject: "policy", Level: apipb.NoticeInfo, Text: "you see a part of the fleet; see: dominion whoami",
 		}},

@@ -57,14 +57,22 @@ func (c *Config) applyOrderDefaults() {
 	c.LiveMap = c.LiveMap || !c.written["live_map"]
 }
 
-// DelegatesByDefault reports whether an order without --delegate goes below sub-overlords. Func's programs follow the
-// map's file, which one_fleet does not need, so they obey only a delegate that is written.
-func (c *Config) DelegatesByDefault(isFunc bool) bool {
-	isImplied := c.OneFleet && !c.written["delegate"]
-	if isFunc && isImplied {
-		return false
+// DelegatesByDefault reports whether an order without --delegate goes below sub-overlords. What one_fleet implies holds
+// only if there are some, so that a flat fleet saves a request. Func's programs follow the map's file, which one_fleet
+// does not need, so they obey only a delegate that is written.
+func (c *Config) DelegatesByDefault(hasSubs, isFunc bool) bool {
+	if c.OneFleet && !c.written["delegate"] {
+		return hasSubs && !isFunc
 	}
 	return c.Delegate
+}
+
+// ShowsTreeByDefault is DelegatesByDefault for the commands that only show machines.
+func (c *Config) ShowsTreeByDefault(hasSubs bool) bool {
+	if c.OneFleet && !c.written["delegate_views"] {
+		return hasSubs
+	}
+	return c.DelegateViews
 }
 
 // ListOrderKeys returns the order keys that c writes or has inherited.
