@@ -128,12 +128,21 @@ func (s *Service) listSiteMaintenance(f *membership.Finder, onlyLongest bool) *a
 			out.Maintenance = append(out.Maintenance, described)
 		}
 	}
-	byEnd := func(a, b *apipb.Maintenance) int {
-		return cmp.Or(cmp.Compare(a.UntilMs, b.UntilMs), cmp.Compare(a.Machines, b.Machines))
-	}
-	slices.SortFunc(out.Maintenance, byEnd)
-	slices.SortFunc(out.Planned, byEnd)
+	sortByMachine(out.Maintenance)
+	sortByMachine(out.Planned)
 	return out
+}
+
+// sortByMachine puts periods into the order of their first machines, as those of one overlord are.
+func sortByMachine(periods []*apipb.Maintenance) {
+	first := make(map[*apipb.Maintenance]string, len(periods))
+	for _, p := range periods {
+		names, _ := target.Unfold(p.Machines) // They were just folded.
+		first[p] = slices.Min(names)
+	}
+	slices.SortStableFunc(periods, func(a, b *apipb.Maintenance) int {
+		return cmp.Or(cmp.Compare(first[a], first[b]), cmp.Compare(a.SinceMs, b.SinceMs), cmp.Compare(a.Site, b.Site))
+	})
 }
 
 // describeLongest returns the longest period that covers each of some machines now, at any overlord of f.
@@ -144,7 +153,9 @@ func (s *Service) describeLongest(f *membership.Finder, machines []string) []*ap
 		names, _ := target.Unfold(p.Machines) // They were just folded.
 		covered = append(covered, names...)
 	}
-	return append(s.Storage.Maintenance().Describe(nameset.Subtract(machines, nameset.Sort(covered))), below...)
+	all := append(s.Storage.Maintenance().Describe(nameset.Subtract(machines, nameset.Sort(covered))), below...)
+	sortByMachine(all)
+	return all
 }
 
 // DescribeForOrder returns the maintenances for which an order leaves out some folded machines. With one_fleet, those

@@ -18,9 +18,9 @@ import (
 	"dominion/internal/overlord/inventories"
 	"dominion/internal/overlord/subquery"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/text/errtext"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
-	"dominion/internal/work/job"
 	"dominion/target"
 )
 
@@ -70,7 +70,7 @@ func (a InventoryAPI) answer(
 	}
 	answer := inventories.NewAnswer(q)
 	answer.AddUnknown("the condition cannot be decided", found.unjudged...)
-	answer.AddUnknown(job.DetailUndecided, found.undecided...)
+	answer.AddUnknown(errtext.Undecided, found.undecided...)
 	answer.AddUnknown(detailClash, found.conflicts...)
 	view := caller.ViewOf(ctx)
 	keepReadable := func(names []string) []string {

@@ -45,6 +45,8 @@ type survey struct {
 	subs    []*station         // Parents come first.
 	shared  map[string]bool    // These names occur more than once, so their keys matter.
 	spare   []place            // spare is memory for the first place of each name.
+
+	hasTreeGroups bool // hasTreeGroups reports whether this overlord's report has the groups of all levels.
 }
 
 // report is one overlord's answer.

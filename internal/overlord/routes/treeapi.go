@@ -154,6 +154,7 @@ func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) er
 	coversTree := a.Config.OneFleet && len(s.subs) > 0
 	all, err := a.targets.ListMembers(ctx, among, coversTree, s.answered)
 	s.reports[""].groups = nameset.Invert(all)
+	s.hasTreeGroups = coversTree
 	return err
 }
 
@@ -187,6 +188,9 @@ func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion 
 
 // listGroups returns the groups that a machine has at each overlord above it, sorted.
 func (s *survey) listGroups(p place, name string) (groups []string) {
+	if s.hasTreeGroups && len(s.places[name]) == 1 { // A site knows no labels from above, so its own list may differ.
+		return s.reports[""].groups[name]
+	}
 	for depth := range len(p.at.path) + 1 {
 		if r := s.reports[strings.Join(p.at.path[:depth], "/")]; r != nil {
 			groups = append(groups, r.groups[name]...)

@@ -17,9 +17,9 @@ import (
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/subquery"
 	"dominion/internal/overlord/targets"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
-	"dominion/internal/work/job"
 	"dominion/target"
 )
 
@@ -88,7 +88,7 @@ func (a TreeAPI) planPings(
 	}
 	for _, name := range found.Undecided {
 		at := s.places[name][0].at
-		settle(name, at.via, call.NoSession, cmp.Or(at.problem, job.DetailUndecided))
+		settle(name, at.via, call.NoSession, cmp.Or(at.problem, errtext.Undecided))
 	}
 	byOverlord := make(map[*station][]string)
 	for _, name := range found.Names {

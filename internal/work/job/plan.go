@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/steps"
@@ -156,7 +157,7 @@ func (p *Plan) unknownWhy(name string) string {
 	case slices.Contains(p.Clashing, name):
 		return detailClash
 	case p.Undecided.Has(name):
-		return DetailUndecided
+		return errtext.Undecided
 	}
 	return detailNoMap
 }

@@ -6,7 +6,6 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/text/errtext"
 	"dominion/target"
 )
 
@@ -22,9 +21,6 @@ const (
 	detailNoName = "no machine of that name is enrolled"
 	detailClash  = "machines with different keys share this name; see: dominion map show"
 	detailNoMap  = "it is not in the map"
-
-	// DetailUndecided is the result of a machine that the target may or may not include.
-	DetailUndecided = errtext.Undecided
 )
 
 // ways holds the routes to the machines of a plan.
