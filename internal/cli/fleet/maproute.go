@@ -96,7 +96,7 @@ func (a *app) completeOnMap(cmd *cobra.Command, words []string, word string) ([]
 	})
 }
 
-// groupsFor fetches the overlord's groups and returns a lookup function, or nil if e uses no group.
+// groupsFor fetches the groups of the whole tree and returns a lookup function, or nil if e uses no group.
 func (a *app) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]string, bool), error) {
 	if !e.UsesGroups() {
 		return nil, nil
@@ -106,7 +106,7 @@ func (a *app) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]st
 		return nil, err
 	}
 	defer conn.Close()
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Delegate: true}))
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func addRecords(m *apipb.Minion, words directory.Words) {
 		for _, p := range record.Maintenance {
 			now := time.Now().UnixMilli()
 			if p.SinceMs <= now && p.UntilMs > max(now, m.Maintenance.GetUntilMs()) {
-				m.Maintenance = directory.DescribeMaintenance(p, m.Name, "")
+				m.Maintenance = directory.DescribeMaintenance(p, m.Name, w.Site)
 			}
 		}
 	}

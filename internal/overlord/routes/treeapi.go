@@ -167,6 +167,9 @@ func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion 
 		out.Minion, out.Refusing = minionOf(p.said), p.said.Alive && p.said.Detail != nil && p.said.Detail.Refusing
 	}
 	m := out.Minion
+	if m.Maintenance != nil && p.at.via != "" {
+		m.Maintenance.Site = p.at.node.Name
+	}
 	note := func(text string) { m.Problem = strings.TrimPrefix(m.Problem+"; "+text, "; ") }
 	if m.Connected && p.node.Overlord && p.node.Problem != "" {
 		note("it does not list its machines: " + p.node.Problem)

@@ -53,6 +53,17 @@ func TestOneFleetImpliesKeysWithoutAFile(t *testing.T) {
 	}
 }
 
+func TestOneFleetLeavesAFlatFleetAsItIs(t *testing.T) {
+	t.Parallel()
+	implied, written := loadText(t, "one_fleet: true"), loadText(t, "one_fleet: true\ndelegate: true\ndelegate_views: true")
+	if implied.DelegatesByDefault(false, false) || implied.ShowsTreeByDefault(false) || !implied.ShowsTreeByDefault(true) {
+		t.Error("one_fleet must delegate and show the tree only if there are sub-overlords")
+	}
+	if !written.DelegatesByDefault(false, false) || !written.ShowsTreeByDefault(false) {
+		t.Error("written keys must hold without sub-overlords too")
+	}
+}
+
 func TestFuncObeysOnlyAWrittenDelegate(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string][2]bool{
@@ -65,7 +76,7 @@ func TestFuncObeysOnlyAWrittenDelegate(t *testing.T) {
 		first, standby := loadText(t, text), loadText(t, "")
 		standby.InheritOrderKeys(first.ListOrderKeys())
 		for _, c := range []Config{first, standby} {
-			if got := [2]bool{c.DelegatesByDefault(false), c.DelegatesByDefault(true)}; got != want {
+			if got := [2]bool{c.DelegatesByDefault(true, false), c.DelegatesByDefault(true, true)}; got != want {
 				t.Errorf("%q: dominion and func delegate = %v; want %v", text, got, want)
 			}
 		}

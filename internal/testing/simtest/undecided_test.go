@@ -121,7 +121,7 @@ func TestListsCoverTheTreeOrNameTheSites(t *testing.T) {
 		}
 		top.root.do("group show db").prints("web1", "east")
 		top.root.try("group show db --delegate=false").tells("add --delegate")
-		top.root.do("machines show web1").prints("rack=7", "db", "in maintenance")
+		top.root.do("machines show web1").prints("rack=7", "db", "in maintenance at east")
 
 		silenceSite(top, east)
 		for _, list := range lists {
