@@ -96,7 +96,8 @@ type comparedFleet struct {
 
 const helloModule = `#!/bin/sh
 case $1 in
-describe) echo '{"name": "hello", "doc": "Greets.", "methods": [{"name": "say", "doc": "Greets.", "effect": "read"}]}' ;;
+describe) echo '{"name": "hello", "doc": "Greets.",
+	"methods": [{"name": "say", "doc": "Greets.", "effect": "read"}]}' ;;
 *) echo '{}' ;;
 esac
 `

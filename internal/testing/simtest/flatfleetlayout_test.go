@@ -153,7 +153,8 @@ func (s *site) subLikeTop(name string) *site {
 	c, above := &low.config, s.config
 	c.State = low.path(name)
 	c.Parent, c.Pin, c.Presence = s.Address, s.Pin, above.Presence
-	c.OneFleet, c.Delegate, c.DelegateViews, c.LiveMap = above.OneFleet, above.Delegate, above.DelegateViews, above.LiveMap
+	c.OneFleet, c.Delegate = above.OneFleet, above.Delegate
+	c.DelegateViews, c.LiveMap = above.DelegateViews, above.LiveMap
 	c.Token = low.top.root.do("token create --role overlord --name " + name).word()
 	low.root.state, low.root.host = c.State, s.bubble.Host(c.State)
 

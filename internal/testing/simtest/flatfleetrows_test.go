@@ -28,6 +28,8 @@ type comparison struct {
 	lines []string
 }
 
+const rulesAndAlerts = "rule set, rule list, rule sign, rule remove, events, events close, alert add"
+
 var comparisons = []comparison{
 	{commands: "run", tries: 12, lines: []string{"run $TARGET $FILTERS -o json --shell -- $SCRIPT"}},
 	{commands: "run", tries: 4, lines: []string{
@@ -87,7 +89,7 @@ var comparisons = []comparison{
 		"names schedule show $ID -o json", "schedule run $ID -o json", "schedule run $ID @$GROUP -o json",
 		"names schedule sign $ID -o json", "names schedule remove $ID",
 	}},
-	{commands: "rule set, rule list, rule sign, rule remove, events, events close, alert add", tries: 4, lines: []string{
+	{commands: rulesAndAlerts, tries: 4, lines: []string{
 		"alert add webhook $URL --stored --config overlord.yaml --name $ID --group $OTHER",
 		"rule set @$GROUP $ID --when true --every 1s", "wait", "wait",
 		"rule list @$GROUP -o json", "rule sign @$GROUP",
@@ -172,7 +174,8 @@ func splitCommands(list string) (commands []string) {
 func listUsages() map[string]string {
 	program, free := newProgram()
 	defer free()
-	program.Parts = append(program.Parts, cluster.Part(), demo.Part(), mcpserver.Part(), nodes.Part(), webconsole.Part())
+	program.Parts = append(program.Parts,
+		cluster.Part(), demo.Part(), mcpserver.Part(), nodes.Part(), webconsole.Part())
 
 	usages := make(map[string]string)
 	var visit func(parent *cobra.Command)
