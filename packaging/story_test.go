@@ -445,11 +445,15 @@ func largerFleets() []page {
 	}, {
 		path:   "docs/operate/sub-overlords.md",
 		before: "site1$ PIN=$(cat pin)",
-		after:  "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
+		after:  "dominion group delete prod",
 		notes: map[string]note{
-			"machines --delegate": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
-			"map show  ":          {says: "site1"},
+			"dominion machines": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
+			"-- uptime":         {says: "site1"},
 		},
+	}, {
+		path:  "docs/reference/names.md",
+		after: "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
+		notes: map[string]note{"map show  ": {says: "site1"}},
 	}, {
 		path:   "docs/security/access.md",
 		before: "ci1$ PIN=$(cat pin)",
