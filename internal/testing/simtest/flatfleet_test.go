@@ -54,15 +54,17 @@ var dependsOnMachines = regexp.MustCompile(`closes by itself|no machine of the t
 // compareOutcomes reports the first line of a case that differs.
 func compareOutcomes(t *testing.T, c comparedCase, flat, tree []outcome) {
 	t.Helper()
+	var before []string
 	for i, want := range flat {
 		if want.seen.Status == 2 && !dependsOnMachines.MatchString(want.told) {
 			t.Errorf("row %q compares only a usage error: %s\n%s", c.row.commands, want.line, want.told)
 		}
 		if diff := cmp.Diff(want.seen, tree[i].seen); diff != "" {
-			t.Errorf("row %q differs (-flat +tree): %s\n%sthe flat fleet told: %s\nthe tree told: %s",
-				c.row.commands, want.line, diff, want.told, tree[i].told)
+			t.Errorf("row %q differs (-flat +tree): %s\n%sthe flat fleet told: %s\nthe tree told: %s\nbefore: %q",
+				c.row.commands, want.line, diff, want.told, tree[i].told, before)
 			return
 		}
+		before = append(before, want.line)
 	}
 }
 
@@ -217,12 +219,32 @@ func (tr *trial) play(line string) outcome {
 	switch {
 	case onlyNames:
 		seen.Output = findMachines(tr.t, c.out.String())
+	case words[0] == "policy":
+		seen.Output = listAllowed(c)
 	case slices.Contains(words, "json"):
 		for _, value := range decode[any](c) {
 			seen.Output = append(seen.Output, tr.flatten("", value)...)
 		}
 	}
 	return outcome{line: c.line, told: c.err.String(), seen: seen}
+}
+
+// listAllowed returns the machines that policy check allows. In a tree, its reasons for the others name the sites.
+func listAllowed(c *command) []string {
+	type verdict struct {
+		Allowed  bool
+		Machines string
+	}
+
+	var allowed string
+	for _, check := range decode[struct{ Verdicts []verdict }](c) {
+		for _, v := range check.Verdicts {
+			if v.Allowed {
+				allowed += v.Machines + " "
+			}
+		}
+	}
+	return findMachines(c.t, allowed)
 }
 
 func (tr *trial) observeAlerts() observation {
@@ -241,12 +263,12 @@ func (tr *trial) observeAlerts() observation {
 
 var (
 	// routeKeys show the way to a machine, or the site that knows something.
-	routeKeys = strings.Fields("via route site sites only_at_sites overlord")
-	// chanceKeys differ between any two fleets.
-	chanceKeys = strings.Fields("id job args_digest digest index leaf leaf_hash note serial")
+	routeKeys = strings.Fields("via way ways site sites only_at_sites overlord")
+	// chanceKeys differ between any two fleets. In a flat fleet, live has the names below a dynamic group's site.
+	chanceKeys = strings.Fields("id job args_digest digest index leaf leaf_hash note serial live")
 
-	// chanceTexts matches times, digests and the IDs of jobs.
-	chanceTexts = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ][\d:.]+|sha256:\w+|` + jobID.String())
+	// chanceTexts matches times, digests, the folder of a site and the IDs of jobs.
+	chanceTexts = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ][\d:.]+|sha256:\w+|DIR/\w+|` + jobID.String())
 
 	machineName = regexp.MustCompile(`\b(web|db|site)(\d+\b|\[[\d,-]+\])`)
 )
@@ -266,7 +288,7 @@ func (tr *trial) flatten(path string, value any) (lines []string) {
 			lines = append(lines, tr.flatten(fmt.Sprintf("%s[%02d]", path, i), inner)...)
 		}
 	default:
-		text := strings.ReplaceAll(fmt.Sprint(value), tr.dir, "DIR")
+		text := strings.ReplaceAll(fmt.Sprint(value), tr.bubble.Dir, "DIR")
 		lines = []string{path + " = " + chanceTexts.ReplaceAllString(text, "…")}
 	}
 	return lines

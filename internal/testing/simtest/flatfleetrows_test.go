@@ -35,7 +35,7 @@ var comparisons = []comparison{
 	{commands: "run", tries: 4, lines: []string{
 		"run $TARGET $FILTERS --batch 1 --order-by $KEY --during-maintenance -o json -- sh $DIR/append.sh $ID",
 	}},
-	{commands: "run", lines: []string{"names run $TARGET $FILTERS --dry-run -o json -- true"}},
+	{commands: "run", lines: []string{"run $TARGET $FILTERS --dry-run -o json -- true"}},
 	{commands: "call", tries: 3, lines: []string{"call $TARGET $FILTERS test.ping -o json"}},
 	{commands: "script", lines: []string{"script script.sh $TARGET $FILTERS -o json"}},
 	{commands: "steps", lines: []string{"steps steps.yaml $TARGET $FILTERS -o json"}},
@@ -51,7 +51,7 @@ var comparisons = []comparison{
 	{commands: "module push, module list, module remove", lines: []string{
 		"module push $TARGET $FILTERS -x site* hello.sh -o json",
 		"call $TARGET $FILTERS -x site* hello.say -o json",
-		"module list $TARGET $FILTERS -o json",
+		"module list $TARGET $FILTERS -x site* -o json",
 		"module remove $TARGET $FILTERS -x site* hello --dry-run -o json",
 	}},
 
@@ -85,8 +85,10 @@ var comparisons = []comparison{
 		"audit list --machine $MACHINE --action order --limit 3 -o json",
 	}},
 	{commands: "schedule set, schedule show, schedule run, schedule sign, schedule remove", tries: 3, lines: []string{
-		"names schedule set $ID $TARGET $FILTERS --every 10s -o json --shell -- $SCRIPT", "wait", "wait", "wait",
-		"names schedule show $ID -o json", "schedule run $ID -o json", "schedule run $ID @$GROUP -o json",
+		"names schedule set $ID $TARGET $FILTERS -x site* --every 10s -o json --shell -- $SCRIPT",
+		"wait", "wait", "wait",
+		"names schedule show $ID -o json",
+		"schedule run $ID --overlap -o json", "schedule run $ID @$GROUP --overlap -o json",
 		"names schedule sign $ID -o json", "names schedule remove $ID",
 	}},
 	{commands: rulesAndAlerts, tries: 4, lines: []string{
@@ -95,7 +97,7 @@ var comparisons = []comparison{
 		"rule list @$GROUP -o json", "rule sign @$GROUP",
 		"names events --open -o json", "names events $TARGET --open -o json", "alerts",
 		"names events close $TARGET $ID",
-		"rule remove @$GROUP $ID", "alert remove $ID --config overlord.yaml", "wait",
+		"rule remove @$GROUP $ID", "alert remove $ID --config overlord.yaml", "wait", "wait", "wait",
 		"names events --open -o json",
 	}},
 	{commands: "policy check", tries: 3, lines: []string{
@@ -123,6 +125,7 @@ const comparedPolicy = `
 var differences = []struct{ commands, subject, inTree string }{
 	{subject: "the policy", inTree: "a site's labels and groups can take a right away, but never give one"},
 	{subject: "a site's dynamic group", inTree: "has only machines below that site"},
+	{subject: "a schedule", inTree: "does not run on a sub-overlord's own host"},
 	{subject: "a silent site", inTree: "can leave machines [unknown](#while-a-site-is-silent)"},
 	{subject: "output", inTree: "also shows routes, and the site that has set a label, group or maintenance"},
 	{commands: "map route", inTree: "shows the sub-overlords on the way"},

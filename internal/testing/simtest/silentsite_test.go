@@ -91,15 +91,16 @@ func (u *user) wantReach(want reach) *command {
 	return c
 }
 
+// The last record of web2 keeps it out of a target that excludes it, so then only web3 is unknown.
 func TestUnknownMachinesCountAsUnreachableAndTheOthersGetTheOrder(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		top.useOneFleet()
 		top.silence(startTwoSites(top))
 		for _, want := range []reach{
 			{target: `web* --where facts.site.tier=="gold"`, ran: "web1 web4", unreachable: "web2 web3"},
-			{target: `web* --where !has(labels.env)`, ran: "web1 web4", unreachable: "web2 web3"},
-			{target: "web*!@prod", ran: "web1 web4", unreachable: "web2 web3"},
-			{target: "web* -x @eastern", ran: "web1 web4", unreachable: "web2 web3"},
+			{target: `web* --where !has(labels.env)`, ran: "web1 web4", unreachable: "web3"},
+			{target: "web*!@prod", ran: "web1 web4", unreachable: "web3"},
+			{target: "web* -x @eastern", ran: "web1 web4", unreachable: "web3"},
 			{target: "@fast,web1", ran: "web1", unreachable: "web2 web3"},
 			{target: "web*!@fast", ran: "web1 web4", unreachable: "web2 web3"},
 		} {
@@ -109,7 +110,7 @@ func TestUnknownMachinesCountAsUnreachableAndTheOthersGetTheOrder(t *testing.T) 
 		top.root.ends(3, `ping web* --where facts.site.tier=="gold" -o json`).account("web1", "web2", "web3", "web4")
 		top.root.ends(3, `machines web* --where facts.site.tier=="gold" -o json`).tells("east")
 		top.root.ends(3, "label set web*!@prod rack=7").tells("east")
-		top.root.try("label list -o json").lacks("web[1-4]", "web[1,3,4]")
+		top.root.try("label list -o json").lacks("web3", "web[1,3,4]")
 	})
 }
 
@@ -284,7 +285,7 @@ func TestWithoutOneFleetASiteOnlyNarrowsATarget(t *testing.T) {
 		top.root.do("call @prod test.ping").tells("web2")
 
 		top.silence(east)
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web4", unreachable: "web2 web3"})
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web4", unreachable: "web3"})
 	})
 }
 

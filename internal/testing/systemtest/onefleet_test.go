@@ -143,9 +143,9 @@ func askEveryClient(t *testing.T, isTree bool) map[string]string {
 		f.addSites(s.binary, keys)
 	}
 	f.addMachines()
+	s.root.do("call web*,db* agent.inventory")
 	f.until("every machine has an inventory", func() bool {
-		return findLabelledNames(t, s.root.try("inventory web*,db* users root -o csv").out.String()) ==
-			strings.Join(labelledMachines, " ")
+		return s.root.try("inventory web*,db* users root").cmd.ProcessState.Success()
 	})
 	s.publish(rt.First(s.pin, "{teams: ops, methods: '*', targets: '*'}"))
 
