@@ -115,3 +115,14 @@ func FuzzRecords(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyANewMachineAwaitsItsRecord(t *testing.T) {
+	src := readSources(t, "a/recorded a/new b/unreported")
+	src.records = map[string]*Records{"a": readRecords(t, "a", `{"version":"1","records":[{"machines":"recorded"}]}`)}
+	d := newClaims(new(Directory), false).buildNext(src, time.Now())
+	for name, want := range map[string]bool{"recorded": false, "new": true, "unnamed": true, "unreported": false} {
+		if got := d.AwaitsRecord(name); got != want {
+			t.Errorf("AwaitsRecord(%s) = %t; want %t", name, got, want)
+		}
+	}
+}

@@ -130,8 +130,12 @@ func (d *Directory) FindSinceMs(name string) int64 {
 	return 0
 }
 
-// AwaitsRecord reports whether a machine is newer than the records of a sub-overlord on its route.
+// AwaitsRecord reports whether a machine below a sub-overlord is newer than the records on its route. One that a
+// sub-overlord may have had before its first report is not.
 func (d *Directory) AwaitsRecord(name string) bool {
+	if !d.Names.Has(name) {
+		return d.Unheard.Len() == 0
+	}
 	return slices.ContainsFunc(d.Find(name), func(m Machine) bool {
 		return slices.ContainsFunc(d.ListWords(m.Via), func(w Word) bool {
 			_, isKnown := w.FindRecord(name)

@@ -167,6 +167,10 @@ func (r *Running) review() {
 
 // awaitRights delays an order for a sub-overlord while a missing record leaves the right on one of its machines open.
 func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw <-chan struct{}) error {
+	if len(r.work.Rights) > 0 && !r.Run.Cancelled() {
+		r.jm.targets.Records.CatchUpForPolicy(ctx, s)
+	}
+
 	isBehind := func(m string) bool { return r.Run.Pending(m) && r.Run.NextHop(m) == s.Peer().Name }
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		if r.Run.Cancelled() || !slices.ContainsFunc(r.jm.judge.Now().ListUndecided(r.work).List(), isBehind) {

@@ -52,7 +52,8 @@ type site struct {
 
 	begun, finished int       // These count the questions.
 	isOutdated      bool      // isOutdated reports whether news has come since the last successful question began.
-	asked           time.Time // asked is when the last question finished.
+	began           time.Time // began is when the last question that has finished began.
+	asked           time.Time // asked is when it finished.
 	failures        int       // failures counts the failed questions since the last success.
 	err             error
 }
@@ -226,12 +227,13 @@ func (k *Keeper) refreshSite(ctx context.Context, via string) error {
 	s.isOutdated = false
 	k.mu.Unlock()
 
+	began := time.Now()
 	err := k.fetchRecords(ctx, via)
-	k.noteOutcome(via, s, err)
+	k.noteOutcome(via, s, began, err)
 	return err
 }
 
-func (k *Keeper) noteOutcome(via string, s *site, err error) {
+func (k *Keeper) noteOutcome(via string, s *site, began time.Time, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	defer k.wakeUp()
@@ -241,6 +243,7 @@ func (k *Keeper) noteOutcome(via string, s *site, err error) {
 	}
 
 	s.finished++
+	s.began = began
 	s.asked = time.Now()
 	s.err = err
 	switch {
@@ -258,6 +261,25 @@ func (k *Keeper) CompleteForPolicy(ctx context.Context, machines []string) {
 	if d := k.Directory.Last(); k.access.Policy().ReadsSites() && len(d.ListSites()) > 0 {
 		k.Refresh(ctx, d.ListIncompleteSites(machines))
 	}
+}
+
+// CatchUpForPolicy asks the sub-overlords of a branch that have not been asked in its present session, if the policy
+// reads their records. They may have changed while the branch was silent.
+func (k *Keeper) CatchUpForPolicy(ctx context.Context, link *session.Session) {
+	if !k.access.Policy().ReadsSites() {
+		return
+	}
+
+	var paths []string
+	k.mu.Lock()
+	for _, via := range k.Directory.Last().ListSites() {
+		branch, _, _ := strings.Cut(via, "/")
+		if branch == link.Peer().Name && k.findSiteLocked(via).began.Before(link.Since()) {
+			paths = append(paths, via)
+		}
+	}
+	k.mu.Unlock()
+	k.Refresh(ctx, paths)
 }
 
 // listNotices names the sub-overlords whose records were refused.

@@ -109,7 +109,9 @@ func (p *plan) findMachines() {
 
 	p.judged = slices.Sorted(maps.Keys(p.via))
 	if p.Policy.ReadsSites() { // The record of a new machine may take a right away.
-		p.judged = slices.DeleteFunc(p.judged, p.Directory.AwaitsRecord)
+		p.judged = slices.DeleteFunc(p.judged, func(name string) bool {
+			return p.via[name] != name && p.Directory.AwaitsRecord(name)
+		})
 	}
 	if !p.isTop {
 		p.judged = intersect(p.judged, unfold(p.above.Machines))
