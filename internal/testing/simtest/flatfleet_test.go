@@ -258,7 +258,8 @@ func (tr *trial) observeAlerts() observation {
 			}
 		}
 	}
-	return observation{Output: findMachines(tr.t, texts)}
+	isSite := func(name string) bool { return slices.Contains(tr.layout.sites, name) }
+	return observation{Output: nameset.Of(slices.DeleteFunc(findMachines(tr.t, texts), isSite)...).List()}
 }
 
 var (

@@ -140,10 +140,7 @@ func (l *layout) String() string {
 }
 
 // useOneFleet turns one_fleet on. Call it before start.
-func (s *site) useOneFleet() {
-	s.config.OneFleet = true
-	s.config.Delegate, s.config.DelegateViews, s.config.LiveMap = true, true, true
-}
+func (s *site) useOneFleet() { s.config.OneFleet = true }
 
 // subLikeTop is sub for an overlord with the top's keys for delegation. A ledger records it under its name.
 func (s *site) subLikeTop(name string) *site {

@@ -95,10 +95,10 @@ var comparisons = []comparison{
 		"alert add webhook $URL --stored --config overlord.yaml --name $ID --group $OTHER",
 		"rule set @$GROUP $ID --when true --every 1s", "wait", "wait",
 		"rule list @$GROUP -o json", "rule sign @$GROUP",
-		"names events --open -o json", "names events $TARGET --open -o json", "alerts",
-		"names events close $TARGET $ID",
+		"names events *!site* --open -o json", "names events $TARGET!site* --open -o json", "alerts",
+		"names events close $TARGET!site* $ID",
 		"rule remove @$GROUP $ID", "alert remove $ID --config overlord.yaml", "wait", "wait", "wait",
-		"names events --open -o json",
+		"names events *!site* --open -o json",
 	}},
 	{commands: "policy check", tries: 3, lines: []string{
 		"policy check alice $TARGET command.shell -o json", "alice: run $TARGET -o json --shell -- $SCRIPT",
@@ -125,7 +125,7 @@ const comparedPolicy = `
 var differences = []struct{ commands, subject, inTree string }{
 	{subject: "the policy", inTree: "a site's labels and groups can take a right away, but never give one"},
 	{subject: "a site's dynamic group", inTree: "has only machines below that site"},
-	{subject: "a schedule", inTree: "does not run on a sub-overlord's own host"},
+	{subject: "schedules and shared rules", inTree: "do not run on a sub-overlord's own host"},
 	{subject: "a silent site", inTree: "can leave machines [unknown](#while-a-site-is-silent)"},
 	{subject: "output", inTree: "also shows routes, and the site that has set a label, group or maintenance"},
 	{commands: "map route", inTree: "shows the sub-overlords on the way"},

@@ -186,7 +186,7 @@ func askEveryClient(t *testing.T, isTree bool) map[string]string {
 
 // listLinkedMachines returns the links of a console's page that lead to machines.
 func listLinkedMachines(page string) string {
-	return strings.Join(regexp.MustCompile(`href="/machines/\w+"`).FindAllString(page, -1), " ")
+	return strings.Join(regexp.MustCompile(`href="/machines/\w+`).FindAllString(page, -1), " ")
 }
 
 // callFromGo pings as the examples of the package client do, and returns the machines that answer.
