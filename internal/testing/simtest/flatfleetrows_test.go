@@ -68,7 +68,7 @@ var comparisons = []comparison{
 	{commands: "group show", tries: len(groupNames), lines: []string{"group show $GROUP -o json"}},
 	{commands: "group set, group add, group remove, group delete", lines: []string{
 		"group set $ID web* -o json", "group add $ID db[2,4] -o json", "group remove $ID *3 -o json",
-		"call @$ID test.ping -o json", "group delete $ID", "names group list -o json",
+		"call @$ID test.ping -o json", "group delete $ID", "group list -o json",
 	}},
 	{commands: "maintenance", tries: 2, lines: []string{
 		"maintenance list -o json",
