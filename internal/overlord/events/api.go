@@ -148,7 +148,7 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	}
 	slices.Sort(known)
 	known = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(known))
-	res, err := e.Resolve(target.Env{Known: known, Group: groups.Get})
+	res, err := groups.ResolvePossible(e, known)
 	if err != nil {
 		return nil, "", call.Errorf(call.Invalid, "%v", err)
 	}

@@ -110,20 +110,25 @@ type inquiry struct {
 	isUnable map[string]bool   // isUnable has those of them that have answered, but not for the condition.
 	versions map[string]string // versions has the version of each answer's records, by path.
 
-	below map[string][]string // below has the members that the answers name, by group.
-	// unrecorded has those of them that the directory's records do not tell.
-	unrecorded map[string][]string
+	below map[string][]string       // below has the members that the answers name, by group.
+	named map[string][]namedMembers // named has the same by their author.
 
 	verdicts    map[string]verdicts // verdicts has the results of the condition, by path.
 	labelsBelow map[string]bool     // labelsBelow has the labels of the condition that sub-overlords know.
 	packages    where.SeenPackages
 }
 
+// namedMembers has the members of one sub-overlord's group. The unrouted ones are names in conflict.
+type namedMembers struct {
+	via              string
+	routed, unrouted []string
+}
+
 func (tr *Resolver) newInquiry(scope Scope) *inquiry {
 	return &inquiry{
 		Scope: scope, tr: tr,
 		mute: make(map[string]bool), isUnable: make(map[string]bool), versions: make(map[string]string),
-		below: make(map[string][]string), unrecorded: make(map[string][]string),
+		below: make(map[string][]string), named: make(map[string][]namedMembers),
 		verdicts: make(map[string]verdicts), labelsBelow: make(map[string]bool), packages: make(where.SeenPackages),
 	}
 }
@@ -205,10 +210,7 @@ func (g *inquiry) takeOwn(asked []string, at delegation.Path, r session.GroupsRe
 	}
 	for name, members := range fresh {
 		g.below[name] = slices.Concat(g.below[name], members, unrouted[name])
-		g.unrecorded[name] = append(g.unrecorded[name], unrouted[name]...)
-		if _, _, isSourced := target.Source(name); isSourced || r.Version == "" {
-			g.unrecorded[name] = append(g.unrecorded[name], members...)
-		}
+		g.named[name] = append(g.named[name], namedMembers{via: at.String(), routed: members, unrouted: unrouted[name]})
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/machine/partial"
 	"dominion/internal/machine/where"
 	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/access"
@@ -155,11 +156,29 @@ func CheckFactsReadable(ctx context.Context, machines []string) error {
 // Groups holds the groups that Lookup has found.
 type Groups struct {
 	members map[string][]string
+	unknown map[string][]string // unknown has the machines that may be members too.
 	view    *policy.View
 }
 
 // Get returns the members of a group, and whether the group exists, as the caller of Lookup may know them.
 func (g Groups) Get(name string) ([]string, bool) { return g.view.Groups(g.getWhole)(name) }
+
+// ResolvePossible is e.Resolve, but Names also has the machines that may match.
+func (g Groups) ResolvePossible(e *target.Expr, known []string) (target.Result, error) {
+	found, err := e.Resolve(target.Env{Known: known, Group: g.Get})
+	if err != nil || len(g.unknown) == 0 {
+		return found, err
+	}
+
+	groups := make(map[string]partial.Group)
+	for _, name := range e.Groups() {
+		members, _ := g.Get(name)
+		groups[name] = partial.Group{Members: members, Unknown: g.view.Select(policy.Names, g.unknown[name])}
+	}
+	result, err := partial.Resolve(e, known, groups)
+	found.Names = result.ListPossible().List()
+	return found, err
+}
 
 func (g Groups) getWhole(name string) ([]string, bool) {
 	members, ok := g.members[name]

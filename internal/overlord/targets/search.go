@@ -65,16 +65,15 @@ func (tr *Resolver) machineFilter(ctx context.Context, text string) (func(folded
 	if err != nil {
 		return nil, err
 	}
-	env := target.Env{Group: groups.Get}
-	if _, err := expr.Resolve(env); err != nil { // an unknown group
+	if _, err := groups.ResolvePossible(expr, nil); err != nil { // an unknown group
 		return nil, err
 	}
 	judged := make(map[string]bool) // the same lists recur often
 	return func(folded string) bool {
 		fits, ok := judged[folded]
 		if !ok {
-			env.Known, _ = target.Expand(folded) // a subject that is not a list of names matches nothing
-			found, _ := expr.Resolve(env)        // the groups were checked above
+			known, _ := target.Expand(folded)               // a subject that is not a list of names matches nothing
+			found, _ := groups.ResolvePossible(expr, known) // the groups were checked above
 			if fits = len(found.Names) > 0; len(judged) < maxJudged && len(folded) <= maxSearch {
 				judged[folded] = fits
 			}

@@ -191,9 +191,16 @@ func (s *selector) findWideGroup(ctx context.Context, name string) partial.Group
 	return group
 }
 
+// findGroupOfSites takes the sites' answers, except for a dynamic group whose definition is known. Such an answer lacks
+// the labels of the other levels.
 func (s *selector) findGroupOfSites(ctx context.Context, name string) partial.Group {
 	group := s.finder.FindGroupOfSites(ctx, name)
-	group.Members = append(group.Members, s.main.unrecorded[name]...)
+	for _, answer := range s.main.named[name] {
+		group.Members = append(group.Members, answer.unrouted...)
+		if s.finder.Directory.FindRecords(answer.via).FindDynamicGroup(name) == nil {
+			group.Members = append(group.Members, answer.routed...)
+		}
+	}
 	return group
 }
 

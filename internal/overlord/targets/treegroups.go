@@ -231,7 +231,7 @@ func (tr *Resolver) FindOrAsk(ctx context.Context, name string, among []string) 
 	return partial.Group{Members: nameset.Of(group.Members...).With(asked.Members...).List(), Unknown: asked.Unknown}, nil
 }
 
-// LookupInTree is Lookup for the machines at all levels. A machine that may be a member counts as none.
+// LookupInTree is Lookup for the machines at all levels.
 func (tr *Resolver) LookupInTree(ctx context.Context, names []string) (Groups, error) {
 	if !tr.Config.OneFleet || len(tr.Fleet.Subs()) == 0 || len(names) == 0 {
 		return tr.Lookup(ctx, names)
@@ -244,10 +244,15 @@ func (tr *Resolver) LookupInTree(ctx context.Context, names []string) (Groups, e
 	if err != nil {
 		return Groups{}, err
 	}
-	out := Groups{members: make(map[string][]string), view: s.view}
+	out := Groups{members: make(map[string][]string), unknown: make(map[string][]string), view: s.view}
 	for _, name := range names {
-		if _, exists := s.findNamedMembers(name); exists {
-			out.members[name] = s.findTreeGroup(ctx, name).Members
+		if _, exists := s.findNamedMembers(name); !exists {
+			continue
+		}
+		found := s.findTreeGroup(ctx, name)
+		out.members[name] = found.Members
+		if len(found.Unknown) > 0 {
+			out.unknown[name] = found.Unknown
 		}
 	}
 	return out, nil

@@ -33,6 +33,8 @@ var statesOfParts = map[string]string{
 	"nodes":       "(a node outlives its machine on purpose)",
 	"presence":    "events",
 	"previews":    "(no state)",
+	"records":     "labels groups maintenance",
+	"targets":     "groups",
 	"recovery":    "(only during a hold)",
 	"rights":      "groups rights",
 	"rosters":     "(each session reports its own)",

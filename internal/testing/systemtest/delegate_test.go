@@ -87,16 +87,16 @@ func testDelegateResolve(t *testing.T, binary string) {
 	// Who is away is named; and who hangs costs no more than its time.
 	low.overlord.signal(syscall.SIGSTOP)
 	began := time.Now()
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not report the members of its groups: machines may be missing")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("mid-1,top-1").tells("low did not say")
 	wait.Promise(t, "groups are resolved while a sub-overlord hangs", time.Since(began), 8*time.Second)
 	low.overlord.signal(syscall.SIGCONT)
 	low.overlord.kill()
 	mid.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not report")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("mid-1,top-1").tells("low did not say")
 	mid.overlord.kill()
 	top.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1").tells("mid did not report")
-	call("--delegate", "@deep", "test.ping", "--dry-run").exits(2).tells("mid did not say whether it is known there")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("on 1 machine: top-1").tells("mid")
+	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells("did not say whether it is known there")
 }
 
 // One order reaches every level, and the answers are shown as those of direct machines.

@@ -143,7 +143,7 @@ func showStoppedBranch(top, dc1 *site) {
 	top.wantTree("rack1-1 unreachable dc1/rack1", "*1-1", "--state", "unreachable", "--exclude", "dc*").
 		prints("sub-overlord dc1 does not answer")
 	top.root.run("ping", "*").exits(3).tells("5 of 9 machines unreachable", "sub-overlord dc1 does not answer")
-	top.root.do("minions @web").tells("dc1 did not report the members of its groups")
+	top.root.run("minions", "@web").exits(3).tells("dc1 did not say whether the target includes")
 	top.root.do("status -o jsonl").prints(`"minions":9,"connected":4,`, `"away":1,`, `"unreachable":4`)
 
 	old := top.mapText()
