@@ -79,6 +79,19 @@ func (r *Records) Equal(other *Records) bool {
 		reflect.DeepEqual(r.Catalogue, other.Catalogue) && reflect.DeepEqual(r.machines, other.machines)
 }
 
+// Extends reports whether the records have the same groups as earlier ones, and say the same of their machines.
+func (r *Records) Extends(old *Records) bool {
+	if r == old || r == nil {
+		return r == old
+	}
+	for name, record := range old.machines {
+		if next := r.machines[name]; next != record && !reflect.DeepEqual(next, record) {
+			return false
+		}
+	}
+	return reflect.DeepEqual(r.Catalogue, old.Catalogue)
+}
+
 // Apply returns the records that follow from the pages of an answer, which comes from outside. They may have room
 // bytes; more is an error with the code TooMany.
 func (r *Records) Apply(pages []session.DirectoryResult, room int) (*Records, error) {

@@ -99,6 +99,13 @@ func (d *Directory) HasMaintenance() bool {
 // FindRecords returns the records of the sub-overlord at a path, or nil.
 func (d *Directory) FindRecords(via string) *Records { return d.records[via] }
 
+// OmitRecords returns the directory as if no sub-overlord had reported any records.
+func (d *Directory) OmitRecords() *Directory {
+	out := *d
+	out.records = nil
+	return &out
+}
+
 // ListSites returns the paths of the sub-overlords at every level, sorted. The caller must not change them.
 func (d *Directory) ListSites() []string { return d.sitePaths }
 

@@ -284,10 +284,12 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
 	}
+	rights := p.PolicyRequest()
+	rights.Who = c.Subject()
 	if !c.Local {
-		jm.targets.Records.CompleteForPolicy(ctx, p.Tree.All())
+		jm.targets.Records.RefreshForRights(ctx, rights, p.Tree.All())
 	}
-	if err := jm.access.AdmitOn(ctx, p.PolicyRequest(), p.Tree.All(), p.Order.Job.String()); err != nil {
+	if err := jm.access.AdmitOn(ctx, rights, p.Tree.All(), p.Order.Job.String()); err != nil {
 		return nil, err
 	}
 	effect := m.Effect()

@@ -167,8 +167,8 @@ func (r *Running) review() {
 
 // awaitRights delays an order for a sub-overlord while a missing record leaves the right on one of its machines open.
 func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw <-chan struct{}) error {
-	if len(r.work.Rights) > 0 && !r.Run.Cancelled() {
-		r.jm.targets.Records.CatchUpForPolicy(ctx, s)
+	if r.work.Operator != caller.Root && !r.Run.Cancelled() {
+		r.jm.targets.Records.CatchUp(ctx, s, r.Run.Plan.Part)
 	}
 
 	isBehind := func(m string) bool { return r.Run.Pending(m) && r.Run.NextHop(m) == s.Peer().Name }

@@ -54,6 +54,7 @@ type site struct {
 	isOutdated      bool      // isOutdated reports whether news has come since the last successful question began.
 	began           time.Time // began is when the last question that has finished began.
 	asked           time.Time // asked is when it finished.
+	changed         time.Time // changed is when a question last found a change in the machines or groups that were known.
 	failures        int       // failures counts the failed questions since the last success.
 	err             error
 }
@@ -228,7 +229,13 @@ func (k *Keeper) refreshSite(ctx context.Context, via string) error {
 	k.mu.Unlock()
 
 	began := time.Now()
+	old := k.Directory.Last().FindRecords(via)
 	err := k.fetchRecords(ctx, via)
+	if old != nil && !k.Directory.Last().FindRecords(via).Extends(old) {
+		k.mu.Lock()
+		s.changed = time.Now()
+		k.mu.Unlock()
+	}
 	k.noteOutcome(via, s, began, err)
 	return err
 }
@@ -254,32 +261,6 @@ func (k *Keeper) noteOutcome(via string, s *site, began time.Time, err error) {
 	default:
 		s.failures++
 	}
-}
-
-// CompleteForPolicy fetches the missing records that the policy needs for some machines.
-func (k *Keeper) CompleteForPolicy(ctx context.Context, machines []string) {
-	if d := k.Directory.Last(); k.access.Policy().ReadsSites() && len(d.ListSites()) > 0 {
-		k.Refresh(ctx, d.ListIncompleteSites(machines))
-	}
-}
-
-// CatchUpForPolicy asks the sub-overlords of a branch that have not been asked in its present session, if the policy
-// reads their records. They may have changed while the branch was silent.
-func (k *Keeper) CatchUpForPolicy(ctx context.Context, link *session.Session) {
-	if !k.access.Policy().ReadsSites() {
-		return
-	}
-
-	var paths []string
-	k.mu.Lock()
-	for _, via := range k.Directory.Last().ListSites() {
-		branch, _, _ := strings.Cut(via, "/")
-		if branch == link.Peer().Name && k.findSiteLocked(via).began.Before(link.Since()) {
-			paths = append(paths, via)
-		}
-	}
-	k.mu.Unlock()
-	k.Refresh(ctx, paths)
 }
 
 // listNotices names the sub-overlords whose records were refused.

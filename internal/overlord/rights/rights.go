@@ -137,7 +137,8 @@ func (a API) checkCall(
 		denial := &apipb.PolicyVerdict{Machines: target.Fold(slices.DeleteFunc(machines, isAnywhere)), Reason: why}
 		return &apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{denial}}, nil
 	}
-	a.Targets.Records.CompleteForPolicy(ctx, machines)
+	request.Calls = policy.ListCalls(m.Method, m.Args)
+	a.Targets.Records.RefreshForRights(ctx, request, machines)
 	asked := policy.Call{Method: m.Method, Args: m.Args}
 	d := p.Decide(request, asked, machines)
 	for _, implied := range policy.ListCalls(m.Method, m.Args)[1:] {

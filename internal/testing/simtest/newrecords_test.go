@@ -49,3 +49,56 @@ func TestNewMachineGetsNoScheduleBeforeItsRecord(t *testing.T) {
 		east.Until("the other machine has the schedule", func() bool { return east.keepsSchedule("east-2") })
 	})
 }
+
+func TestOrderRightAfterALabelOfADeepSiteIsDenied(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		_, rack := startDeepSite(top)
+		alice, ran := top.login("alice"), top.ledger("ran")
+		rack.root.do("label set web1 env=prod")
+		alice.try("run web1 --shell --", ran.Line).tells("the labels or groups of a sub-overlord exclude web1")
+		alice.do("run web2 --shell --", ran.Line)
+		ran.ranOn("web2")
+	})
+}
+
+func TestOrderThatWaitedBelowTheTopSeesTheNewLabelsOfADeepSite(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, rack := startDeepSite(top)
+		heal := rack.Host.CutLink(east.Host.Host, memnet.Reset)
+		east.Until("rack is away", func() bool { return !east.machine("rack").GetConnected() })
+		ran := top.ledger("waiting")
+		top.login("alice").do("run web1,web2 --async --wait-for 1h --shell --", ran.Line)
+		rack.root.do("label set web1 env=prod")
+		time.Sleep(newsTime)
+		heal()
+
+		top.bubble.Within(3*time.Minute, "the order runs", func() bool { return len(ran.Runs()) > 0 })
+		time.Sleep(newsTime)
+		ran.ranOn("web2")
+	})
+}
+
+func TestEventsOfAGroupIncludeTheMachinesOfASilentSite(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		top.useOneFleet()
+		east := startTwoSites(top)
+		top.root.do("rule set * always --when true --every 1s")
+		top.root.sees("events @fast --open", "web2").lacks("web3")
+		top.silence(east)
+		top.root.do("events @fast --open").prints("web2").lacks("web4")
+	})
+}
+
+// startDeepSite starts web1 and web2 at the site rack, below east. The top's policy excludes the label env=prod.
+func startDeepSite(top *site) (east, rack *site) {
+	top.useOneFleet()
+	top.config.Policy = top.write("policy.yaml", excludingPolicy)
+	top.start(0)
+	east = top.subLikeTop("east")
+	rack = east.subLikeTop("rack")
+	rack.enrolWith("web1", "gold", "")
+	rack.enrolWith("web2", "gold", "")
+	top.root.do("group set prod * --dynamic --where", `labels.env == "prod"`)
+	time.Sleep(newsTime)
+	return east, rack
+}

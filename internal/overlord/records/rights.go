@@ -1,0 +1,65 @@
+package records
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"dominion/internal/overlord/membership"
+	"dominion/internal/sys/await"
+	"dominion/internal/trust/policy"
+	"dominion/internal/wire/session"
+)
+
+// newsTime covers the way of a change to the top, and that of a refusal back.
+const newsTime = 5 * time.Second
+
+// RefreshForRights asks the sub-overlords whose word could take away a right that a request needs on some machines.
+// For most requests there are none.
+func (k *Keeper) RefreshForRights(ctx context.Context, r policy.Request, machines []string) {
+	p := k.access.Policy()
+	d := k.Directory.Last()
+	if !p.ReadsSites() || len(d.ListSites()) == 0 {
+		return
+	}
+
+	withoutRecords := p.WithSites(func(machines []string) policy.Sites {
+		return membership.NewFinder(d.OmitRecords(), k.Storage, machines)
+	})
+	var dependent []string
+	for _, c := range r.Calls {
+		dependent = append(dependent, withoutRecords.Decide(r, c, machines).Unknown.List()...)
+	}
+	k.Refresh(ctx, membership.NewFinder(d, k.Storage, dependent).ListSites())
+}
+
+// CatchUp returns when the policies have seen what has changed in a branch while it was silent. isFromParent says that
+// the work for it comes from above, where any policy may read records.
+func (k *Keeper) CatchUp(ctx context.Context, link *session.Session, isFromParent bool) {
+	if !isFromParent && !k.access.Policy().ReadsSites() {
+		return
+	}
+
+	isUnasked := func(s *site) bool { return s.began.Before(link.Since()) }
+	k.Refresh(ctx, k.selectSites(link, isUnasked))
+
+	hasReturnedChanged := func(s *site) bool {
+		return !s.changed.Before(link.Since()) && s.changed.Sub(link.Since()) < askTime && time.Since(s.changed) < newsTime
+	}
+	if isFromParent && len(k.selectSites(link, hasReturnedChanged)) > 0 {
+		_ = await.Sleep(ctx, newsTime) // The caller looks at its context itself.
+	}
+}
+
+// selectSites returns the paths of some sub-overlords in the branch of a session.
+func (k *Keeper) selectSites(link *session.Session, fits func(*site) bool) (paths []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, via := range k.Directory.Last().ListSites() {
+		branch, _, _ := strings.Cut(via, "/")
+		if branch == link.Peer().Name && fits(k.findSiteLocked(via)) {
+			paths = append(paths, via)
+		}
+	}
+	return paths
+}
