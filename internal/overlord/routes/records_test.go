@@ -141,3 +141,36 @@ func TestTargetAsksForRecordsOnlyAfterAChange(t *testing.T) {
 		}
 	})
 }
+
+func TestSecondRouteOnlyExcludesAMachine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		top, east, west := newSite(t, "top"), newSite(t, "east"), newSite(t, "west")
+		top.Config.OneFleet = true
+		top.join("east", east.answer, nil)
+		top.join("west", west.answer, nil)
+		for _, name := range []string{"db1", "db2", "db3"} {
+			shared := peer{key: must(pki.NewKey())}
+			east.joinPeer(name, shared)
+			west.joinPeer(name, shared)
+		}
+		east.setLabels(label.Set{"env": "prod"}, "db1") // Orders take the route through east.
+		west.setLabels(label.Set{"env": "prod"}, "db2")
+		coretest.SetGroup(t, east.Core, "spare", "db1")
+		coretest.SetGroup(t, west.Core, "spare", "db2")
+		top.setLiveGroup("prod", "*", `labels.env == "prod"`)
+		must(top.summary())
+
+		if got := top.resolveLive("db*!@prod"); got.Names != "" || got.Unjudged != "db[2,3]" {
+			t.Errorf("without the records of west: in %q, undecided %q; want none and db[2,3]", got.Names, got.Unjudged)
+		}
+
+		top.fetchRecords()
+		wanted := map[string]string{"@prod": "db1", "db*!@prod": "db3", "@spare": "db1", "db*!@spare": "db3"}
+		for target, want := range wanted {
+			if got := top.resolveLive(target).Names; got != want {
+				t.Errorf("%s = %q, want %q", target, got, want)
+			}
+		}
+	})
+}
