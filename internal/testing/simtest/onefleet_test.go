@@ -66,3 +66,15 @@ func TestPushedModuleIsKnownAtTheTopAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestOldMapMakesNoRemovedMachineExist(t *testing.T) {
+	withAndWithoutOneFleet(t, func(_ *testing.T, top *site) {
+		startTwoSites(top)
+		top.enrolWith("web9", "iron", "")
+		top.root.do("map build")
+		top.root.do("machines remove web9 --yes")
+
+		top.root.do("label import --enrolled", top.write("rooms.csv", "name,room\nweb1,a\nweb3,b\nweb9,c\n"))
+		top.root.do("label list").prints("web1").prints("web3").lacks("web9")
+	})
+}
