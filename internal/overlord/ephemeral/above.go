@@ -65,7 +65,8 @@ func (k *Keeper) report(ctx context.Context) error {
 		return m.IsOffline
 	})
 	isQuestionDue := hasOffline && time.Since(a.asked) >= askEvery
-	if len(pages) == 0 && (hasNews || len(changed) > 0 || isQuestionDue) {
+	needsMessage := hasNews || len(changed) > 0 || isQuestionDue
+	if len(pages) == 0 && needsMessage {
 		pages = []session.EphemeralArgs{{}}
 	}
 	if len(pages) > 0 && a.told != nil {

@@ -57,9 +57,12 @@ func (f *Finder) Judge(ctx context.Context, c Condition, r Route) (out Outcome) 
 		m.AreLabelsUnknown = !isKnown && !c.IsSettledBy(own)
 		m.AreGroupsUnknown = c.InUnknownGroups.Has(name)
 		v := judgeMachine(ctx, sieve, m)
-		needsMore := c.TrustsMachine() || m.AreLabelsUnknown || m.AreGroupsUnknown || ctx.Err() != nil
+		lacksRecord := m.AreLabelsUnknown || m.AreGroupsUnknown
+		needsSite := c.TrustsMachine() || lacksRecord
+		isUndecided := v.Lacks != nil && (needsSite || ctx.Err() != nil)
+		mayBeExcluded := v.Matches && isStale && c.HasExclusion()
 		switch {
-		case v.Lacks != nil && needsMore, v.Matches && isStale && c.HasExclusion():
+		case isUndecided, mayBeExcluded:
 			out.Unknown = append(out.Unknown, name)
 		case isStale && !v.Matches:
 			out.Unconfirmed = append(out.Unconfirmed, name)

@@ -91,7 +91,8 @@ func (tr *Resolver) isLabelRecorded(u where.LabelUse) bool {
 // is found even if its overlord is away, or too old for labels.
 func (tr *Resolver) decidesAlone(cond *where.Expr, machine string) bool {
 	named, readsAllGroups := cond.Groups()
-	readsOnlyLabels := cond.ReadsLabels() && !cond.TrustsMachine() && !readsAllGroups && len(named) == 0
+	readsGroups := readsAllGroups || len(named) > 0
+	readsOnlyLabels := cond.ReadsLabels() && !cond.TrustsMachine() && !readsGroups
 	return readsOnlyLabels && cond.IsSettledBy(tr.Storage.Labels.Of(machine))
 }
 

@@ -148,7 +148,9 @@ func (s *selector) addSites(g *apipb.Group, isVisible func(string) bool) {
 // askForOwnGroup returns the members of a dynamic group in the whole tree, if one_fleet makes them depend on the sites.
 // own has its members by this overlord's own data.
 func (tr *Resolver) askForOwnGroup(ctx context.Context, g *storage.LiveGroup, own []string) []string {
-	if g == nil || g.Condition == nil || !tr.Config.Delegate || len(tr.Fleet.Subs()) == 0 {
+	hasCondition := g != nil && g.Condition != nil
+	coversSites := tr.Config.Delegate && len(tr.Fleet.Subs()) > 0
+	if !hasCondition || !coversSites {
 		return own
 	}
 
