@@ -30,7 +30,10 @@ func (jm *Manager) Part() core.Part {
 			core.Every(time.Second, "follow the restarts of nodes", jm.followRestarts),
 			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
 		},
-		FromMachines: []session.Route{session.HandleJSON(session.MethodRestart, jm.takeRestart)},
+		FromMachines: []session.Route{
+			session.HandleJSON(session.MethodRestart, jm.takeRestart),
+			session.HandleJSON(session.MethodReview, jm.answerReview),
+		},
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodLate, jm.LateForParent),
 			core.AnswerParent(session.MethodOutputs, jm.OutputsForParent),

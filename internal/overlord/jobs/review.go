@@ -137,6 +137,7 @@ func (jm *Manager) ReviewRequests(next connect.UnaryFunc) connect.UnaryFunc {
 		resp, err := next(ctx, req)
 		if caller.From(ctx).Name != "" && jm.access.InForce().Rights != before {
 			jm.Review()
+			jm.reviewAbove(ctx, "")
 		}
 		return resp, err
 	}

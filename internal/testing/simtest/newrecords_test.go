@@ -78,6 +78,29 @@ func TestOrderThatWaitedBelowTheTopSeesTheNewLabelsOfADeepSite(t *testing.T) {
 	})
 }
 
+func TestLabelOfASiteHasStoppedWaitingWorkWhenTheCommandReturns(t *testing.T) {
+	for _, labelling := range []string{"east", "rack"} {
+		t.Run(labelling, func(t *testing.T) {
+			simulate(t, func(_ *testing.T, top *site) {
+				east, rack := startDeepSite(top)
+				rack.away("rack-1")
+				rack.away("rack-2")
+				time.Sleep(newsTime)
+				ran := top.ledger("waiting")
+				top.login("alice").do("run rack-1,rack-2 --async --wait-for 1h --shell --", ran.Line)
+				time.Sleep(newsTime)
+
+				map[string]*site{"east": east, "rack": rack}[labelling].root.do("label set rack-1 env=prod")
+				rack.minion("rack-1")
+				rack.minion("rack-2")
+
+				time.Sleep(newsTime)
+				ran.ranOn("rack-2")
+			})
+		})
+	}
+}
+
 func TestEventsOfAGroupIncludeTheMachinesOfASilentSite(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		top.useOneFleet()

@@ -4,6 +4,15 @@ package session
 // The arguments are DirectoryArgs, and the answer is a DirectoryResult. Releases up to 0.5.0 do not know it.
 const MethodDirectory = "session.directory"
 
+// MethodReview asks the parent to fetch an overlord's records, and to judge its open jobs by them. The arguments are
+// ReviewArgs, and the answer is empty. Releases up to 0.5.0 do not know it.
+const MethodReview = "session.review"
+
+// ReviewArgs names the overlord whose labels or groups have changed.
+type ReviewArgs struct {
+	Path string `json:"path,omitempty"` // Path leads from the sender to it, and is empty for the sender itself.
+}
+
 // DirectoryArgs asks the overlord at the end of a path for a page of its records.
 type DirectoryArgs struct {
 	Path  []string `json:"path,omitempty"`  // Path has at most call.MaxHops names. Each overlord removes the first.

@@ -42,6 +42,8 @@ type Method struct {
 var (
 	// Somebody waits for the answer, and should soon hear of a limit that lasts.
 	briefly = retry.Policy{First: 100 * time.Millisecond, Most: time.Second, Patience: 2 * time.Second}
+	// Somebody waits for the answer, and the call only hastens what happens anyway.
+	hardly = retry.Policy{First: 10 * time.Millisecond, Most: 10 * time.Millisecond, Patience: 10 * time.Millisecond}
 	// The call has news that must arrive soon.
 	promptly = retry.Policy{First: 250 * time.Millisecond, Most: 4 * time.Second}
 	// The call is large, and a whole fleet may make it at once.
@@ -59,6 +61,7 @@ var methods = []Method{
 	{Name: MethodFacts, Direction: Up, Busy: patiently},
 	{Name: MethodInventory, Direction: Up, Busy: patiently},
 	{Name: MethodEphemeral, Direction: Up, Allowance: Churn, Busy: promptly},
+	{Name: MethodReview, Direction: Up, Allowance: Churn, Busy: hardly},
 
 	// Machines fetch.
 	{Name: MethodBlob, Direction: Up, Busy: briefly},
