@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/membership"
 	"dominion/internal/overlord/subquery"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/nameset"
@@ -29,6 +30,8 @@ const (
 	askTime = 4500 * time.Millisecond
 	// backgroundTime is that limit if nobody waits. It lets large records cross a slow link.
 	backgroundTime = 10 * time.Minute
+	// newcomerTime lets the news of an enrolment climb two levels.
+	newcomerTime = 3 * time.Second
 	// pollPause lies between two questions to a sub-overlord that sends no news, or keeps failing.
 	pollPause = time.Minute
 )
@@ -187,6 +190,30 @@ func (k *Keeper) planQuestion(s *site, r *directory.Records, isIncomplete bool) 
 // Refresh asks the sub-overlords at some paths what has changed. It returns the sorted names of those that fail.
 func (k *Keeper) Refresh(ctx context.Context, paths []string) (silent []string) {
 	return k.refreshWithin(ctx, askTime, paths)
+}
+
+// AwaitNewcomers waits a moment for the records of those machines that this overlord has heard of before a sub-overlord
+// between them has. That happens if it surveys the tree right after an enrolment.
+func (k *Keeper) AwaitNewcomers(ctx context.Context, routes []membership.Route, isSilent map[string]bool) {
+	var deep []string
+	for _, r := range routes {
+		hops := strings.Split(r.Via, "/")
+		isCutOff := slices.ContainsFunc(hops, func(hop string) bool { return isSilent[hop] })
+		if len(hops) > 1 && !r.IsSecond && !isCutOff {
+			deep = append(deep, r.Machines...)
+		}
+	}
+
+	ctx, stop := context.WithTimeout(ctx, newcomerTime)
+	defer stop()
+	for {
+		d := k.Directory.Last()
+		sendsNoNews := func(via string) bool { return d.FindRecords(via) == nil || d.FindRecords(via).Version == "" }
+		lagging := slices.DeleteFunc(d.ListIncompleteSites(deep), sendsNoNews)
+		if len(lagging) == 0 || await.Sleep(ctx, newcomerTime/10) != nil || len(k.Refresh(ctx, lagging)) > 0 {
+			return
+		}
+	}
 }
 
 func (k *Keeper) refreshWithin(ctx context.Context, wait time.Duration, paths []string) (silent []string) {

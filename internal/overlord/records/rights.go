@@ -30,7 +30,10 @@ func (k *Keeper) RefreshForRights(ctx context.Context, r policy.Request, machine
 	for _, c := range r.Calls {
 		dependent = append(dependent, withoutRecords.Decide(r, c, machines).Unknown.List()...)
 	}
-	k.Refresh(ctx, membership.NewFinder(d, k.Storage, dependent).ListSites())
+	finder := membership.NewFinder(d, k.Storage, dependent)
+	if silent := k.Refresh(ctx, finder.ListSites()); len(silent) == 0 {
+		k.AwaitNewcomers(ctx, finder.Routes, nil)
+	}
 }
 
 // CatchUp returns when the policies have seen what has changed in a branch while it was silent. isFromParent says that

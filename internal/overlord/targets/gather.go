@@ -301,6 +301,7 @@ func (s *selector) refreshRecords(ctx context.Context, paths []string) {
 		s.finder.IsSilent[name] = true
 	}
 	maps.Copy(s.finder.IsSilent, s.main.mute)
+	s.tr.Records.AwaitNewcomers(ctx, s.finder.Routes, s.finder.IsSilent)
 	s.finder.Directory = s.tr.Directory.Last()
 }
 

@@ -101,6 +101,21 @@ func TestLabelOfASiteHasStoppedWaitingWorkWhenTheCommandReturns(t *testing.T) {
 	}
 }
 
+func TestOrderRightAfterADeepEnrolmentWaitsForTheSiteBetween(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		_, rack := startDeepSite(top)
+		alice, ran := top.login("alice"), top.ledger("ran")
+		rack.minion("rack-1")
+		top.root.do("map build")
+		top.root.do("call rack-*!@prod test.ping").prints("rack-1")
+
+		rack.minion("rack-2")
+		top.root.do("map build")
+		alice.do("run rack-2 --shell --", ran.Line)
+		ran.ranOn("rack-2")
+	})
+}
+
 func TestEventsOfAGroupIncludeTheMachinesOfASilentSite(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		top.useOneFleet()
