@@ -50,7 +50,7 @@ func TestFleetStandbyInheritsOrderKeys(t *testing.T) {
 		t.Helper()
 		second.awaitStatus("started")
 		second.root.run("status").lacks("set strict_orders")
-		second.root.run("status", "-o", "json").prints(`"delegate": true`)
+		second.root.run("status", "-o", "json").prints(`"one_fleet": true`)
 	}
 	first.overlord.kill()
 	wantInherited()

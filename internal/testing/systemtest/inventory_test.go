@@ -98,7 +98,7 @@ func TestFleetInventoryReachesEveryLevel(t *testing.T) {
 	mid.overlord.kill()
 	top.await(2)
 	top.root.ends(3, "inventory --delegate *-2 kernel").prints("top-2").tells("unknown: low-2: sub-overlord mid")
-	top.root.do(list, `!pkg("dkpg")`).lacks("low-2").tells("low-2")
+	top.root.ends(3, list+` !pkg("dkpg")`).prints("top-2", "low-2  unreachable").tells("low-2")
 }
 
 func TestFleetPackagesCarryNoRights(t *testing.T) {
