@@ -119,6 +119,7 @@ func TestFleetRestoreUndoesNoRefusal(t *testing.T) {
 			s.minion("m04")
 			s.minion("m05")
 			s.root.sees("recover", "operator/bob")
+			s.root.sees("recover", "minion/m04") // The machines that know it may return last.
 			s.root.sees("recover", cancelled[3]).prints("minion/m04", cancelled[0]+" to be cancelled", "to be revoked",
 				"nothing was done")
 			carol.run("call", "m01", "test.ping").exits(1).tells("was restored")
