@@ -41,6 +41,10 @@ func TestGroupsOfABadHop(t *testing.T) {
 	h := &hop{}
 	says := func(r *fleetpb.Result) func(*session.Session, uint64, *fleetpb.Call) {
 		return func(s *session.Session, id uint64, c *fleetpb.Call) {
+			if c.Method == session.MethodDirectory { // Its answers about groups are those of 0.5.0.
+				_ = s.Reply(id, &fleetpb.Result{Code: 3, Detail: "no such method"})
+				return
+			}
 			if c.Method != session.MethodGroups {
 				_ = s.Reply(id, &fleetpb.Result{Output: []byte("{}")})
 				return

@@ -79,6 +79,8 @@ func newRandomTree(t *testing.T, random *rand.Rand) *randomTree {
 	if r.chance(40) {
 		r.link(side, low)
 	}
+	must(mid.summary()) // A running overlord surveys its branch by itself.
+	must(side.summary())
 
 	if r.chance(80) {
 		list := func() string { return strings.Join(append(r.pickNames(30), "gone"), ", ") }

@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -44,7 +45,7 @@ func newSite(t *testing.T) *site {
 	m, err := methods.New(co)
 	must(t, err)
 	ac := access.New(co, m)
-	jm := jobs.New(co, ac, m, nil, nil, files.New(co, ac))
+	jm := jobs.New(co, ac, m, targets.New(co, ac), nil, files.New(co, ac))
 	s := &site{Service: New(co, jm), t: t, access: ac, faults: faults, taken: make(chan *session.Duplex, 8)}
 	jm.OnStart = s.NoteStart
 	s.connect("minion/web1", takeStreams(t, s.taken))
