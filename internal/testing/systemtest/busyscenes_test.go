@@ -28,6 +28,13 @@ func (b *busyTree) deliverState() {
 	alice.run(low.orders("ping", "low-1")...).exits(0)
 	top.root.sees("schedule show ping", "1 ok")
 
+	// A site with an open job from above has its parent review the job after a change of labels.
+	timed := alice.do("run --delegate low-1 --at +2h -- true").word()
+	low.until("low-1 keeps the order", func() bool { return low.keepsTimed("low-1", timed) })
+	low.root.do("label set low-1 env=test")
+	low.root.do("label remove low-1 env")
+	top.root.do("job cancel " + timed)
+
 	// The restart brings a new session, on which the new limits are refused once.
 	b.awaitRepetitions()
 	top.overlord.stop()

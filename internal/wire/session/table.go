@@ -43,7 +43,7 @@ var (
 	// Somebody waits for the answer, and should soon hear of a limit that lasts.
 	briefly = retry.Policy{First: 100 * time.Millisecond, Most: time.Second, Patience: 2 * time.Second}
 	// Somebody waits for the answer, and the call only hastens what happens anyway.
-	hardly = retry.Policy{First: 10 * time.Millisecond, Most: 10 * time.Millisecond, Patience: 10 * time.Millisecond}
+	hardly = retry.Policy{First: 10 * time.Millisecond, Most: 50 * time.Millisecond, Patience: 100 * time.Millisecond}
 	// The call has news that must arrive soon.
 	promptly = retry.Policy{First: 250 * time.Millisecond, Most: 4 * time.Second}
 	// The call is large, and a whole fleet may make it at once.
