@@ -2,9 +2,13 @@ package overlord
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/x509"
+	"errors"
 	"log/slog"
+	"math/big"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
@@ -293,5 +297,40 @@ func TestParentMadeAnew(t *testing.T) {
 	cert, err := x509.ParseCertificate(web)
 	if err != nil || low.Keys.IssuerOf(cert) == nil {
 		t.Errorf("the machines of low are not its own any more: %v", err)
+	}
+}
+
+// The store has no row of these certificates, and root's schedules outlast the key that has signed them.
+func TestSiteCannotHaveTheTopsOwnCertificatesRevoked(t *testing.T) {
+	t.Parallel()
+	top := started(t, settings.Config{Name: "top"})
+	mid := below(t, top, top, "mid")
+	formerRoot := top.Keys.Operator.Load()
+	if err := os.Remove(filepath.Join(top.Dir.Path(), statedir.OperatorCert)); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(top.Keys.Renew(time.Now()), top.hosts.StoreIssuers(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+
+	ca := mid.Keys.Issuing.Load()
+	for name, victim := range map[string]*x509.Certificate{
+		"the top": top.Keys.Server.Load().Leaf, "root": top.Keys.Operator.Load(), "root's former key": formerRoot,
+	} {
+		for reason, serial := range map[string]*big.Int{"stolen": big.NewInt(7), pki.Replaced: victim.SerialNumber} {
+			leaf, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+				SerialNumber: serial, NotAfter: time.Now().Add(time.Hour),
+				URIs: []*url.URL{pki.Identity{Role: pki.Minion, Name: "web1"}.URI()},
+			}, ca.Cert, victim.PublicKey, ca.Key)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			request := pki.RevokeRequest{Overlord: "mid", Leaves: [][]byte{leaf}, Reason: reason}
+			_, err = mid.tree.RevokeRelay()(t.Context(), request)
+			if _, isRevoked := top.access.IsRevoked(victim); isRevoked || call.CodeOf(err) != call.Denied {
+				t.Errorf("%s, as %s: revoked: %t, %v; want it denied", name, reason, isRevoked, err)
+			}
+		}
 	}
 }

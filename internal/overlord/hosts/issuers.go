@@ -44,9 +44,18 @@ func (hs *Host) OpenIssuers(ctx context.Context) error {
 	return hs.Keys.EndDisowning()
 }
 
-// StoreIssuers writes this host's issuing CAs to the store if they differ.
+// StoreIssuers writes this host's issuing CAs to the store if they differ. It also notes the host's other certificates,
+// so that no sub-overlord can have them revoked.
 func (hs *Host) StoreIssuers(ctx context.Context) error {
 	certs := hs.Keys.Issuers()
+	own := append([]*x509.Certificate{hs.Keys.NewestRoot(), hs.Keys.Server.Load().Leaf}, certs...)
+	if operator := hs.Keys.Operator.Load(); operator != nil {
+		own = append(own, operator)
+	}
+	if err := hs.Storage.NoteOwnCerts(ctx, own); err != nil {
+		return err
+	}
+
 	stored, _, err := metaIssuers.Get(ctx, hs.Storage.DB)
 	if err == nil && slices.EqualFunc(stored, certs, (*x509.Certificate).Equal) {
 		return nil

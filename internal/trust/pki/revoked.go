@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/api/canonical"
@@ -163,6 +165,27 @@ func (l *RevocationList) Names(serial []byte) bool {
 	}
 	_, ok := l.serials[string(serial)]
 	return ok
+}
+
+// FindSerial returns the entry of a serial number.
+func (l *RevocationList) FindSerial(serial []byte) (_ Revoked, isListed bool) {
+	if !l.Names(serial) {
+		return Revoked{}, false
+	}
+	return l.entries[l.serials[string(serial)]], true
+}
+
+// FindKey returns the entry that refuses the key with a fingerprint.
+func (l *RevocationList) FindKey(fingerprint string) (_ Revoked, isListed bool) {
+	digest, err := hex.DecodeString(strings.TrimPrefix(fingerprint, pinPrefix))
+	if l == nil || err != nil || len(digest) != sha256.Size {
+		return Revoked{}, false
+	}
+	at, isListed := l.keys[[sha256.Size]byte(digest)]
+	if !isListed {
+		return Revoked{}, false
+	}
+	return l.entries[at], true
 }
 
 // Accept parses a signed list and returns it if it is newer than l. It returns l for a list of the same

@@ -78,23 +78,25 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 	if signed, err = tx.Revocations(); err != nil {
 		return nil, 0, nil, err
 	}
-	list := pki.NewRevocations()
-	if len(signed) > 0 {
-		if list, err = pki.ParseRevocations(r.cfg.RootCert, signed); err != nil {
-			return nil, 0, nil, fmt.Errorf("stored list: %w", err)
-		}
+	list, err := r.list(tx)
+	if err != nil {
+		return nil, 0, nil, err
 	}
+
 	reason := cmp.Or(req.Reason, "revoked by "+id.String())
 	replaced := reason == pki.Replaced
 	var entries []pki.Revoked
 	for _, leaf := range leaves {
-		switch why, listed := list.Revoked(leaf); {
-		case listed && (replaced || why != pki.Replaced): // the entry of a replaced one does not cover its key
-		case replaced:
-			entries = append(entries, pki.RevokeSerial(leaf))
-		default:
-			entries = append(entries, pki.Revoke(leaf, reason))
+		why, isRefused := list.Revoked(leaf)
+		isKeyRefused := isRefused && why != pki.Replaced
+		isDone := (replaced && list.Names(leaf.SerialNumber.Bytes())) || (!replaced && isKeyRefused)
+		if isDone {
+			continue
 		}
+		if err := r.checkOnlyMachines(tx, list, leaf, !replaced); err != nil {
+			return nil, 0, nil, err
+		}
+		entries = append(entries, entry(leaf, reason))
 	}
 	if len(entries) == 0 { // a retry after a lost answer
 		return nil, list.Number(), signed, nil
@@ -111,6 +113,41 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 		TimeMs: r.cfg.Now().UnixMilli(), Actor: id.String(), Action: "revoked", Subject: names(leaves), Digest: sum[:],
 		Detail: fmt.Sprintf("%d certificates of its machines, by %.100q: %s; list number %d", len(entries), req.Actor, reason, rev.list.Number()),
 	})
+}
+
+// checkOnlyMachines returns an error if the entry of a sub-overlord's certificate would also refuse an operator, an
+// overlord or a CA. The sub-overlord chooses serial number and key, and the list says nothing of issuers.
+func (r *Registrar) checkOnlyMachines(tx Tx, list *pki.RevocationList, leaf *x509.Certificate, withKey bool) error {
+	serial := leaf.SerialNumber.Text(16)
+	key := pki.FingerprintOf(leaf)
+	isSerialTaken, err := tx.HasSerial(serial)
+	if err != nil {
+		return err
+	}
+	isKeyTaken, err := tx.IsOwnKey(key)
+	if err != nil {
+		return err
+	}
+	owners, err := tx.NamesOfKey(key)
+	if err != nil {
+		return err
+	}
+
+	for _, owner := range owners {
+		isKeyTaken = isKeyTaken || owner.Role != pki.Minion
+	}
+	for _, ca := range []*x509.Certificate{r.root.Load(), r.issuing.Load().Cert} {
+		isSerialTaken = isSerialTaken || ca.SerialNumber.Cmp(leaf.SerialNumber) == 0
+		isKeyTaken = isKeyTaken || pki.FingerprintOf(ca) == key
+	}
+	listed, _ := list.FindSerial(leaf.SerialNumber.Bytes())
+	switch {
+	case isSerialTaken, listed.NotAfter.After(leaf.NotAfter): // A shorter entry would let a certificate back in.
+		return call.Errorf(call.Denied, "the serial number %s belongs to another certificate", serial)
+	case isKeyTaken && withKey:
+		return call.Errorf(call.Denied, "the key %s belongs to an operator, an overlord or a CA", key)
+	}
+	return nil
 }
 
 // checkOverlordSignature checks that the key of one of the overlord's live certificates signed a request.

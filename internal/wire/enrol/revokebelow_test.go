@@ -1,6 +1,7 @@
 package enrol_test
 
 import (
+	"crypto"
 	"crypto/rand"
 	"crypto/x509"
 	"math/big"
@@ -66,5 +67,74 @@ func TestRevokeBelowAfterReplacing(t *testing.T) {
 	}
 	if e := top.list.Entries(); len(e) != 1 || e[0].Key == [32]byte{} {
 		t.Errorf("%d entries; want one that refuses the key", len(e))
+	}
+}
+
+// imitate returns a machine's certificate of a site's CA, with the key or the serial number of another certificate.
+func imitate(t *testing.T, a *pki.Authority, key crypto.PublicKey, serial *big.Int) []byte {
+	t.Helper()
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		SerialNumber: serial, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+		URIs: []*url.URL{{Scheme: "dominion", Host: "minion", Path: "/web1"}},
+	}, a.Cert, key, a.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return der
+}
+
+func TestSiteCannotHaveAnOperatorAnOverlordOrACARevoked(t *testing.T) {
+	top, mid := topAndMid(t)
+	text, _, err := top.AddOperator(t.Context(), "local/root", "alice", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	alice := top.must(enrol.StateGranted)(top.ask("operator/alice", newKey(t), text))
+	n := newNewcomer(t, "dc2", "0123")
+	d, err := top.Request(t.Context(), n.asks(top.token(enrol.TokenSpec{Name: "dc2", Role: pki.Overlord})))
+	dc2 := n.got(top, d, err)
+
+	for name, victim := range map[string]*x509.Certificate{
+		"an operator": top.verify(alice.Chain, "operator/alice"), "another site": dc2.Leaf, "its CA": dc2.Issuing,
+		"the top's CA": top.issuing.Cert, "the root": top.root.Cert,
+	} {
+		for _, r := range []pki.RevokeRequest{
+			{Reason: "stolen", Leaves: [][]byte{imitate(t, mid.issuing, victim.PublicKey, big.NewInt(time.Now().UnixNano()))}},
+			{Reason: "stolen", Leaves: [][]byte{imitate(t, mid.issuing, newKey(t).Public(), victim.SerialNumber)}},
+			{Reason: pki.Replaced, Leaves: [][]byte{imitate(t, mid.issuing, newKey(t).Public(), victim.SerialNumber)}},
+		} {
+			r.Overlord = "mid"
+			_, err := mid.cfg.RelayRevoke(t.Context(), r)
+			if _, isRevoked := top.list.Revoked(victim); isRevoked || call.CodeOf(err) != call.Denied {
+				t.Errorf("%s, as %s: revoked: %t, %v; want it denied", name, r.Reason, isRevoked, err)
+			}
+		}
+	}
+}
+
+func TestSiteRevokesTheKeyOfAMachineThatTheTopHasToo(t *testing.T) {
+	top, mid := topAndMid(t)
+	key := newKey(t)
+	above := top.verify(top.must(enrol.StateGranted)(top.admit("minion/web1", key, false)).Chain, "minion/web1")
+	mid.must(enrol.StateGranted)(mid.admit("minion/web1", key, false))
+
+	mid.wantListed("minion/web1")
+	if _, isRevoked := top.list.Revoked(above); !isRevoked {
+		t.Error("the stolen key still works at the top")
+	}
+}
+
+// An entry leaves the list when it expires, so a shorter one would let a replaced certificate back in.
+func TestSiteCannotShortenAnEntry(t *testing.T) {
+	top, mid := topAndMid(t)
+	d := mid.must(enrol.StateGranted)(mid.admit("minion/web1", newKey(t), false))
+	mid.must(enrol.StateGranted)(mid.admit("minion/web1", newKey(t), true))
+	old := top.verify(d.Chain, "minion/web1")
+
+	shorter := imitate(t, mid.issuing, newKey(t).Public(), old.SerialNumber)
+	_, err := mid.cfg.RelayRevoke(t.Context(), pki.RevokeRequest{Overlord: "mid", Leaves: [][]byte{shorter}})
+	wantCode(t, err, call.Denied, "serial number")
+	if e := top.list.Entries(); len(e) != 1 || !e[0].NotAfter.Equal(old.NotAfter) {
+		t.Errorf("the entries are %v; want one until %s", e, old.NotAfter)
 	}
 }

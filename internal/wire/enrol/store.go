@@ -182,6 +182,10 @@ type CertTx interface {
 	Certs(id pki.Identity) ([]Cert, error)
 	// NamesOfKey returns the identities that have certificates for a key. It may also return others.
 	NamesOfKey(fingerprint string) ([]pki.Identity, error)
+	// HasSerial reports whether this overlord has granted a serial number, to others or to itself.
+	HasSerial(serial string) (bool, error)
+	// IsOwnKey reports whether a key is or was that of this overlord, of its CAs or of root on its host.
+	IsOwnKey(fingerprint string) (bool, error)
 	// RevokedCerts returns the revoked certificates that expire after the given time, in any order.
 	RevokedCerts(after time.Time) ([]Cert, error)
 	// PutCert adds a certificate, or replaces the one of that serial.

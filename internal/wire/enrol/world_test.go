@@ -95,6 +95,10 @@ func (t *memoryTx) NamesOfKey(fingerprint string) (out []pki.Identity, err error
 	return out, nil
 }
 
+func (t *memoryTx) HasSerial(serial string) (bool, error) { return t.certs[serial].Serial != "", nil }
+
+func (*memoryTx) IsOwnKey(string) (bool, error) { return false, nil }
+
 func (t *memoryTx) RevokedCerts(after time.Time) (out []enrol.Cert, err error) {
 	for _, c := range t.certs {
 		if !c.Revoked.IsZero() && c.NotAfter.After(after) {
