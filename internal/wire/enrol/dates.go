@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -131,10 +132,15 @@ func (r *Registrar) list(tx Tx) (*pki.RevocationList, error) {
 	if err != nil || len(signed) == 0 {
 		return pki.NewRevocations(), err
 	}
+	if last := r.parsed.Load(); last != nil && bytes.Equal(last.Signed, signed) { // Each enrolment asks.
+		return last.List, nil
+	}
+
 	list, err := pki.ParseRevocations(r.cfg.RootCert, signed)
 	if err != nil {
 		return nil, fmt.Errorf("stored list: %w", err)
 	}
+	r.parsed.Store(&pki.SignedList{Signed: bytes.Clone(signed), List: list})
 	return list, nil
 }
 

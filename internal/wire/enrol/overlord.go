@@ -182,6 +182,13 @@ func (r *Registrar) issuingOf(tx Tx, a *asking) ([]byte, error) {
 		return nil, err
 	}
 	key, live := pki.Fingerprint(a.over.issuing.PublicKey), make(map[string]bool) // live is by key fingerprint
+	listed, err := r.findListedKey(tx, id, key)
+	if err != nil {
+		return nil, err
+	}
+	if listed != nil {
+		return nil, call.Errorf(call.Revoked, "the issuing CA of %s was revoked: %s", a.Identity, listed.Reason)
+	}
 	for _, c := range certs {
 		if c.Fingerprint == key && !c.Revoked.IsZero() {
 			return nil, call.Errorf(call.Revoked, "the issuing CA of %s was revoked: %s", a.Identity, c.Reason)
@@ -252,7 +259,8 @@ func (r *Registrar) relay(ctx context.Context, a *asking, req Request) (Decision
 	return d, nil
 }
 
-// heldHere answers a request for a name that this overlord's own machines use.
+// heldHere answers a request for a name that this overlord's own machines use, or with a revoked key. An overlord that
+// was offline when its branch was revoked can learn that nowhere else.
 func (r *Registrar) heldHere(ctx context.Context, a *asking) (d Decision, held bool, err error) {
 	done, err := r.acquireStoreSlot(ctx)
 	if err != nil {
@@ -261,10 +269,15 @@ func (r *Registrar) heldHere(ctx context.Context, a *asking) (d Decision, held b
 	defer done()
 	var refusal error
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
-		if err := r.loadNameState(tx, a); err != nil || a.taken == "" {
+		err := r.loadNameState(tx, a)
+		held = a.taken != "" || a.banned != nil
+		if err != nil || !held {
 			return err
 		}
-		held = true
+		if a.banned != nil {
+			d, err = r.rejectRevoked(tx, a, *a.banned)
+			return err
+		}
 		p, known, err := tx.Pending(a.Identity, a.fingerprint)
 		if err != nil {
 			return err

@@ -126,6 +126,7 @@ type Registrar struct {
 	refused refusals
 	issuing atomic.Pointer[pki.Authority]
 	root    atomic.Pointer[x509.Certificate] // cfg.RootCert, or its renewal
+	parsed  atomic.Pointer[pki.SignedList]   // the last revocation list that was read
 	storing chan struct{}                    // semaphore for requests that use the store
 
 	invited   chan struct{}    // semaphore for the hooks of requests with a token

@@ -71,7 +71,7 @@ type asking struct {
 	certs       []Cert        // of the identity, newest first
 	taken       string        // why the name is unavailable to any request; empty: it is available
 	twin        *pki.Identity // This other identity has the key, and is the reason in taken.
-	banned      *Cert         // The key was revoked with this certificate of another identity.
+	banned      *Cert         // The key was revoked with this certificate, under another name or at another overlord.
 	replaces    bool          // It takes the name from a key that outlasts a boot.
 	isBoot      bool          // isBoot reports whether its token is that of a network boot.
 	unlisted    []Cert        // unlisted has the certificates that it has replaced without the parent.

@@ -91,6 +91,9 @@ func (r *Registrar) loadKeyState(tx Tx, a *asking) error {
 			a.banned = &c
 		}
 	}
+	if err == nil && a.banned == nil {
+		a.banned, err = r.findListedKey(tx, a.Identity, a.fingerprint)
+	}
 	if err != nil || has || len(held) == 0 || a.taken != "" {
 		return err
 	}
@@ -102,6 +105,22 @@ func (r *Registrar) loadKeyState(tx Tx, a *asking) error {
 			a.fingerprint)
 	}
 	return nil
+}
+
+// findListedKey returns what the fleet's list says of a key that id asks with, or nil. Any overlord may have revoked it.
+func (r *Registrar) findListedKey(tx Tx, id pki.Identity, fingerprint string) (*Cert, error) {
+	list, err := r.list(tx)
+	if err != nil {
+		return nil, err
+	}
+	e, isListed := list.FindKey(fingerprint)
+	if !isListed {
+		return nil, nil
+	}
+	if owner, err := pki.ParseIdentity(e.Identity); err == nil {
+		id = owner
+	}
+	return &Cert{Identity: id, Fingerprint: fingerprint, Reason: e.Reason}, nil
 }
 
 // mayShareKey reports whether an operator can allow the second name. A renamed machine may have no other way in.

@@ -132,3 +132,23 @@ func TestRevokedKeyIsRecognisedInOtherWords(t *testing.T) {
 		}
 	}
 }
+
+func TestNoOverlordCertifiesAKeyThatAnotherHasRevoked(t *testing.T) {
+	top, mid := topAndMid(t)
+	key, early := newKey(t), newKey(t)
+	mid.must(enrol.StateGranted)(mid.admit("minion/web1", key, false))
+	mid.must(enrol.StateGranted)(mid.admit("minion/web2", early, false))
+	waiting := top.must(enrol.StateWaiting)(top.ask("minion/web2", early, ""))
+	mid.wantListed("minion/web1")
+	mid.wantListed("minion/web2")
+
+	for _, id := range []string{"minion/web1", "minion/db1"} {
+		d := top.must(enrol.StateRejected)(top.admit(id, key, true))
+		if !strings.Contains(d.Detail, "(stolen)") {
+			t.Errorf("%s is told %q", id, d.Detail)
+		}
+	}
+	_, err := top.Sign(t.Context(), "operator/alice", "web2", waiting.Fingerprint, true)
+	wantCode(t, err, call.Conflict, "this key was revoked (stolen)")
+	top.must(enrol.StateGranted)(top.admit("minion/web1", newKey(t), false))
+}
