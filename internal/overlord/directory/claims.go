@@ -58,6 +58,32 @@ func (d *Directory) listHolders(name string) machines {
 	return places
 }
 
+// followHolders is listHolders for the next directory, whose places are given. If the holder has left, and this
+// directory has its key at another place too, the machine has moved there.
+func (d *Directory) followHolders(name string, next machines) machines {
+	holders := d.listHolders(name)
+	if len(holders) == 0 || slices.ContainsFunc(holders, next.has) {
+		return holders
+	}
+
+	places := slices.Concat(d.accepted.find(name), d.refused.find(name))
+	old := slices.IndexFunc(places, holders.has)
+	if old < 0 || places[old].Key == "" {
+		return holders
+	}
+	key := places[old].Key
+	for _, m := range places {
+		switch {
+		case m.Key != key || !next.has(m):
+		case m.Via == "": // An own machine needs no holder.
+			return nil
+		default:
+			return machines{m}
+		}
+	}
+	return holders
+}
+
 // judgeClaim is the one rule for who may have a name. rivals are all places that claim the name now.
 func (d Claims) judgeClaim(m Machine, rivals, holders machines) bool {
 	isPermanentElsewhere := func(rival Machine) bool { return rival.Via != m.Via && !rival.IsEphemeral }
@@ -105,7 +131,7 @@ func (d Claims) buildNext(src sources, now time.Time) *Directory {
 	return next
 }
 
-// collectClaims walks the tree. It sets Unheard and sitePaths, and drops the sites that no overlord leads to any more.
+// collectClaims walks the tree. It sets Unheard, Awaited and sitePaths, and drops the sites that no overlord leads to.
 func (d *Directory) collectClaims() (claims machines) {
 	var unheard []string
 	sites := make(map[string]Site)
@@ -114,6 +140,7 @@ func (d *Directory) collectClaims() (claims machines) {
 		via := queue[0]
 		if site, ok := d.sites[via]; ok {
 			sites[via] = site
+			d.Awaited = d.Awaited.With(site.Awaited.List()...)
 		}
 		if r := d.records[via]; r != nil {
 			records[via] = r
@@ -143,7 +170,7 @@ func (d *Directory) collectClaims() (claims machines) {
 func (d Claims) sortClaims(claims machines, last *Directory) {
 	barred := make(map[string]bool)
 	for _, m := range claims {
-		if m.Via != "" && !d.judgeClaim(m, claims.find(m.Name), last.listHolders(m.Name)) {
+		if m.Via != "" && !d.judgeClaim(m, claims.find(m.Name), last.followHolders(m.Name, claims)) {
 			barred[m.Path()] = true
 		}
 	}
@@ -169,7 +196,7 @@ func (d Claims) sortClaims(claims machines, last *Directory) {
 func (d Claims) findHolders(last *Directory, now time.Time) map[string]holder {
 	holders := make(map[string]holder)
 	for _, name := range slices.AppendSeq(last.Names.List(), maps.Keys(last.holders)) {
-		before := last.listHolders(name)
+		before := last.followHolders(name, d.accepted)
 		if len(before) == 0 {
 			continue
 		}

@@ -101,6 +101,8 @@ type Directory struct {
 	Conflicts nameset.Set
 	// Unheard has the sub-overlords whose machines are not known at all.
 	Unheard nameset.Set
+	// Awaited has the machines that a rebuilt site has lost. They are unreachable until they enrol again.
+	Awaited nameset.Set
 
 	// ByFile returns the routes of the map's file and of the ephemeral machines. It needs a File.
 	ByFile func() (*Routes, error)

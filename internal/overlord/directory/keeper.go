@@ -12,6 +12,7 @@ import (
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/text/nameset"
+	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
 
@@ -163,17 +164,19 @@ func (k *Keeper) NoteBuild() {
 }
 
 // SetSites takes the answers of overlords that were asked at one time. The others keep their last word.
-func (k *Keeper) SetSites(sites []Site, asked time.Time) *Directory {
-	return k.update(func(src *sources) (hasChanged bool) {
+func (k *Keeper) SetSites(sites []Site, asked time.Time, revoked *pki.RevocationList) *Directory {
+	return k.update(func(src *sources) bool {
 		maps.DeleteFunc(k.asked, func(via string, _ time.Time) bool { return src.sites[via].Via != via })
+		last := *src
 		src.sites = maps.Clone(src.sites)
 		for _, site := range sites {
-			if old, isKnown := src.sites[site.Via]; !asked.Before(k.asked[site.Via]) {
-				hasChanged = hasChanged || !isKnown || !old.equal(site)
-				src.sites[site.Via], k.asked[site.Via] = site, asked
+			if !asked.Before(k.asked[site.Via]) {
+				src.sites[site.Via] = last.keepAwaited(site, revoked)
+				k.asked[site.Via] = asked
 			}
 		}
-		return hasChanged
+		src.dropAwaited(src.isEnrolled)
+		return !maps.EqualFunc(last.sites, src.sites, Site.equal)
 	})
 }
 

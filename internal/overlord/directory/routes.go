@@ -91,7 +91,7 @@ func (d *Directory) findGaps() Gaps {
 		return m.IsEphemeral || isThere && !d.File.Barred.Has(m.Name)
 	})
 	return Gaps{
-		Missing: d.Names.Without(routed).Without(d.Conflicts),
+		Missing: d.Names.Without(routed).Without(d.Conflicts).Without(d.Awaited),
 		Gone:    nameset.Of(d.File.Index.Names()...).Without(d.Names),
 	}
 }

@@ -17,10 +17,15 @@ type Site struct {
 	Machines nameset.Set       `json:"machines"` // Machines includes Subs.
 	Subs     nameset.Set       `json:"subs"`
 	Keys     map[string]string `json:"keys,omitempty"` // Keys has only the names that occur elsewhere too.
+
+	Key string `json:"key,omitempty"` // Key is the fingerprint of the sub-overlord itself, if it is known.
+	// Awaited has those of Machines that the sub-overlord has lost. SetSites finds them.
+	Awaited nameset.Set `json:"awaited,omitzero"`
 }
 
 func (s Site) equal(other Site) bool {
-	return s.Machines.Equal(other.Machines) && s.Subs.Equal(other.Subs) && maps.Equal(s.Keys, other.Keys)
+	hasSameNames := s.Machines.Equal(other.Machines) && s.Subs.Equal(other.Subs) && s.Awaited.Equal(other.Awaited)
+	return hasSameNames && s.Key == other.Key && maps.Equal(s.Keys, other.Keys)
 }
 
 // Reports has the ephemeral machines below sub-overlords, by their path.

@@ -157,6 +157,9 @@ func (d *Directory) ListIncompleteSites(names []string) []string {
 	isIncomplete := make(map[string]bool)
 	for _, name := range names {
 		for _, m := range d.Find(name) {
+			if d.isBehindAwaited(m) {
+				continue
+			}
 			if routes[m.Via] == nil {
 				routes[m.Via] = d.ListWords(m.Via)
 			}

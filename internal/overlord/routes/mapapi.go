@@ -175,7 +175,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	if err != nil {
 		return nil, err
 	}
-	d := b.rt.Directory.SetSites(b.rt.listSites(m, m.Index(), nil), began)
+	d := b.rt.Directory.SetSites(b.rt.listSites(m, m.Index(), nil), began, b.rt.access.Revocations())
 
 	conflicts := listConflicts(m, d) // This precedes OnlyAlive, because silent machines count too.
 	if b.req.OnlyAlive {

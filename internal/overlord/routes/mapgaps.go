@@ -19,7 +19,7 @@ const (
 // gaps are the differences between the tree and what orders reach.
 type gaps struct {
 	directory.Gaps
-	conflicts, refused, departed nameset.Set
+	conflicts, refused, departed, awaited nameset.Set
 
 	problem string // problem says why there is no usable map.
 	level   string // level is a warning only where orders go below sub-overlords by default.
@@ -28,6 +28,7 @@ type gaps struct {
 func (rt *Router) findGaps() gaps {
 	d, err := rt.readDirectory()
 	g := gaps{conflicts: d.Conflicts, refused: d.ListRefused(), departed: d.ListDeparted(), level: apipb.NoticeAdvice}
+	g.awaited = d.Awaited
 	if rt.Config.Delegate {
 		g.level = apipb.NoticeWarning
 	}
@@ -73,6 +74,9 @@ func (g gaps) listNotices(named bool) (out []*apipb.Notice) {
 	add(g.level, g.departed, "machine has left its site, but its name keeps its labels, groups or maintenance here",
 		"machines have left their sites, but their names keep their labels, groups or maintenance here",
 		"drop those with: dominion machines remove NAME; or confirm a new machine of that name with: dominion map build")
+	add(g.level, g.awaited, "machine has not enrolled again at its rebuilt site",
+		"machines have not enrolled again at their rebuilt sites",
+		"sign the requests at the site; or drop those that will not return with: dominion machines remove NAME")
 	add(apipb.NoticeAdvice, g.Gone, "machine of the map has left the fleet",
 		"machines of the map have left the fleet", "run: dominion map build")
 	return out

@@ -16,7 +16,7 @@ import (
 // Part adds the map and the views of the whole tree to the daemon.
 func (rt *Router) Part() core.Part {
 	return core.Part{
-		Life: directory.Hooks{directory.Arrived: rt.compareKeys},
+		Life: directory.Hooks{directory.Arrived: rt.compareKeys, directory.Removed: rt.dropAwaited},
 		Run:  rt.followSites,
 		Arrived: func(s *session.Session) {
 			if s.Peer().Role == pki.Overlord {
@@ -28,6 +28,7 @@ func (rt *Router) Part() core.Part {
 			core.Every(time.Second, "store the directory", rt.settleDirectory),
 			core.Every(time.Minute, "compare the map with the tree", rt.CheckMap),
 		},
+		FromMachines: []session.Route{session.HandleJSON(session.MethodMoves, rt.answerMoves)},
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodMap, rt.MapBelow),
 			core.AnswerParent(session.MethodPings, rt.PingBelow),

@@ -40,6 +40,15 @@ func (rt *Router) compareKeys(_ context.Context, c directory.Change) error {
 	return nil
 }
 
+// dropAwaited stops waiting for the removed machines of a rebuilt site.
+func (rt *Router) dropAwaited(ctx context.Context, c directory.Change) error {
+	if rt.Directory.Last().Awaited.Intersect(c.Names).Len() == 0 {
+		return nil
+	}
+	rt.Directory.DropAwaited(c.Names)
+	return rt.settleDirectory(ctx)
+}
+
 // followSites surveys the tree whenever the directory may be out of date.
 func (rt *Router) followSites(ctx context.Context) {
 	for isComplete := true; ctx.Err() == nil; {
@@ -65,7 +74,7 @@ func (rt *Router) followSites(ctx context.Context) {
 func (rt *Router) listSites(
 	tree delegation.Map, ix *delegation.Index, reports map[string]*report,
 ) (sites []directory.Site) {
-	add := func(via string, below []delegation.Node) {
+	add := func(via, key string, below []delegation.Node) {
 		names, keys := make([]string, 0, len(below)), make(map[string]string)
 		var subs []string
 		for _, n := range below {
@@ -83,14 +92,14 @@ func (rt *Router) listSites(
 			}
 		}
 		sites = append(sites, directory.Site{
-			Via: via, Machines: nameset.Of(names...), Subs: nameset.Of(subs...), Keys: keys,
+			Via: via, Machines: nameset.Of(names...), Subs: nameset.Of(subs...), Keys: keys, Key: key,
 		})
 	}
 
-	add("", tree.Self.Below)
+	add("", "", tree.Self.Below)
 	for at, n := range tree.All() {
 		if n.Overlord && n.Life == delegation.Alive && n.Problem == "" {
-			add(at.String(), n.Below)
+			add(at.String(), n.Fingerprint, n.Below)
 		}
 	}
 	return sites

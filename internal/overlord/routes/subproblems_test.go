@@ -48,7 +48,7 @@ func TestSilentSubOverlordClearsNoGapOfTheMap(t *testing.T) {
 	} {
 		step.site.Name, step.site.Overlord, step.site.Life = "site", true, delegation.Alive
 		live := delegation.Map{Self: delegation.Node{Name: "top", Below: []delegation.Node{step.site}}}
-		rt.Directory.SetSites(rt.listSites(live, live.Index(), nil), time.Now())
+		rt.Directory.SetSites(rt.listSites(live, live.Index(), nil), time.Now(), nil)
 		rt.noteGaps()
 		if got := rt.Notices(); len(got) != step.want {
 			t.Errorf("after %s: %v; want %d notices", step.name, got, step.want)

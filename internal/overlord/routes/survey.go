@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"sort"
 	"strings"
@@ -93,6 +94,14 @@ func (p place) class() *session.MapClass {
 	return p.at.report.classes[p.index]
 }
 
+// explainSilence says why only the directory knows the machine, or returns "".
+func (p place) explainSilence() string {
+	if p.said != nil {
+		return ""
+	}
+	return cmp.Or(p.at.problem, p.node.Problem)
+}
+
 // rank orders the places of one machine, the best first.
 func (p place) rank() int {
 	switch {
@@ -118,11 +127,17 @@ func (rt *Router) surveyTree(ctx context.Context, opt surveyOptions) (*survey, e
 		if err != nil {
 			return nil, err
 		}
-		if !hasAsked {
-			rt.Directory.SetSites(rt.listSites(s.tree, s.ix, s.reports), p.end.Add(-opt.total))
-			rt.rememberNames(s)
+		if hasAsked {
+			continue
+		}
+
+		d := rt.Directory.SetSites(rt.listSites(s.tree, s.ix, s.reports), p.end.Add(-opt.total), rt.access.Revocations())
+		rt.rememberNames(s)
+		if d.Awaited.Len() == 0 {
 			return s, nil
 		}
+		p.hasSetSites = true
+		return p.buildSurvey(ctx)
 	}
 }
 
@@ -131,6 +146,8 @@ type prober struct {
 	rt  *Router
 	opt surveyOptions
 	end time.Time
+
+	hasSetSites bool // hasSetSites reports whether the directory has these reports, and so knows who is awaited.
 
 	expanding sync.Mutex // expanding is held while a census is decoded.
 
@@ -150,9 +167,30 @@ func (p *prober) buildSurvey(ctx context.Context) (*survey, error) {
 	}
 
 	known, _ := p.rt.readDirectory() // The summary reports an unreadable map.
+	if p.hasSetSites {
+		addAwaited(&live.Self, "", known)
+	}
 	s := newSurvey(live, known, p.reports)
 	s.prober = p
 	return s, nil
+}
+
+// addAwaited adds the machines that the overlords which have answered have lost in a rebuild.
+func addAwaited(at *delegation.Node, via string, known *directory.Directory) {
+	for i := range at.Below {
+		if n := &at.Below[i]; n.Overlord && n.Life == delegation.Alive && n.Problem == "" {
+			addAwaited(n, path.Join(via, n.Name), known)
+		}
+	}
+
+	for _, m := range known.ListAwaited(via) {
+		i, isBack := sort.Find(len(at.Below), func(i int) int { return strings.Compare(m.Name, at.Below[i].Name) })
+		if !isBack {
+			n := m.ToNode()
+			n.Problem = "it has not enrolled at " + at.Name + " again"
+			at.Below = slices.Insert(at.Below, i, n)
+		}
+	}
 }
 
 // probe is a delegation.Probe that keeps the whole answer.

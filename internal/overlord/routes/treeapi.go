@@ -162,7 +162,7 @@ func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) er
 func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion {
 	out := &apipb.TreeMinion{Via: p.at.via, Unreachable: p.said == nil}
 	if p.said == nil {
-		out.Minion = &apipb.Minion{Name: p.node.Name, Overlord: p.node.Overlord, Problem: p.at.problem}
+		out.Minion = &apipb.Minion{Name: p.node.Name, Overlord: p.node.Overlord, Problem: p.explainSilence()}
 	} else {
 		out.Minion, out.Refusing = minionOf(p.said), p.said.Alive && p.said.Detail != nil && p.said.Detail.Refusing
 	}

@@ -87,14 +87,14 @@ func (a TreeAPI) planPings(
 		settle(name, "", call.UnknownName, detailClash+"; see: dominion machines --delegate")
 	}
 	for _, name := range found.Undecided {
-		at := s.places[name][0].at
-		settle(name, at.via, call.NoSession, cmp.Or(at.problem, errtext.Undecided))
+		p := s.places[name][0]
+		settle(name, p.at.via, call.NoSession, cmp.Or(p.explainSilence(), errtext.Undecided))
 	}
 	byOverlord := make(map[*station][]string)
 	for _, name := range found.Names {
 		switch p := s.places[name][0]; {
 		case p.said == nil:
-			settle(name, p.at.via, call.NoSession, p.at.problem)
+			settle(name, p.at.via, call.NoSession, p.explainSilence())
 		case p.said.Alive && p.node.Life == delegation.Silent: // a sub-overlord that hangs is not awaited twice
 			settle(name, p.at.via, call.NoAnswer, p.node.Problem)
 		default:

@@ -103,7 +103,7 @@ func (s *site) changeAtRandom(random *rand.Rand, names []string) {
 		to := pick(names...)
 		write(func(tx *store.Tx) error { return tx.RenameInventory(ctx, name, to) })
 	case 13:
-		s.Directory.SetSites([]directory.Site{{Via: "sub", Machines: nameset.Of(name, pick(names...))}}, time.Now())
+		s.Directory.SetSites([]directory.Site{{Via: "sub", Machines: nameset.Of(name, pick(names...))}}, time.Now(), nil)
 	case 14:
 		_, leave := s.Fleet.AddTwin(names[0], "key", "cloned")
 		leave()

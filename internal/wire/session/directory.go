@@ -60,3 +60,27 @@ type GroupDefinition struct {
 	Target string `json:"target,omitempty"`
 	Where  string `json:"where,omitempty"`
 }
+
+// MethodMoves asks the top overlord which of a sub-overlord's machines are enrolled at another overlord too. The
+// arguments are MovesArgs, and the answer is a MovesResult. Releases up to 0.5.0 do not know it.
+const MethodMoves = "session.moves"
+
+// MaxMoves limits the machines of one MovesArgs.
+const MaxMoves = 1000
+
+// MovesArgs names machines of one overlord.
+type MovesArgs struct {
+	Path string            `json:"path,omitempty"` // Path leads from the sender to it, and is empty for the sender itself.
+	Keys map[string]string `json:"keys"`           // Keys has their fingerprints by name.
+}
+
+// MovesResult has, by name, those of the machines whose name and key another overlord claims.
+type MovesResult struct {
+	Moves map[string]Move `json:"moves,omitempty"`
+}
+
+// Move is the other place of a machine.
+type Move struct {
+	Overlord string `json:"overlord"`
+	IsBelow  bool   `json:"below,omitempty"` // IsBelow reports whether that overlord is below the one that asks.
+}

@@ -62,6 +62,7 @@ var methods = []Method{
 	{Name: MethodInventory, Direction: Up, Busy: patiently},
 	{Name: MethodEphemeral, Direction: Up, Allowance: Churn, Busy: promptly},
 	{Name: MethodReview, Direction: Up, Allowance: Churn, Busy: hardly},
+	{Name: MethodMoves, Direction: Up, Allowance: Churn, Busy: briefly},
 
 	// Machines fetch.
 	{Name: MethodBlob, Direction: Up, Busy: briefly},

@@ -1,0 +1,112 @@
+package routes
+
+import (
+	"context"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/overlord/directory"
+	"dominion/internal/text/nameset"
+	"dominion/internal/wire/session"
+)
+
+// movesTime limits the wait for the top's answer, which takes a survey.
+const movesTime = summaryTotal + 2*time.Second
+
+// FindMoves returns those of this overlord's machines that the top also sees at another overlord, with the same key.
+// keys has their fingerprints by name. After an error nothing is known.
+func (rt *Router) FindMoves(ctx context.Context, keys map[string]string) (map[string]session.Move, error) {
+	moves := make(map[string]session.Move)
+	for names := range slices.Chunk(slices.Sorted(maps.Keys(keys)), session.MaxMoves) {
+		ask := session.MovesArgs{Keys: make(map[string]string)}
+		for _, name := range names {
+			ask.Keys[name] = keys[name]
+		}
+		found, err := rt.askForMoves(ctx, ask)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, name := range names {
+			move, hasMoved := found.Moves[name]
+			if !hasMoved {
+				continue
+			}
+			if _, err := call.ParseName(move.Overlord); err != nil {
+				return nil, call.Errorf(call.Invalid, "the parent's answer to %s: %v", session.MethodMoves, err)
+			}
+			moves[name] = move
+		}
+	}
+	return moves, nil
+}
+
+// answerMoves answers session.moves.
+func (rt *Router) answerMoves(ctx context.Context, s *session.Session, in session.MovesArgs) (session.MovesResult, error) {
+	in.Path = strings.TrimSuffix(s.Peer().Name+"/"+in.Path, "/")
+	if !nameset.Contains(rt.Directory.Now().ListSites(), in.Path) {
+		return session.MovesResult{}, call.Errorf(call.Denied, "%.80q is not a sub-overlord", in.Path)
+	}
+	if len(in.Keys) > session.MaxMoves {
+		return session.MovesResult{}, call.Errorf(call.Invalid, "more than %d machines", session.MaxMoves)
+	}
+	return rt.askForMoves(ctx, in)
+}
+
+// askForMoves lets the highest overlord answer that knows the method.
+func (rt *Router) askForMoves(ctx context.Context, in session.MovesArgs) (out session.MovesResult, _ error) {
+	ctx, stop := context.WithTimeout(ctx, movesTime)
+	defer stop()
+	if rt.Parent != nil {
+		err := rt.Parent.Agent.Ask(ctx, session.MethodMoves, in, &out)
+		if call.CodeOf(err) != call.NotFound {
+			return out, err
+		}
+	}
+	if len(rt.Fleet.Subs()) == 0 {
+		return out, nil
+	}
+
+	// The news of an enrolment may still be on its way.
+	if _, err := rt.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal}); err != nil {
+		return out, err
+	}
+	return session.MovesResult{Moves: listMoves(rt.Directory.Last(), rt.Config.Name, in)}, nil
+}
+
+// listMoves looks for the machines of one overlord at the others. self is the overlord of the directory.
+func listMoves(d *directory.Directory, self string, in session.MovesArgs) map[string]session.Move {
+	moves := make(map[string]session.Move)
+	for name, key := range in.Keys {
+		for _, m := range slices.Concat(d.Find(name), d.ListRefusedPlaces(name)) {
+			isSameMachine := m.Key != "" && m.Key == key
+			if !isSameMachine || m.Via == in.Path || moves[name].IsBelow {
+				continue
+			}
+			isBelow := in.Path == "" || strings.HasPrefix(m.Via, in.Path+"/")
+			moves[name] = session.Move{Overlord: path.Base(path.Join(self, m.Via)), IsBelow: isBelow}
+		}
+	}
+	return moves
+}
+
+// ListConnected returns a sub-overlord and the machines at all levels below it, as far as they can be reached now.
+func (rt *Router) ListConnected(ctx context.Context, site string) nameset.Set {
+	s, err := rt.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal})
+	if err != nil {
+		return nameset.Set{}
+	}
+
+	var connected []string
+	for at, n := range s.tree.All() {
+		if slices.Contains(at, site) && n.Life == delegation.Alive && n.Problem == "" {
+			connected = append(connected, n.Name)
+		}
+	}
+	return nameset.Of(connected...)
+}
