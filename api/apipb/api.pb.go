@@ -7333,8 +7333,17 @@ type RevokeCertResponse struct {
 	// for each of those schedules: the machines that could not be told, and may still run it (folded, as in web[1-3])
 	SchedulesMayRun map[string]string `protobuf:"bytes,23,rep,name=schedules_may_run,json=schedulesMayRun,proto3" json:"schedules_may_run,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Barred          bool              `protobuf:"varint,24,opt,name=barred,proto3" json:"barred,omitempty"` // the name may no longer log in by single sign-on
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Moved           []*MovedMachine   `protobuf:"bytes,25,rep,name=moved,proto3" json:"moved,omitempty"`    // for a removal: the machines that keep their keys, because they have moved
+	// for a removal: offline machines that keep their keys at other overlords, because the top overlord did not say
+	// whether they have moved (folded, as in web[1-3])
+	MayHaveMoved string `protobuf:"bytes,26,opt,name=may_have_moved,json=mayHaveMoved,proto3" json:"may_have_moved,omitempty"`
+	// for a sub-overlord: the overlords that were admitted through it, and are revoked too (folded, as in web[1-3])
+	Overlords string `protobuf:"bytes,27,opt,name=overlords,proto3" json:"overlords,omitempty"`
+	// for a sub-overlord: those of its branch, itself included, that cannot be reached. Their schedules and waiting
+	// orders may still run (folded, as in web[1-3])
+	Untold        string `protobuf:"bytes,28,opt,name=untold,proto3" json:"untold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RevokeCertResponse) Reset() {
@@ -7514,6 +7523,103 @@ func (x *RevokeCertResponse) GetBarred() bool {
 	return false
 }
 
+func (x *RevokeCertResponse) GetMoved() []*MovedMachine {
+	if x != nil {
+		return x.Moved
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetMayHaveMoved() string {
+	if x != nil {
+		return x.MayHaveMoved
+	}
+	return ""
+}
+
+func (x *RevokeCertResponse) GetOverlords() string {
+	if x != nil {
+		return x.Overlords
+	}
+	return ""
+}
+
+func (x *RevokeCertResponse) GetUntold() string {
+	if x != nil {
+		return x.Untold
+	}
+	return ""
+}
+
+// MovedMachine is offline at this overlord, and another overlord of the tree has certified its name and key.
+type MovedMachine struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Overlord      string                 `protobuf:"bytes,2,opt,name=overlord,proto3" json:"overlord,omitempty"`                                                                       // the other overlord
+	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the labels of this overlord that the machine loses
+	Groups        []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                                                           // the groups of this overlord that it leaves
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MovedMachine) Reset() {
+	*x = MovedMachine{}
+	mi := &file_apipb_api_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MovedMachine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MovedMachine) ProtoMessage() {}
+
+func (x *MovedMachine) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MovedMachine.ProtoReflect.Descriptor instead.
+func (*MovedMachine) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *MovedMachine) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MovedMachine) GetOverlord() string {
+	if x != nil {
+		return x.Overlord
+	}
+	return ""
+}
+
+func (x *MovedMachine) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *MovedMachine) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 type CreateTokenRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                    // a glob for the names that the token may enrol
@@ -7534,7 +7640,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7652,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7665,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -7635,7 +7741,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7647,7 +7753,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7660,7 +7766,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -7698,7 +7804,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7710,7 +7816,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7723,7 +7829,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Token) GetId() string {
@@ -7825,7 +7931,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7837,7 +7943,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7850,7 +7956,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 type TokensResponse struct {
@@ -7865,7 +7971,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7877,7 +7983,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7890,7 +7996,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -7925,7 +8031,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7937,7 +8043,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7950,7 +8056,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Install) GetHosts() []string {
@@ -7976,7 +8082,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7988,7 +8094,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8001,7 +8107,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -8019,7 +8125,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8031,7 +8137,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8044,7 +8150,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 type AddOperatorRequest struct {
@@ -8057,7 +8163,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8175,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8188,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -8109,7 +8215,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8121,7 +8227,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8134,7 +8240,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -8159,7 +8265,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8171,7 +8277,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8184,7 +8290,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 type OperatorsResponse struct {
@@ -8196,7 +8302,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8208,7 +8314,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8221,7 +8327,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -8240,7 +8346,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8252,7 +8358,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8265,7 +8371,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -8284,7 +8390,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8296,7 +8402,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8309,7 +8415,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -8337,7 +8443,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8349,7 +8455,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8362,7 +8468,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -8446,7 +8552,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8458,7 +8564,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8471,7 +8577,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -8519,7 +8625,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8531,7 +8637,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8544,7 +8650,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -8569,7 +8675,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8581,7 +8687,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8594,7 +8700,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -8656,7 +8762,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8668,7 +8774,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8681,7 +8787,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111}
+	return file_apipb_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -8705,7 +8811,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8717,7 +8823,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8730,7 +8836,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{112}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -8781,7 +8887,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8793,7 +8899,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8806,7 +8912,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{113}
+	return file_apipb_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -8835,7 +8941,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8847,7 +8953,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8860,7 +8966,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{114}
+	return file_apipb_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -8907,7 +9013,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8919,7 +9025,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8932,7 +9038,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{115}
+	return file_apipb_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Search) GetMachine() string {
@@ -8986,7 +9092,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8998,7 +9104,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9011,7 +9117,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{116}
+	return file_apipb_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -9030,7 +9136,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9042,7 +9148,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9055,7 +9161,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{117}
+	return file_apipb_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -9081,7 +9187,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[118]
+	mi := &file_apipb_api_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9093,7 +9199,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[118]
+	mi := &file_apipb_api_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9106,7 +9212,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{118}
+	return file_apipb_api_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -9162,7 +9268,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[127]
+	mi := &file_apipb_api_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9174,7 +9280,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[127]
+	mi := &file_apipb_api_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9187,7 +9293,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -9826,7 +9932,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
 	"\fdry_run_name\x18\x05 \x01(\tR\n" +
 	"dryRunName\x12\x16\n" +
-	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xfd\x06\n" +
+	"\x06forget\x18\x06 \x01(\bR\x06forget\"\x8a\b\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -9851,11 +9957,23 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06labels\x18\x15 \x03(\v2+.dominion.v1.RevokeCertResponse.LabelsEntryR\x06labels\x12\x1c\n" +
 	"\tschedules\x18\x16 \x03(\tR\tschedules\x12`\n" +
 	"\x11schedules_may_run\x18\x17 \x03(\v24.dominion.v1.RevokeCertResponse.SchedulesMayRunEntryR\x0fschedulesMayRun\x12\x16\n" +
-	"\x06barred\x18\x18 \x01(\bR\x06barred\x1a9\n" +
+	"\x06barred\x18\x18 \x01(\bR\x06barred\x12/\n" +
+	"\x05moved\x18\x19 \x03(\v2\x19.dominion.v1.MovedMachineR\x05moved\x12$\n" +
+	"\x0emay_have_moved\x18\x1a \x01(\tR\fmayHaveMoved\x12\x1c\n" +
+	"\toverlords\x18\x1b \x01(\tR\toverlords\x12\x16\n" +
+	"\x06untold\x18\x1c \x01(\tR\x06untold\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
 	"\x14SchedulesMayRunEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
+	"\fMovedMachine\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\boverlord\x18\x02 \x01(\tR\boverlord\x12=\n" +
+	"\x06labels\x18\x03 \x03(\v2%.dominion.v1.MovedMachine.LabelsEntryR\x06labels\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
@@ -10059,7 +10177,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10156,53 +10274,55 @@ var file_apipb_api_proto_goTypes = []any{
 	(*RejectCertResponse)(nil),           // 92: dominion.v1.RejectCertResponse
 	(*RevokeCertRequest)(nil),            // 93: dominion.v1.RevokeCertRequest
 	(*RevokeCertResponse)(nil),           // 94: dominion.v1.RevokeCertResponse
-	(*CreateTokenRequest)(nil),           // 95: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 96: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 97: dominion.v1.Token
-	(*TokensRequest)(nil),                // 98: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 99: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 100: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 101: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 102: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 103: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 104: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 105: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 106: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 107: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 108: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 109: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 110: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 111: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 112: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 113: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 114: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 115: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 116: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 117: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 118: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 119: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 120: dominion.v1.RedactResponse
-	nil,                                  // 121: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 122: dominion.v1.JobNotes.WaitsEntry
-	nil,                                  // 123: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 124: dominion.v1.JobNotes.OfflineEntry
-	nil,                                  // 125: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 126: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 127: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 128: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 129: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 130: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 131: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 132: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 133: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 134: dominion.v1.SteerResponse
+	(*MovedMachine)(nil),                 // 95: dominion.v1.MovedMachine
+	(*CreateTokenRequest)(nil),           // 96: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 97: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 98: dominion.v1.Token
+	(*TokensRequest)(nil),                // 99: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 100: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 101: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 102: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 103: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 104: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 105: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 106: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 107: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 108: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 109: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 110: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 111: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 112: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 113: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 114: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 115: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 116: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 117: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 118: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 119: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 120: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 121: dominion.v1.RedactResponse
+	nil,                                  // 122: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 123: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 124: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 125: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 126: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 127: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 128: dominion.v1.MovedMachine.LabelsEntry
+	nil,                                  // 129: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 130: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 131: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 132: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 133: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 134: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 135: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 136: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	130, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	132, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10214,21 +10334,21 @@ var file_apipb_api_proto_depIdxs = []int32{
 	24,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
 	17,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
 	20,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	121, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	122, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
 	17,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
 	25,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
 	26,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
 	29,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
 	30,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
 	31,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	117, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	118, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	131, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	133, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	122, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	123, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	124, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	123, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	124, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	125, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
 	39,  // 31: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	41,  // 32: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	42,  // 33: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -10237,7 +10357,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	132, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	134, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
 	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
@@ -10258,120 +10378,122 @@ var file_apipb_api_proto_depIdxs = []int32{
 	76,  // 57: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
 	87,  // 58: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
 	88,  // 59: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	97,  // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	97,  // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	98,  // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	98,  // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
 	47,  // 62: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	125, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	126, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	127, // 65: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	97,  // 66: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	128, // 67: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	97,  // 68: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	100, // 69: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	97,  // 70: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	97,  // 71: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	88,  // 72: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	117, // 73: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	129, // 74: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 75: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 76: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 77: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 78: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 79: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 80: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 81: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 82: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 83: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	133, // 84: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 85: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 86: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	45,  // 87: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	48,  // 88: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	53,  // 89: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	55,  // 90: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	57,  // 91: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	59,  // 92: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	65,  // 93: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	73,  // 94: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	69,  // 95: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	70,  // 96: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	71,  // 97: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	72,  // 98: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	77,  // 99: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	77,  // 100: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	78,  // 101: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	79,  // 102: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	80,  // 103: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	82,  // 104: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	84,  // 105: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	85,  // 106: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	89,  // 107: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	91,  // 108: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	93,  // 109: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	95,  // 110: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	98,  // 111: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	101, // 112: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	103, // 113: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	105, // 114: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	107, // 115: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	109, // 116: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	111, // 117: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	113, // 118: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	115, // 119: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	118, // 120: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	119, // 121: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 122: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 123: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 124: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 125: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 126: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 127: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 128: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 129: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 130: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	134, // 131: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 132: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 133: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 134: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 135: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	54,  // 136: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	56,  // 137: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	58,  // 138: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	60,  // 139: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	66,  // 140: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	74,  // 141: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	64,  // 142: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	64,  // 143: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	64,  // 144: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	64,  // 145: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	64,  // 146: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	64,  // 147: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	64,  // 148: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	64,  // 149: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	81,  // 150: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	83,  // 151: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	64,  // 152: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	86,  // 153: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	90,  // 154: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	92,  // 155: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	94,  // 156: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	96,  // 157: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	99,  // 158: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	102, // 159: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	104, // 160: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	106, // 161: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	108, // 162: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	110, // 163: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	112, // 164: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	114, // 165: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	116, // 166: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 167: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	120, // 168: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	122, // [122:169] is the sub-list for method output_type
-	75,  // [75:122] is the sub-list for method input_type
-	75,  // [75:75] is the sub-list for extension type_name
-	75,  // [75:75] is the sub-list for extension extendee
-	0,   // [0:75] is the sub-list for field type_name
+	126, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	127, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	95,  // 65: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
+	128, // 66: dominion.v1.MovedMachine.labels:type_name -> dominion.v1.MovedMachine.LabelsEntry
+	129, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	98,  // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	130, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	98,  // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	101, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	98,  // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	98,  // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	88,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	118, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	131, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 77: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 79: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 80: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 81: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 82: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 83: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 84: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 85: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	135, // 86: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 87: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 88: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	45,  // 89: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	48,  // 90: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	53,  // 91: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	55,  // 92: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	57,  // 93: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	59,  // 94: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	65,  // 95: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	73,  // 96: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	69,  // 97: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	70,  // 98: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	71,  // 99: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	72,  // 100: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	77,  // 101: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	77,  // 102: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	78,  // 103: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	79,  // 104: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	80,  // 105: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	82,  // 106: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	84,  // 107: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	85,  // 108: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	89,  // 109: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	91,  // 110: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	93,  // 111: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	96,  // 112: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	99,  // 113: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	102, // 114: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	104, // 115: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	106, // 116: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	108, // 117: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	110, // 118: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	112, // 119: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	114, // 120: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	116, // 121: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	119, // 122: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	120, // 123: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 124: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 125: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 126: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 127: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 128: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 129: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 130: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 131: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 132: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	136, // 133: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 134: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 135: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 136: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 137: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	54,  // 138: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	56,  // 139: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	58,  // 140: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	60,  // 141: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	66,  // 142: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	74,  // 143: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	64,  // 144: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	64,  // 145: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	64,  // 146: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	64,  // 147: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	64,  // 148: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	64,  // 149: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	64,  // 150: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	64,  // 151: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	81,  // 152: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	83,  // 153: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	64,  // 154: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	86,  // 155: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	90,  // 156: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	92,  // 157: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	94,  // 158: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	97,  // 159: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	100, // 160: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	103, // 161: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	105, // 162: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	107, // 163: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	109, // 164: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	111, // 165: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	113, // 166: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	115, // 167: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	117, // 168: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 169: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	121, // 170: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	124, // [124:171] is the sub-list for method output_type
+	77,  // [77:124] is the sub-list for method input_type
+	77,  // [77:77] is the sub-list for extension type_name
+	77,  // [77:77] is the sub-list for extension extendee
+	0,   // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -10398,7 +10520,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   128,
+			NumMessages:   130,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

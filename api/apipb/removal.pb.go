@@ -114,9 +114,12 @@ type RemoveMachinesResponse struct {
 	// the machines that could not be removed, or not completely; repeat the request for them when the cause is fixed
 	Failed []*KeptMachines `protobuf:"bytes,3,rep,name=failed,proto3" json:"failed,omitempty"`
 	// what the removals have revoked or cancelled, all taken together; it has no serials and no labels
-	Effects       *RevokeCertResponse `protobuf:"bytes,4,opt,name=effects,proto3" json:"effects,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Effects *RevokeCertResponse `protobuf:"bytes,4,opt,name=effects,proto3" json:"effects,omitempty"`
+	// true if the database does not answer, so that a dry run has no effects. The real request then locks the machines
+	// out at once, and lists them as failed until that is stored
+	EffectsUnknown bool `protobuf:"varint,5,opt,name=effects_unknown,json=effectsUnknown,proto3" json:"effects_unknown,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RemoveMachinesResponse) Reset() {
@@ -175,6 +178,13 @@ func (x *RemoveMachinesResponse) GetEffects() *RevokeCertResponse {
 		return x.Effects
 	}
 	return nil
+}
+
+func (x *RemoveMachinesResponse) GetEffectsUnknown() bool {
+	if x != nil {
+		return x.EffectsUnknown
+	}
+	return false
 }
 
 type KeptMachines struct {
@@ -241,12 +251,13 @@ const file_apipb_removal_proto_rawDesc = "" +
 	"\aoffline\x18\x04 \x01(\bR\aoffline\x12\x1d\n" +
 	"\n" +
 	"offline_ms\x18\x05 \x01(\x04R\tofflineMs\x12%\n" +
-	"\x0eoverlord_hosts\x18\x06 \x01(\bR\roverlordHosts\"\xd6\x01\n" +
+	"\x0eoverlord_hosts\x18\x06 \x01(\bR\roverlordHosts\"\xff\x01\n" +
 	"\x16RemoveMachinesResponse\x12\x18\n" +
 	"\aremoved\x18\x01 \x01(\tR\aremoved\x124\n" +
 	"\bleft_out\x18\x02 \x03(\v2\x19.dominion.v1.KeptMachinesR\aleftOut\x121\n" +
 	"\x06failed\x18\x03 \x03(\v2\x19.dominion.v1.KeptMachinesR\x06failed\x129\n" +
-	"\aeffects\x18\x04 \x01(\v2\x1f.dominion.v1.RevokeCertResponseR\aeffects\"B\n" +
+	"\aeffects\x18\x04 \x01(\v2\x1f.dominion.v1.RevokeCertResponseR\aeffects\x12'\n" +
+	"\x0feffects_unknown\x18\x05 \x01(\bR\x0eeffectsUnknown\"B\n" +
 	"\fKeptMachines\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason2k\n" +

@@ -36,13 +36,14 @@ func (a *app) certRevokeCmd() *cobra.Command {
 		Long: `Revoke revokes the certificates of NAME, and lists everything that is closed,
 cancelled or revoked with them: sessions, open terminals and tunnels, waiting
 orders, tokens made for NAME or by NAME, and the approval of its node for
-network boot. Revoking a sub-overlord also cuts off the machines below it.
+network boot. It revokes the key, so no overlord accepts it any more. Revoking a
+sub-overlord revokes its whole branch, with every overlord and machine below it.
 
 Commands that are already running continue; stop them with dominion job cancel.
 Two kinds of line in the output need your attention:
 
-  MAY RUN     These machines already have an order and could not be told of the
-              revocation, so they may still run it.
+  MAY RUN     These machines already have an order or a schedule and could not be
+              told of the revocation, so they may still run it.
   NO CLEANUP  These machines will skip their cleanup steps (those marked always).
 
 A machine stays in the fleet until you revoke or remove it, even if its
@@ -148,7 +149,15 @@ func showRevocation(
 
 func describeRevocation(dry bool, m *apipb.RevokeCertResponse, skipped []document.StoppedSteps) document.Revocation {
 	list := func(s []string) []string { return append([]string{}, s...) }
+	var moved []document.Moved
+	for _, machine := range m.GetMoved() {
+		moved = append(moved, document.Moved{
+			Name: machine.GetName(), Overlord: machine.GetOverlord(),
+			LostLabels: machine.GetLabels(), LostGroups: machine.GetGroups(),
+		})
+	}
 	return document.Revocation{
+		Overlords: m.GetOverlords(), Untold: m.GetUntold(), Moved: moved, MayHaveMoved: m.GetMayHaveMoved(),
 		DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(),
 		Tokens: tokenIDs(m.GetTokens()), Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()),
 		Streams: m.GetStreams(), Machines: m.GetMachines(), OtherSerials: list(m.GetOtherSerials()),
@@ -226,6 +235,14 @@ func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Tab
 	if m.GetMachines() != "" {
 		t = append(t, []string{verb, "the way through it to " + m.GetMachines()})
 	}
+	if m.GetOverlords() != "" {
+		t = append(t, []string{verb, "certificates of the overlords below it: " + m.GetOverlords()})
+	}
+	if m.GetUntold() != "" {
+		t = append(t, []string{"MAY RUN", "schedules and waiting orders on " + m.GetUntold() +
+			", not reached, for up to 30 days; stop Dominion there"})
+	}
+	t = append(t, describeMoves(m)...)
 	for _, u := range m.GetUnreached() {
 		t = append(t, []string{"MAY RUN", cli.UnreachedLine(u)})
 	}
@@ -237,6 +254,26 @@ func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Tab
 	}
 	for _, k := range m.GetSharedTokens() {
 		t = append(t, []string{"STAYS", fmt.Sprintf("token %s, which the machine knows, for other names; if it was stolen: dominion token revoke %[1]s", k.GetId())})
+	}
+	return t
+}
+
+// describeMoves returns the rows for the machines that keep their keys.
+func describeMoves(m *apipb.RevokeCertResponse) (t ui.Table) {
+	for _, machine := range m.GetMoved() {
+		name := machine.GetName()
+		t = append(t, []string{"MOVED", fmt.Sprintf("%s is enrolled at %s, so it keeps its key and loses only the "+
+			"certificates of this overlord", name, machine.GetOverlord())})
+		if labels := label.Set(machine.GetLabels()); len(labels) > 0 {
+			t = append(t, []string{"LOST", "the labels that this overlord gave " + name + ": " + labels.String()})
+		}
+		if groups := machine.GetGroups(); len(groups) > 0 {
+			t = append(t, []string{"LOST", "the groups of " + name + " at this overlord: @" + strings.Join(groups, ", @")})
+		}
+	}
+	if names := m.GetMayHaveMoved(); names != "" {
+		t = append(t, []string{"STAYS", "the key of " + names + " at other overlords, because the top overlord " +
+			"did not say whether it has moved"})
 	}
 	return t
 }

@@ -133,16 +133,17 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 	found, err := c.Resolve(ctx)
 	below := t.matchInTree(ctx, expr, o).Without(nameset.Of(found.Names...).With(found.Unknown...))
 	if call.CodeOf(err) == call.NoMatch && below.Len() > 0 { // The usual hint names --delegate.
-		return nil, call.Errorf(call.NoMatch, "no machine of this overlord matches %q; "+
-			"remove a machine below a sub-overlord at that sub-overlord: %s", expr, phrase.ReadableNames(below.List()))
+		return nil, call.Errorf(call.NoMatch, "no machine of this overlord matches %q\n%s",
+			expr, strings.Join(t.remover.ExplainBelow(ctx, below.List()), "\n"))
 	}
 	if err != nil {
 		return nil, err
 	}
 	order.TellFiltered(t.tell, &o, found)
 	if below.Len() > 0 && o.Sample == (client.Sample{}) {
-		t.tell("left out, because they are below sub-overlords: %s; remove them there",
-			phrase.ReadableNames(below.List()))
+		for _, line := range t.remover.ExplainBelow(ctx, below.List()) {
+			t.tell("left out %s", line)
+		}
 	}
 
 	names := found.Names
@@ -199,6 +200,9 @@ func (t *targetRemoval) show(m *admin.Removal, dry bool) error {
 	if m.Effects.GetUnlisted() {
 		t.tell("only this overlord refuses these machines for now; " +
 			"the others learn of the removal when the host that has the root key answers")
+	}
+	if m.HasUnknownEffects && dry {
+		t.tell("the overlord's store does not answer, so the effects are not listed")
 	}
 	if t.a.Output != cli.OutText {
 		return t.a.Document(document.Removal{

@@ -208,6 +208,9 @@ If the revocation list has no room for all the machines, none is removed. If
 some machines cannot be removed, the others are, and the exit status is 3. After
 a failure or an interruption, the command prints how to remove the rest.
 
+A machine that is offline here and has moved to another overlord of the tree
+keeps its key. Removing a sub-overlord revokes its whole branch.
+
 To give a machine's name and groups to a new machine, use this instead:
   dominion token create --name NAME --replace --install
 

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/target"
 )
 
@@ -44,6 +45,8 @@ type Removal struct {
 	LeftOut, Failed []document.Kept
 	Effects         *apipb.RevokeCertResponse
 	Steps           []document.StoppedSteps // Steps are the lists whose cleanup is skipped.
+	// HasUnknownEffects reports whether the overlord has planned without its store.
+	HasUnknownEffects bool
 }
 
 // Plan returns what the removal of sorted names would do. It fails if the revocation list has no room for them all.
@@ -129,18 +132,21 @@ func (r Remover) ask(ctx context.Context, names []string, dryRun bool, sum *Remo
 	for _, k := range resp.Msg.GetFailed() {
 		sum.Failed = append(sum.Failed, document.Kept{Machines: k.GetMachines(), Reason: k.GetReason()})
 	}
+	sum.HasUnknownEffects = sum.HasUnknownEffects || resp.Msg.GetEffectsUnknown()
 	addEffects(sum.Effects, resp.Msg.GetEffects())
 	return nil
 }
 
 // addEffects adds the effects of one batch to those of the earlier ones.
 func addEffects(sum, more *apipb.RevokeCertResponse) {
-	nodes, _ := target.Unfold(sum.GetNodes()) // The connection has validated them.
-	moreNodes, _ := target.Unfold(more.GetNodes())
+	nodes := joinFolded(sum.GetNodes(), more.GetNodes())
+	mayHaveMoved := joinFolded(sum.GetMayHaveMoved(), more.GetMayHaveMoved())
 	streams := sum.GetStreams() + more.GetStreams()
 	proto.Merge(sum, more)
 
-	sum.Nodes, sum.Streams = target.Fold(append(nodes, moreNodes...)), streams
+	sum.Nodes = nodes
+	sum.MayHaveMoved = mayHaveMoved
+	sum.Streams = streams
 	sum.Jobs, sum.Groups, sum.SameKey = nameset.Sort(sum.Jobs), nameset.Sort(sum.Groups), nameset.Sort(sum.SameKey)
 	seen := make(map[string]bool)
 	sum.SharedTokens = slices.DeleteFunc(sum.SharedTokens, func(t *apipb.Token) bool {
@@ -148,6 +154,29 @@ func addEffects(sum, more *apipb.RevokeCertResponse) {
 		seen[t.GetId()] = true
 		return isRepeated
 	})
+}
+
+func joinFolded(a, b string) string {
+	first, _ := target.Unfold(a) // The connection has validated them.
+	second, _ := target.Unfold(b)
+	return target.Fold(append(first, second...))
+}
+
+// ExplainBelow returns a line for each group of some sorted machines below sub-overlords, which says how to remove them.
+func (r Remover) ExplainBelow(ctx context.Context, names []string) (lines []string) {
+	plan := &Removal{Effects: new(apipb.RevokeCertResponse)}
+	_ = r.ask(ctx, names, true, plan) // The last line then has all names.
+	for _, kept := range plan.LeftOut {
+		lines = append(lines, target.Readable(kept.Machines)+": "+kept.Reason)
+	}
+	if len(plan.Removed) > 0 {
+		lines = append(lines, phrase.ReadableNames(plan.Removed)+
+			": not enrolled again at a rebuilt site; to stop waiting for them, give their names")
+	}
+	if rest := nameset.Subtract(nameset.Subtract(names, plan.Removed), ListKept(plan.LeftOut)); len(rest) > 0 {
+		lines = append(lines, phrase.ReadableNames(rest)+": below a sub-overlord; remove it there")
+	}
+	return lines
 }
 
 // deleteNodes deletes the network-boot nodes of removed machines, and notes a failure in done.

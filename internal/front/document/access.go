@@ -105,4 +105,18 @@ type Revocation struct {
 
 	Schedules       []string          `json:"schedules,omitempty"`
 	SchedulesMayRun map[string]string `json:"schedules_may_run,omitempty"` // It has folded machines by schedule.
+
+	Overlords string `json:"overlords,omitempty"` // Overlords is folded, and has those below a sub-overlord.
+	Untold    string `json:"untold,omitempty"`    // Untold is folded, and has the unreachable part of its branch.
+
+	Moved        []Moved `json:"moved,omitempty"`
+	MayHaveMoved string  `json:"may_have_moved,omitempty"` // MayHaveMoved is folded. Their keys stay valid elsewhere.
+}
+
+// Moved is a removed machine that keeps its key, because it works at another overlord.
+type Moved struct {
+	Name       string            `json:"name"`
+	Overlord   string            `json:"overlord"`
+	LostLabels map[string]string `json:"lost_labels,omitempty"`
+	LostGroups []string          `json:"lost_groups,omitempty"`
 }

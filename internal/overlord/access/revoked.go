@@ -10,6 +10,7 @@ import (
 
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -79,7 +80,8 @@ func (ac *Control) IsRevoked(certs ...*x509.Certificate) (reason string, revoked
 	}
 	for key := range ac.lockouts.Range {
 		l := key.(*lockout)
-		if id, _ := pki.IdentityOf(certs[0]); id == l.id && certs[0].NotBefore.Before(l.notBefore) {
+		id, _ := pki.IdentityOf(certs[0])
+		if id.Role == l.role && l.names.Has(id.Name) && certs[0].NotBefore.Before(l.notBefore) {
 			return l.reason, true
 		}
 	}
@@ -89,14 +91,15 @@ func (ac *Control) IsRevoked(certs ...*x509.Certificate) (reason string, revoked
 
 // lockout stands in for a revocation that is not stored yet.
 type lockout struct {
-	id        pki.Identity
+	role      pki.Role
+	names     nameset.Set
 	reason    string
 	notBefore time.Time // notBefore spares the later certificate of a successor.
 }
 
-// LockOut has all present certificates of an identity count as revoked, until release is called.
-func (ac *Control) LockOut(id pki.Identity, reason string) (release func()) {
-	l := &lockout{id, reason, time.Now().Add(-pki.Backdate)}
+// LockOut has all present certificates of some names count as revoked, until release is called.
+func (ac *Control) LockOut(role pki.Role, names nameset.Set, reason string) (release func()) {
+	l := &lockout{role: role, names: names, reason: reason, notBefore: time.Now().Add(-pki.Backdate)}
 	ac.lockouts.Store(l, true)
 	ac.lockoutVersion.Add(1)
 	return func() {

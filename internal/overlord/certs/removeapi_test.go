@@ -15,10 +15,10 @@ import (
 	"dominion/internal/trust/pki"
 )
 
-type removal = apipb.RemoveMachinesRequest
+type removeRequest = apipb.RemoveMachinesRequest
 
 // wantRemoved removes machines. kept has the beginning of "machines: reason" for each that is left out or has failed.
-func (o *site) wantRemoved(r *removal, removed string, kept ...string) {
+func (o *site) wantRemoved(r *removeRequest, removed string, kept ...string) {
 	o.t.Helper()
 	out, err := ask(o.asRoot(), o.RemoveMachines, r)
 	must(o.t, err)
@@ -41,15 +41,15 @@ func TestManyMachinesAreRemovedWithOneBroadcast(t *testing.T) {
 		}
 		all := fmt.Sprintf("web[1-%d]", n)
 
-		o.wantRemoved(&removal{Machines: all, DryRun: true}, all)
+		o.wantRemoved(&removeRequest{Machines: all, DryRun: true}, all)
 		o.wantTraces("after a dry run", traces{true, true, true})
-		o.wantRemoved(&removal{Machines: all}, all)
+		o.wantRemoved(&removeRequest{Machines: all}, all)
 		o.wantTraces("after the removal", traces{})
 		wantError(t, web1.Err(), call.Revoked, "")
 		if list := o.Access.Revocations(); list.Number() != 1 || len(list.Entries()) != n || stays.lists != 1 {
 			t.Errorf("list %d has %d entries, and %d were sent", list.Number(), len(list.Entries()), stays.lists)
 		}
-		o.wantRemoved(&removal{Machines: all}, "", all+": already removed")
+		o.wantRemoved(&removeRequest{Machines: all}, "", all+": already removed")
 	})
 }
 
@@ -60,9 +60,9 @@ func TestTargetSparesSubOverlordsHostsAndStrangers(t *testing.T) {
 		o.enrol("minion/head")
 		coretest.SetGroup(t, o.Core, "web", "coming")
 
-		o.wantRemoved(&removal{Machines: "site1,head,coming"}, "",
+		o.wantRemoved(&removeRequest{Machines: "site1,head,coming"}, "",
 			"head: on the overlord's host", "site1: sub-overlord", "coming: no machine")
-		o.wantRemoved(&removal{Machines: "site1,head", OverlordHosts: true}, "head", "site1: sub-overlord")
+		o.wantRemoved(&removeRequest{Machines: "site1,head", OverlordHosts: true}, "head", "site1: sub-overlord")
 		if members, _ := o.Storage.Group("web"); len(members) != 1 {
 			t.Error("a machine that has yet to enrol has lost its group")
 		}
@@ -80,13 +80,13 @@ func TestOnlyMachinesThatAreKnownToBeOfflineAreRemoved(t *testing.T) {
 		o.Fleet.Restore([]store.Minion{{Name: "cut", LastSeen: time.Now().Add(-3 * time.Hour)}}, 0, nil)
 		o.Started = time.Now()
 		const all, hour = "cut,never,up", uint64(time.Hour / time.Millisecond)
-		o.wantRemoved(&removal{Machines: all, Offline: true}, "", "cut,never: the overlord has just started")
+		o.wantRemoved(&removeRequest{Machines: all, Offline: true}, "", "cut,never: the overlord has just started")
 
 		time.Sleep(returnTime)
-		o.wantRemoved(&removal{Machines: all, Offline: true, DryRun: true}, "cut,never")
-		o.wantRemoved(&removal{Machines: all, Offline: true, OfflineMs: 4 * hour}, "")
-		o.wantRemoved(&removal{Machines: all, Offline: true, OfflineMs: hour}, "never")
-		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removal{Machines: all, OfflineMs: hour})),
+		o.wantRemoved(&removeRequest{Machines: all, Offline: true, DryRun: true}, "cut,never")
+		o.wantRemoved(&removeRequest{Machines: all, Offline: true, OfflineMs: 4 * hour}, "")
+		o.wantRemoved(&removeRequest{Machines: all, Offline: true, OfflineMs: hour}, "never")
+		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removeRequest{Machines: all, OfflineMs: hour})),
 			call.Invalid, "needs offline")
 	})
 }
@@ -94,15 +94,15 @@ func TestOnlyMachinesThatAreKnownToBeOfflineAreRemoved(t *testing.T) {
 func TestFailedRemovalSaysWhatIsLeftAndCanBeRepeated(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		o.addWeb1()
-		o.faults.FailAll("(*Registrar).RemoveMachines")
-		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removal{Machines: "web1"})), call.Unavailable, "")
+		o.faults.FailAll("(*Registrar).ApplyRemovals")
+		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removeRequest{Machines: "web1"})), call.Unavailable, "")
 		o.faults.Mend()
 		o.wantTraces("after a fault", traces{true, true, true})
 
 		o.faults.FailAll("forgetMachines")
-		o.wantRemoved(&removal{Machines: "web1"}, "", "web1: locked out, but")
+		o.wantRemoved(&removeRequest{Machines: "web1"}, "", "web1: locked out, but")
 		o.faults.Mend()
-		o.wantRemoved(&removal{Machines: "web1", Offline: true, OfflineMs: 1000}, "web1")
+		o.wantRemoved(&removeRequest{Machines: "web1", Offline: true, OfflineMs: 1000}, "web1")
 		o.wantTraces("after the repetition", traces{})
 	})
 }
@@ -132,7 +132,7 @@ func TestFullListWarnsAndRefusesOnlyRoutineRemovals(t *testing.T) {
 		}
 		wantError(t, errorOf(o.tryRevoke(&revocation{Name: "web1", Forget: true})), call.Busy, "no room")
 		wantError(t, errorOf(o.tryRevoke(&revocation{DryRunName: "web1", Forget: true})), call.Busy, "no room")
-		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removal{Machines: "web1"})), call.Busy, "no room")
+		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removeRequest{Machines: "web1"})), call.Busy, "no room")
 		o.wantTraces("after the refusals", traces{true, true, true})
 
 		o.revoke(&revocation{Name: "bob", Role: "operator", Forget: true})

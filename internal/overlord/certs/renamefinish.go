@@ -126,7 +126,8 @@ func (cm *Manager) abandonRename(ctx context.Context, r storage.Rename) error {
 func (cm *Manager) removeName(ctx context.Context, r storage.Rename, name, reason string) error {
 	c := operatorOf(r)
 	loses := &apipb.RevokeCertResponse{Groups: cm.groupsToLeave(ctx, name), Labels: cm.Storage.Labels.Of(name)}
-	if err := cm.forgetMachine(ctx, c, name, loses, true); err != nil || r.OldKey == "" {
+	plan := &namePlan{effects: loses, deletesFacts: true, freesName: true}
+	if err := cm.forgetMachines(ctx, c, map[string]*namePlan{name: plan}); err != nil || r.OldKey == "" {
 		return err
 	}
 	if name == r.Old { // Renaming a whole fleet is as routine as removing it.

@@ -36,11 +36,11 @@ func (cm *Manager) OnRevoked(signed []byte, list *pki.RevocationList, ids []pki.
 	})
 }
 
-// OnRemoved takes a revoked machine out of all targets at once; the broadcast of OnRevoked may wait for a
+// OnRemoved takes revoked machines out of all targets at once; the broadcast of OnRevoked may wait for a
 // second. The session is cut first, because that gives the peer the reason, and a sub-overlord the list.
-func (cm *Manager) OnRemoved(id pki.Identity) {
+func (cm *Manager) OnRemoved(ids []pki.Identity) {
 	cm.cutRevoked()
-	cm.DropRevoked([]pki.Identity{id})
+	cm.DropRevoked(ids)
 }
 
 // OnGranted adds a newly enrolled machine to the fleet before it connects.

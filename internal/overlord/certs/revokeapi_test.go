@@ -63,7 +63,7 @@ func TestRevokedMachineLeavesFleetAndGroupsAndKeepsItsFacts(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		web1 := o.connect(o.addWeb1())
 		coretest.SetGroup(t, o.Core, "db", "db1")
-		o.wantFault("(*Registrar).Revoke", &revocation{Name: "web1"})
+		o.wantFault("(*Registrar).ApplyRemovals", &revocation{Name: "web1"})
 		if out := o.revoke(&revocation{DryRunName: "web1"}); !slices.Equal(out.Groups, []string{"web"}) {
 			t.Errorf("dry run = %v; want the group web", out)
 		}
@@ -80,14 +80,15 @@ func TestRevocationStandsAndItsCleanupCanBeRepeated(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		cert := o.addWeb1()
 		o.faults.FailAll("forgetMachine")
-		out := o.revoke(&revocation{Name: "web1"})
-		if _, revoked := o.Access.IsRevoked(cert.Leaf); !revoked || len(out.Groups) > 0 {
-			t.Errorf("revoked: %v, and the answer says that it left %q", revoked, out.Groups)
+		_, err := o.tryRevoke(&revocation{Name: "web1"})
+		wantError(t, err, call.Failed, "not deleted yet: "+faulttest.Text+"; to finish, run: dominion machines remove web1")
+		if _, revoked := o.Access.IsRevoked(cert.Leaf); !revoked {
+			t.Error("the machine is not revoked")
 		}
-		o.wantLogged("groups or rules not changed")
+		o.wantLogged("not deleted after a revocation")
 
-		o.faults.FailOnce("removeRevoked", 0)
-		_, err := o.tryRevoke(&revocation{Name: "web1", Forget: true})
+		o.faults.FailOnce("readNameState", 1)
+		_, err = o.tryRevoke(&revocation{Name: "web1", Forget: true})
 		wantError(t, err, call.Unavailable, faulttest.Text)
 		o.revoke(&revocation{DryRunName: "web1", Forget: true})
 		o.wantTraces("after a fault and a dry run", traces{group: true, facts: true})
@@ -165,7 +166,7 @@ func TestNameCanBeRevokedAlthoughARestoreLostItsCertificate(t *testing.T) {
 		wantError(t, lost.Err(), call.Revoked, "revoked by local/root")
 
 		o.wantFault("SaveRestore", &revocation{Name: "unsaved"})
-		o.faults.FailAll("answerBanned")
+		o.faults.FailAll("(*Storage).Record")
 		o.revoke(&revocation{Name: "unaudited"})
 		o.wantLogged("is not on the audit log")
 		o.faults.Mend()

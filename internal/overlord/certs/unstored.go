@@ -11,17 +11,20 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/storage"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
+	"dominion/target"
 )
 
 // Without its store, an overlord refuses a revoked name from memory, and tells the machines to drop that name's work.
 // It signs a list only inside a transaction. So no number is used twice, and after a restart no machine has a list
 // that looks like the proof of a restore.
 
-// mayRevokeUnstored reports whether memory suffices to tell what a request revokes.
-func (cm *Manager) mayRevokeUnstored(id pki.Identity, r *apipb.RevokeCertRequest) bool {
-	if r.DryRunName != "" || r.Serial != "" || !cm.Registrar.IsRevocable(id, r.Reason) {
+// mayRevokeUnstored reports whether memory suffices to tell what the request for one name revokes.
+func (cm *Manager) mayRevokeUnstored(r removalRequest) bool {
+	id := pki.Identity{Role: r.role, Name: r.names[0]}
+	if r.isDryRun || r.serial != "" || !cm.Registrar.IsRevocable(id, r.reason) {
 		return false
 	}
 	if id.Role == pki.Operator {
@@ -32,13 +35,50 @@ func (cm *Manager) mayRevokeUnstored(id pki.Identity, r *apipb.RevokeCertRequest
 	return isMember && id.Role != pki.Issuing && state.Sub == (id.Role == pki.Overlord)
 }
 
-// RedoRevocation revokes a name before any session begins; see Storage.RedoStops. It spares a successor.
+// tryWithStore calls use, unless the store is away and the caller can do without it. It reports whether the caller must.
+func (cm *Manager) tryWithStore(ctx context.Context, canDoWithout bool, use func() error) (isStoreAway bool) {
+	if canDoWithout && storage.TryBriefly(ctx, cm.Storage.CheckLease) != nil {
+		return true
+	}
+	err := use()
+	return canDoWithout && storage.IsFault(err) && cm.Storage.Problem() != ""
+}
+
+func (cm *Manager) newRevocationNote(ctx context.Context, r removalRequest) *storage.StopNote {
+	note := cm.Storage.NewStopNote(storage.CertRevoke, caller.From(ctx).Actor(), target.Fold(r.names))
+	note.Role = r.role
+	note.Reason = r.reason
+	note.IsRemoval = r.isRemoval
+	return note
+}
+
+// RedoRevocation revokes some names before any session begins; see Storage.RedoStops. It spares successors.
 func (cm *Manager) RedoRevocation(ctx context.Context, note *storage.StopNote) error {
-	certs, err := cm.Storage.DB.CertsOf(ctx, string(note.Role), note.Object)
+	names, err := target.Unfold(note.Object)
 	if err != nil {
 		return err
 	}
+	var open []string
+	for _, name := range names {
+		certs, err := cm.Storage.DB.CertsOf(ctx, string(note.Role), name)
+		if err != nil {
+			return err
+		}
+		if !isSettled(note, pki.Identity{Role: note.Role, Name: name}, certs) {
+			open = append(open, name)
+		}
+	}
 
+	if len(open) > 0 {
+		note.Object = target.Fold(open)
+		// Each cancellation has a note of its own. The queue repeats and logs a write that fails.
+		_, _ = cm.revokeUnstored(ctx, note, nil)
+	}
+	return nil
+}
+
+// isSettled reports whether the store has a noted revocation of a name, or a successor.
+func isSettled(note *storage.StopNote, id pki.Identity, certs []enrol.Cert) bool {
 	var hasOld, hasNew bool
 	for _, c := range certs {
 		isOld := c.NotBefore.Add(pki.Backdate).Before(note.At)
@@ -46,49 +86,47 @@ func (cm *Manager) RedoRevocation(ctx context.Context, note *storage.StopNote) e
 		hasOld = hasOld || (isOld && isValid)
 		hasNew = hasNew || !isOld
 	}
-	id := pki.Identity{Role: note.Role, Name: note.Object}
 	wasRevoked := note.HasLater(strings.TrimPrefix(id.String(), "minion/"), "revoked", "cert.revoke")
-	isSettled := !hasOld && (wasRevoked || hasNew)
-	if !isSettled {
-		// Each cancellation has a note of its own. The queue repeats and logs a write that fails.
-		_, _ = cm.revokeUnstored(ctx, note, nil)
-	}
-	return nil
+	return !hasOld && (wasRevoked || hasNew)
 }
 
-// revokeUnstored locks a name out now, and revokes it when the store is back. The removal of an operator cancels that
-// operator's jobs among open.
+// revokeUnstored locks the names of a note out now, and revokes them when the store is back. The removal of an operator
+// cancels that operator's jobs among open.
 //
 //nolint:contextcheck,nolintlint // The revocation outlives its request.
-func (cm *Manager) revokeUnstored(
-	ctx context.Context, note *storage.StopNote, open []*jobs.Running,
-) (*connect.Response[apipb.RevokeCertResponse], error) {
+func (cm *Manager) revokeUnstored(ctx context.Context, note *storage.StopNote, open []*jobs.Running) (*removal, error) {
 	c := caller.From(ctx)
-	id := pki.Identity{Role: note.Role, Name: note.Object}
-	r := &apipb.RevokeCertRequest{Reason: note.Reason, Forget: note.IsRemoval}
+	names, _ := target.Unfold(note.Object) // The callers have folded them.
+	r := removalRequest{
+		role: note.Role, names: nameset.Sort(names), reason: note.Reason, isRemoval: note.IsRemoval, isAlone: len(names) == 1,
+	}
 
 	life := caller.With(cm.Life, c)
-	release := cm.Access.LockOut(id, "revoked by "+c.Actor())
+	release := cm.Access.LockOut(r.role, nameset.Of(r.names...), "revoked by "+c.Actor())
 	cm.Background.Go(cm.CutRevoked)
-	if id.Role == pki.Operator {
-		cm.stopWorkOf(life, id, r.Forget, open)
+	if r.role == pki.Operator {
+		cm.stopWorkOf(life, pki.Identity{Role: r.role, Name: names[0]}, r.isRemoval, open)
 	}
 
 	// It has a queue of its own, because a revocation waits for the writes of other stops.
-	var answer *connect.Response[apipb.RevokeCertResponse]
+	var done *removal
 	err := cm.Storage.QueueStop(new(storage.StopQueue), note, func(context.Context) (err error) {
-		answer, err = cm.revoke(life, c, id, r)
+		done, err = cm.remove(life, r)
 		if !storage.IsStopPending(err) {
 			release()
 		}
 		return err
 	})(ctx)
 	if err == nil {
-		return answer, nil
+		return done, nil
 	}
 	if storage.IsFault(err) {
+		who := "them"
+		if r.isAlone {
+			who = pki.Identity{Role: r.role, Name: names[0]}.String()
+		}
 		err = call.Errorf(call.Unavailable, "%s; only this overlord refuses %s until then; "+
-			"repeat the command when the store is back", call.DetailOf(err), id)
+			"repeat the command when the store is back", call.DetailOf(err), who)
 	}
 	return nil, err
 }

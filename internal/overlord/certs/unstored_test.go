@@ -43,15 +43,41 @@ func TestUnstoredRevocationLocksOutAndSignsNoList(t *testing.T) {
 	})
 }
 
+func TestUnstoredRemovalLocksOutAllItsMachines(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		removed := []*agent{o.connect(o.addWeb1()), o.connect(o.enrol("minion/web2"))}
+		stays := o.connect(o.enrol("minion/db1"))
+		o.enrol("minion/new")
+		time.Sleep(time.Second)
+
+		o.faults.FailAll("store.(*DB).Update")
+		o.wantRemoved(&removeRequest{Machines: "new", Offline: true, OfflineMs: 3600_000}, "")
+		o.wantRemoved(&removeRequest{Machines: "web1,web2,web3", DryRun: true}, "web[1-2]", "web3: not a member")
+		must(t, removed[0].Err())
+		o.wantRemoved(&removeRequest{Machines: "web1,web2"}, "", "web[1-2]: this is in force, but not stored yet")
+		for _, machine := range removed {
+			wantError(t, machine.Err(), call.Revoked, "revoked by")
+		}
+		must(t, stays.Err())
+
+		o.faults.Mend()
+		settle()
+		o.wantTraces("when the store is back", traces{})
+		if list := o.Access.Revocations(); list.Number() != 1 || len(list.Entries()) != 2 {
+			t.Errorf("list %d has %d entries; want both machines on the first", list.Number(), len(list.Entries()))
+		}
+	})
+}
+
 func TestUncertainRevocationLocksNobodyOut(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		web1 := o.connect(o.addWeb1())
 		time.Sleep(time.Second)
 		o.faults.FailAll("store.(*DB).Update")
+		wantError(t, errorOf(o.tryRevoke(&revocation{Name: "web1", Reason: "\xff"})), call.Invalid, "UTF-8")
 		for _, r := range []*revocation{
 			{DryRunName: "web1"},
 			{Name: "web1", Serial: "ab"},
-			{Name: "web1", Reason: "\xff"},
 			{Name: "web1", Role: "overlord"},
 			{Name: "unknown"},
 			{Name: "root", Role: "operator"},

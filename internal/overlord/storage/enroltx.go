@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -134,6 +135,17 @@ func (t EnrolTx) DeletePending(id pki.Identity, fingerprint string) error {
 func (t EnrolTx) Audit(r *auditpb.Record) error {
 	_, err := t.Tx.Audit(r)
 	return err
+}
+
+// Overlords implements enrol.OverlordTx.
+func (t EnrolTx) Overlords() (names []string, _ error) {
+	for c, err := range t.Tx.EachCert(t.Ctx, string(pki.Overlord)) {
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, c.Identity.Name)
+	}
+	return nameset.Sort(names), nil
 }
 
 // metaLog holds the overlord that each audit log was certified for, by log id.

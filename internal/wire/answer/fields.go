@@ -364,6 +364,15 @@ func declareFields() map[string]fields {
 			"labels":            mapOf(labelKey, text),
 			"schedules":         word,
 			"schedules_may_run": mapOf(word, folded),
+			"may_have_moved":    folded,
+			"overlords":         folded,
+			"untold":            folded,
+		},
+		"MovedMachine": {
+			"name":     name,
+			"overlord": name,
+			"labels":   mapOf(labelKey, text),
+			"groups":   group,
 		},
 		"RemoveMachinesResponse": {
 			"removed": folded,

@@ -150,7 +150,7 @@ func TestRemoveAMachineThatIsAway(t *testing.T) {
 	var removed []string
 	w := newWorld(t, func(c *enrol.Config) {
 		c.Root = nil
-		c.OnRemoved = func(id pki.Identity) { removed = append(removed, id.String()) }
+		c.OnRemoved = func(ids []pki.Identity) { removed = append(removed, ids[0].String()) }
 	})
 	key, token, web1 := newKey(t), w.token(enrol.TokenSpec{Name: "*"}), ident(t, "minion/web1")
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, token))
@@ -185,7 +185,7 @@ func TestRemoveAMachineThatIsAway(t *testing.T) {
 func TestRevokeReportsBeforeItReturns(t *testing.T) {
 	var removed []string
 	w := newWorld(t, func(c *enrol.Config) {
-		c.OnRemoved = func(id pki.Identity) { removed = append(removed, id.String()) }
+		c.OnRemoved = func(ids []pki.Identity) { removed = append(removed, ids[0].String()) }
 	})
 	w.must(enrol.StateGranted)(w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
 	if _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", ""); err != nil || !slices.Equal(removed, []string{"minion/web1"}) {

@@ -157,7 +157,7 @@ func (r *Registrar) lost(tx Tx, list *pki.RevocationList) (out []lost, err error
 		if err != nil {
 			return nil, fmt.Errorf("stored certificate %s: %w", c.Serial, err)
 		}
-		out = append(out, lost{leaf, c.Reason})
+		out = append(out, lost{leaf: leaf, reason: chooseListedReason(c.Reason)})
 	}
 	return out, err
 }
@@ -195,7 +195,7 @@ func (r *Registrar) recordList(tx Tx, rev *revoking, detail string) error {
 
 // entry returns the list entry for a revoked certificate.
 func entry(leaf *x509.Certificate, reason string) pki.Revoked {
-	if reason == pki.Replaced {
+	if sparesKey(reason) {
 		return pki.RevokeSerial(leaf)
 	}
 	return pki.Revoke(leaf, reason)

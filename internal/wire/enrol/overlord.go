@@ -275,7 +275,9 @@ func (r *Registrar) heldHere(ctx context.Context, a *asking) (d Decision, held b
 			return err
 		}
 		if a.banned != nil {
-			d, err = r.rejectRevoked(tx, a, *a.banned)
+			if d, err = r.rejectRevoked(tx, a, *a.banned); err == nil {
+				d.Revocations, err = tx.Revocations()
+			}
 			return err
 		}
 		p, known, err := tx.Pending(a.Identity, a.fingerprint)

@@ -330,7 +330,7 @@ func (w *world) adopt(signed []byte) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		if why, named := list.Revoked(leaf); named {
+		if why, named := list.Revoked(leaf); named && c.Revoked.IsZero() {
 			c.Revoked, c.Reason = w.now(), why
 			w.store.data.certs[serial] = c
 		}

@@ -86,9 +86,9 @@ type Config struct {
 	// OnUnlisted is OnRevoked for certificates that no signed list names yet. The owner of the Registrar
 	// must refuse them, and call Relist until a list names them. May be nil.
 	OnUnlisted func(entries []pki.Revoked, ids []pki.Identity)
-	// OnRemoved is called before Revoke returns, once it has durably ended certificates of id. The next
+	// OnRemoved is called before ApplyRemovals returns, once it has durably ended certificates of ids. The next
 	// order must not name a machine that has none left. May be nil.
-	OnRemoved func(id pki.Identity)
+	OnRemoved func(ids []pki.Identity)
 	// OnReplaced is called when the name of id has durably gone to another key, before that key gets its certificate.
 	// It leaves out machines that get another key at each boot. May be nil.
 	OnReplaced func(id pki.Identity)

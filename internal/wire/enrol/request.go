@@ -74,7 +74,6 @@ type asking struct {
 	banned      *Cert         // The key was revoked with this certificate, under another name or at another overlord.
 	replaces    bool          // It takes the name from a key that outlasts a boot.
 	isBoot      bool          // isBoot reports whether its token is that of a network boot.
-	unlisted    []Cert        // unlisted has the certificates that it has replaced without the parent.
 	over        *overlordAsk
 	hooks       hookAnswers
 	by          string // the authority for the grant; empty: not granted, or granted earlier
@@ -133,8 +132,8 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 	if d.State == StateGranted && (a.over == nil || len(a.over.via) == 0) {
 		r.notifyGranted(a.Identity)
 	}
-	if o.revoked != nil && a.unlisted != nil {
-		r.listNow(ctx, a.by, &Revocation{Certs: a.unlisted}, pki.Replaced)
+	if o.revoked != nil && a.isBoot && r.cfg.RelayRevoke != nil {
+		r.listNow(ctx, a.by, o.revoked.names)
 	}
 	r.follow(ctx, a, d)
 	return d, nil

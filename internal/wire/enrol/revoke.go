@@ -25,6 +25,7 @@ type revoking struct {
 	ids    []pki.Identity
 
 	unlisted []pki.Revoked // in place of a list, if the root's key is out of reach
+	names    []revokedName // names has the certificates behind unlisted.
 }
 
 // announce passes a durable revocation to the callbacks.
@@ -42,34 +43,7 @@ func (r *Registrar) announce(rev *revoking) {
 	}
 }
 
-// Revoke revokes certificates of an identity, each together with its key: the one with this serial (hex),
-// or all unexpired ones if serial is empty. The same transaction closes the identity's ways back in (see
-// Withdrawn). A machine or overlord whose certificates have all expired is removed from the fleet. Codes:
-// NotFound, Denied by a hook, Unavailable.
-func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, serial, reason string) (Revocation, error) {
-	if err := id.Check(); err != nil {
-		return Revocation{}, call.Errorf(call.Invalid, "%v", err)
-	}
-	reason, err := checkReason(actor, reason)
-	if err != nil {
-		return Revocation{}, err
-	}
-	hooks, err := r.vetRevoke(ctx, actor, id, serial)
-	if err != nil {
-		return Revocation{}, fmt.Errorf("revoke %s: %w", id, err)
-	}
-	v, err := r.revokeHere(ctx, actor, id, serial, reason)
-	if err != nil {
-		return Revocation{}, fmt.Errorf("revoke %s: %w", id, err)
-	}
-	if v.Unlisted {
-		r.listNow(ctx, actor, &v, reason)
-	}
-	hooks.follow(ctx)
-	return v, nil
-}
-
-// IsRevocable reports whether only the store can keep Revoke from succeeding: this overlord may revoke the role, the
+// IsRevocable reports whether only the store can keep a revocation from succeeding: this overlord may revoke the role, the
 // reason is valid, and no hook can veto.
 func (r *Registrar) IsRevocable(id pki.Identity, reason string) bool {
 	_, err := checkReason("", reason)
@@ -83,7 +57,7 @@ func checkReason(actor, reason string) (string, error) {
 		return "", call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8",
 			len(reason), pki.MaxReason)
 	}
-	if reason == "" || reason == pki.Replaced {
+	if reason == "" || sparesKey(reason) {
 		return "revoked by " + actor, nil
 	}
 	return reason, nil
@@ -108,50 +82,10 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 		}
 		return err
 	})
-	if err != nil || s.fingerprint == "" { // revokeHere reports that there is nothing to revoke
+	if err != nil || s.fingerprint == "" { // The plan reports that there is nothing to revoke
 		return nil, err
 	}
 	return r.vetOrFail(ctx, hookRemove, []hookSubject{s})
-}
-
-// revokeHere is the transaction of Revoke.
-func (r *Registrar) revokeHere(ctx context.Context, actor string, id pki.Identity, serial, reason string) (v Revocation, err error) {
-	var rev *revoking
-	err = r.update(ctx, func(tx Tx) error {
-		if len(v.SameKey) == 0 { // Otherwise this is the second round of revokeName, and the plan stands.
-			if v, err = r.planRevoke(tx, id, serial); err != nil {
-				return err
-			}
-		}
-		if err := r.withdraw(tx, actor, id, v.Withdrawn); err != nil || len(v.Certs) == 0 && !v.Barred {
-			return err
-		}
-		if v.Barred {
-			rev, err = r.revokeAccount(tx, actor, id, v.Certs, reason)
-			return err
-		}
-		if v.Removed {
-			return r.remove(tx, actor, id, v, reason)
-		}
-		if len(v.SameKey) > 0 {
-			rev, err = r.revokeName(tx, actor, id, &v, reason)
-			return err
-		}
-		rev, err = r.revoke(tx, actor, id, v.Certs, reason)
-		return err
-	})
-	switch {
-	case err != nil:
-	case v.Removed:
-		r.cfg.Log.Info("removed from the fleet", "identity", id.String())
-	case rev != nil:
-		v.Number, v.Unlisted = rev.list.Number(), rev.list == nil
-		r.announce(rev)
-	}
-	if err == nil && len(v.Certs) > 0 && r.cfg.OnRemoved != nil {
-		r.cfg.OnRemoved(id)
-	}
-	return v, err
 }
 
 func ofSerial(serial string) string {
@@ -183,50 +117,48 @@ func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
 	}
 	// A node's key changes in one transaction, before the parent is asked. So a site boots alone, and the name never
 	// leaves the fleet, which would stop the call that waits for this boot.
-	if a.isBoot && r.cfg.RelayRevoke != nil {
-		a.unlisted = chosen
-		return r.revokeNames(tx, actor, []revokedName{{a.Identity, chosen}}, pki.Replaced)
+	isBelow := r.cfg.Root == nil && r.cfg.RelayRevoke != nil
+	if isBelow && !a.isBoot && a.Identity.Role == pki.Minion {
+		return nil, replaceAbove(actor, chosen)
 	}
-	return r.revoke(tx, actor, a.Identity, chosen, pki.Replaced)
+	return r.revokeNames(tx, actor, []revokedName{{id: a.Identity, certs: chosen, reason: pki.Replaced}})
 }
 
-// revoke marks certificates as revoked. With the root's key it also signs and stores the next list, with
-// the entries in more.
-func (r *Registrar) revoke(
-	tx Tx, actor string, id pki.Identity, certs []Cert, reason string, more ...pki.Revoked,
-) (*revoking, error) {
-	if r.cfg.Root == nil && r.cfg.RelayRevoke != nil && id.Role == pki.Minion && reason == pki.Replaced {
-		return nil, replaceAbove(actor, certs)
-	}
-	if r.cfg.Root == nil && r.cfg.ListAway == nil && (r.cfg.RelayRevoke == nil || id.Role != pki.Minion) {
-		return nil, r.noRoot("only it can revoke")
-	}
-	return r.revokeNames(tx, actor, []revokedName{{id, certs}}, reason, more...)
-}
-
-// revokedName has the certificates of one identity that are being revoked.
+// revokedName has certificates of one identity that are being revoked for one reason.
 type revokedName struct {
-	id    pki.Identity
-	certs []Cert
+	id     pki.Identity
+	certs  []Cert
+	reason string
 }
 
-// revokeNames does the work of revoke for several identities, with one list and a record for each.
-func (r *Registrar) revokeNames(
-	tx Tx, actor string, all []revokedName, reason string, more ...pki.Revoked,
-) (*revoking, error) {
+// sparesKey reports whether the list gets only the serial number of a certificate with a stored reason.
+func sparesKey(reason string) bool { return reason == pki.Replaced || reason == keyKept }
+
+// revokeNames marks certificates as revoked, with a record for each name. With the root's key it also signs and stores
+// the next list, with the entries in more.
+func (r *Registrar) revokeNames(tx Tx, actor string, all []revokedName, more ...pki.Revoked) (*revoking, error) {
 	var (
 		now     = r.cfg.Now()
 		ids     []pki.Identity
 		entries []pki.Revoked
+		limit   = maxReplaced
 	)
 	for _, name := range all {
-		own, err := entriesOf(name.certs, reason)
+		mayRelay := r.cfg.RelayRevoke != nil && name.id.Role == pki.Minion
+		if r.cfg.Root == nil && r.cfg.ListAway == nil && !mayRelay {
+			return nil, r.noRoot("only it can revoke")
+		}
+		own, err := entriesOf(name.certs, name.reason)
 		if err != nil {
 			return nil, err
 		}
-		ids, entries = append(ids, name.id), append(entries, own...)
+		ids = append(ids, name.id)
+		entries = append(entries, own...)
+		if name.reason != pki.Replaced {
+			limit = pki.MaxRevocations
+		}
 		for _, c := range name.certs {
-			c.Revoked, c.Reason = now, reason
+			c.Revoked, c.Reason = now, name.reason
 			if err := tx.PutCert(c); err != nil {
 				return nil, err
 			}
@@ -234,18 +166,14 @@ func (r *Registrar) revokeNames(
 	}
 	if r.cfg.Root == nil {
 		for _, name := range all {
-			detail := fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(name.certs), reason)
+			detail := fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(name.certs), name.reason)
 			if err := r.record(tx, actor, "cert.revoke", name.id, nil, detail); err != nil {
 				return nil, err
 			}
 		}
-		return &revoking{ids: ids, unlisted: entries}, nil
+		return &revoking{ids: ids, unlisted: entries, names: all}, nil
 	}
 
-	limit := pki.MaxRevocations
-	if reason == pki.Replaced {
-		limit = maxReplaced
-	}
 	rev, err := r.nextList(tx, append(entries, more...), limit)
 	if err != nil {
 		return nil, err
@@ -256,7 +184,7 @@ func (r *Registrar) revokeNames(
 	for i, name := range all {
 		rec := &auditpb.Record{
 			TimeMs: now.UnixMilli(), Actor: actor, Action: "revoked", Subject: subject(name.id), Digest: sum[:],
-			Detail: fmt.Sprintf("%d certificates: %s; list number %d", len(name.certs), reason, rev.list.Number()),
+			Detail: fmt.Sprintf("%d certificates: %s; list number %d", len(name.certs), name.reason, rev.list.Number()),
 		}
 		if i == 0 && len(rev.signed) <= maxStatementKept {
 			rec.Statement = rev.signed

@@ -84,7 +84,7 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 	}
 
 	reason := cmp.Or(req.Reason, "revoked by "+id.String())
-	replaced := reason == pki.Replaced
+	replaced := sparesKey(reason)
 	var entries []pki.Revoked
 	for _, leaf := range leaves {
 		why, isRefused := list.Revoked(leaf)

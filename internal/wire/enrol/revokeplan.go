@@ -1,7 +1,6 @@
 package enrol
 
 import (
-	"context"
 	"slices"
 
 	"dominion/call"
@@ -29,15 +28,6 @@ func (v Revocation) Serials() []string {
 		out = append(out, c.Serial)
 	}
 	return out
-}
-
-// PlanRevoke returns what Revoke would end. It changes nothing and asks no hook.
-func (r *Registrar) PlanRevoke(ctx context.Context, id pki.Identity, serial string) (v Revocation, err error) {
-	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
-		v, err = r.planRevoke(tx, id, serial)
-		return err
-	})
-	return v, err
 }
 
 func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocation, err error) {

@@ -87,15 +87,15 @@ func describeReturn(listed []pki.Revoked, size, limit listSize) string {
 // CheckRoom returns an error with code Busy if the routine removal of a machine would use the part of the list that is
 // reserved for more urgent revocations.
 func (r *Registrar) CheckRoom(ctx context.Context, name, reason string) error {
-	_, err := r.PlanRemovals(ctx, []string{name}, reason)
-	return err
+	machine := Removal{Identity: pki.Identity{Role: pki.Minion, Name: name}}
+	return r.PlanRemovals(ctx, &Removals{All: []Removal{machine}, Reason: reason, IsRoutine: true})
 }
 
 // checkRoom is CheckRoom for the planned removals. It also counts the revocations that wait for the root's key.
 func (r *Registrar) checkRoom(tx Tx, planned []Removal, reason string) error {
 	var wanted [][]pki.Revoked // It has an item for each machine.
 	for _, m := range planned {
-		if m.needsList() {
+		if m.needsList() && m.Identity.Role == pki.Minion {
 			entries, err := entriesOf(m.Certs, reason)
 			if err != nil {
 				return err

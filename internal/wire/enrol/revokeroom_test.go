@@ -54,12 +54,20 @@ func (w *world) enrolAll(names ...string) {
 	}
 }
 
+func listRemovals(machines ...string) *enrol.Removals {
+	b := &enrol.Removals{Reason: "removed", IsRoutine: true}
+	for _, name := range machines {
+		b.All = append(b.All, enrol.Removal{Identity: pki.Identity{Role: pki.Minion, Name: name}})
+	}
+	return b
+}
+
 func (w *world) removeAll(names ...string) ([]enrol.Removal, error) {
-	all, err := w.PlanRemovals(w.t.Context(), names, "removed")
-	if err != nil {
+	b := listRemovals(names...)
+	if err := w.PlanRemovals(w.t.Context(), b); err != nil {
 		return nil, err
 	}
-	return all, w.RemoveMachines(w.t.Context(), "operator/alice", all, "removed")
+	return b.All, w.ApplyRemovals(w.t.Context(), "operator/alice", b)
 }
 
 // wantListed revokes an identity, and wants it on the signed list.
@@ -112,13 +120,13 @@ func TestRemovalIsRefusedUnlessAllMachinesFit(t *testing.T) {
 		names = append(names, fmt.Sprint("web", i))
 	}
 	top.enrolAll(names...)
-	plan, err := top.PlanRemovals(t.Context(), names, "removed")
-	if err != nil {
+	plan := listRemovals(names...)
+	if err := top.PlanRemovals(t.Context(), plan); err != nil {
 		t.Fatal(err)
 	}
 
 	fill(t, 49.75, 0, top)
-	wantCode(t, top.RemoveMachines(t.Context(), "operator/alice", plan, "removed"), call.Busy, "of these 20 machines")
+	wantCode(t, top.ApplyRemovals(t.Context(), "operator/alice", plan), call.Busy, "of these 20 machines")
 	if len(top.cut) > 0 || slices.Contains(top.actions(), "revoked") {
 		t.Errorf("%q were revoked", top.cut)
 	}

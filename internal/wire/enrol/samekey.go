@@ -4,11 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"dominion/internal/text/errkind"
 	"dominion/internal/text/errtext"
-	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
 
@@ -154,47 +152,7 @@ func (v Revocation) SameKeyNames() (names []string) {
 	return slices.Compact(names)
 }
 
-// revokeName carries out a plan with SameKey. It marks the certificates of a shared key as replaced, because every
-// release lists those by their serial numbers alone. A sub-overlord calls it again after its parent has listed them.
-func (r *Registrar) revokeName(tx Tx, actor string, id pki.Identity, v *Revocation, reason string) (*revoking, error) {
-	shared := func(c Cert) bool {
-		return slices.ContainsFunc(v.SameKey, func(other Cert) bool { return other.Fingerprint == c.Fingerprint })
-	}
-	certs, err := tx.Certs(id)
-	if err != nil {
-		return nil, err
-	}
-	open, _ := split(certs, func(c Cert) bool { return c.Revoked.IsZero() })
-	valid, ended := split(open, r.mayCount)
-	for _, c := range ended { // They would keep the name in the fleet.
-		if shared(c) || len(v.OtherKeys) == 0 {
-			c.Revoked, c.Reason = r.cfg.Now(), pki.Replaced
-			if err := tx.PutCert(c); err != nil {
-				return nil, err
-			}
-		}
-	}
-	var rev *revoking
-	if serials, _ := split(valid, shared); len(serials) > 0 {
-		if rev, err = r.revoke(tx, actor, id, serials, pki.Replaced); err != nil {
-			return nil, err
-		}
-	} else {
-		list, err := r.list(tx)
-		if err != nil {
-			return nil, err
-		}
-		v.Number = list.Number()
-	}
-	if _, own := split(v.Certs, shared); len(own) > 0 {
-		first := rev
-		if rev, err = r.revoke(tx, actor, id, own, reason); err != nil {
-			return nil, err
-		}
-		if first != nil {
-			rev.unlisted = append(rev.unlisted, first.unlisted...)
-		}
-	}
-	detail := fmt.Sprintf("%s; the key stays valid for %s", reason, strings.Join(v.SameKeyNames(), ", "))
-	return rev, r.record(tx, actor, "cert.revoke", id, nil, truncate.Bytes(detail, 2*pki.MaxReason))
+// sharesKey reports whether another identity stays valid with the key of a certificate.
+func (v Revocation) sharesKey(c Cert) bool {
+	return slices.ContainsFunc(v.SameKey, func(other Cert) bool { return other.Fingerprint == c.Fingerprint })
 }

@@ -67,9 +67,10 @@ func TestRevokingOneNameOfAKeyLeavesTheOther(t *testing.T) {
 	}
 	db2 := w.verify(w.must(enrol.StateGranted)(w.ask("minion/db2", key, "")).Chain, "minion/db2")
 
-	plan, err := w.PlanRevoke(t.Context(), ident(t, "minion/db1"), "")
-	if err != nil || !slices.Equal(plan.SameKeyNames(), []string{"minion/db2"}) {
-		t.Errorf("the plan leaves %q, %v", plan.SameKeyNames(), err)
+	plan := listRemovals("db1")
+	err := w.PlanRemovals(t.Context(), plan)
+	if got := plan.All[0].SameKeyNames(); err != nil || !slices.Equal(got, []string{"minion/db2"}) {
+		t.Errorf("the plan leaves %q, %v", got, err)
 	}
 	if _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/db1"), "", "renamed"); err != nil {
 		t.Fatal(err)

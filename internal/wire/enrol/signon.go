@@ -179,25 +179,20 @@ func findBinding(tx Tx, id pki.Identity) (Binding, bool, error) {
 	return tx.Binding(id.Name)
 }
 
-// revokeAccount revokes certificates, of which there may be none, and refuses the name's further logins. The entry for
-// the account has its digest in the place of a key's.
-func (r *Registrar) revokeAccount(
-	tx Tx, actor string, id pki.Identity, certs []Cert, reason string,
-) (*revoking, error) {
+// barAccount refuses a name's further logins. It returns the entry for the list, which has the account's digest in the
+// place of a key's.
+func (r *Registrar) barAccount(tx Tx, id pki.Identity, reason string) (pki.Revoked, error) {
 	b, _, err := tx.Binding(id.Name)
 	if err != nil {
-		return nil, err
+		return pki.Revoked{}, err
 	}
 	b.Barred = reason
-	if err := tx.PutBinding(id.Name, b); err != nil {
-		return nil, err
-	}
 	bar := pki.Revoked{
 		Serial: []byte(rand.Text()[:20]), Identity: id.String(), NotAfter: r.cfg.Now().Add(barLife), Reason: reason,
 	}
 	account, _ := hex.DecodeString(b.Account) // The store refuses the name in any case.
 	copy(bar.Key[:], account)
-	return r.revoke(tx, actor, id, certs, reason, bar)
+	return bar, tx.PutBinding(id.Name, b)
 }
 
 // Readmit lets a name log in again. With unbind, the next account that asks gets it. Codes: NotFound.

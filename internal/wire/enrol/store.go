@@ -153,6 +153,8 @@ type NodeTx interface {
 
 // OverlordTx keeps the data about other overlords.
 type OverlordTx interface {
+	// Overlords returns the sorted names of the overlords that have certificates, valid or not.
+	Overlords() ([]string, error)
 	// LogOwner returns the overlord that an audit log's id was certified for, or "".
 	LogOwner(logID string) (overlord string, err error)
 	SetLogOwner(logID, overlord string) error

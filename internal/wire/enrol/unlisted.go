@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,36 +15,52 @@ import (
 // Only the root's key signs revocation lists. An overlord without it marks the certificates in its
 // store and refuses them at once. They are "unlisted" until the host of that key has answered.
 
-// listTime is how long Revoke waits for that host.
+// listTime is how long a revocation waits for that host.
 const listTime = 15 * time.Second
 
-// listNow tries once to get a list that names a revocation's certificates. Relist tries again.
-func (r *Registrar) listNow(ctx context.Context, actor string, v *Revocation, reason string) {
+// listNow tries once to get a list that names revoked certificates. Relist tries again.
+func (r *Registrar) listNow(ctx context.Context, actor string, names []revokedName) (number uint64, isListed bool) {
 	ctx, stop := context.WithTimeout(ctx, listTime)
 	defer stop()
 	var err error
 	if r.cfg.ListAway != nil {
-		v.Number, err = r.listAway(ctx)
+		number, err = r.listAway(ctx)
 	} else {
-		v.Number, err = r.listAbove(ctx, actor, v.Certs, reason)
+		number, err = r.listAbove(ctx, actor, names)
 	}
-	if v.Unlisted = err != nil; v.Unlisted {
-		r.cfg.Log.Warn("revoked here, but not on the revocation list yet", "certificates", len(v.Certs), "error", err)
+	if err != nil {
+		r.cfg.Log.Warn("revoked here, but not on the revocation list yet", "names", len(names), "error", err)
 	}
+	return number, err == nil
 }
 
-// listAbove asks the host of the root's key, through the parent, to list certs.
-func (r *Registrar) listAbove(ctx context.Context, actor string, certs []Cert, reason string) (number uint64, err error) {
-	for some := range slices.Chunk(certs, pki.MaxRevokeCerts) {
-		req := pki.RevokeRequest{Overlord: r.cfg.Overlord, Reason: reason, Actor: actor}
-		for _, c := range some {
-			req.Leaves = append(req.Leaves, c.DER)
+// listAbove asks the host of the root's key, through the parent, to list certificates.
+func (r *Registrar) listAbove(ctx context.Context, actor string, names []revokedName) (number uint64, err error) {
+	byReason := make(map[string][][]byte)
+	for _, name := range names {
+		reason := chooseListedReason(name.reason)
+		for _, c := range name.certs {
+			byReason[reason] = append(byReason[reason], c.DER)
 		}
-		if number, err = r.cfg.RelayRevoke(ctx, req); err != nil {
-			return 0, err
+	}
+
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		for leaves := range slices.Chunk(byReason[reason], pki.MaxRevokeCerts) {
+			req := pki.RevokeRequest{Overlord: r.cfg.Overlord, Leaves: leaves, Reason: reason, Actor: actor}
+			if number, err = r.cfg.RelayRevoke(ctx, req); err != nil {
+				return 0, err
+			}
 		}
 	}
 	return number, nil
+}
+
+// chooseListedReason returns what the list says of a certificate with a stored reason.
+func chooseListedReason(stored string) string {
+	if sparesKey(stored) {
+		return pki.Replaced
+	}
+	return stored
 }
 
 // Unlisted returns the newest signed list, and entries for the revoked certificates that it lacks.

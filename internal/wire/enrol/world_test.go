@@ -183,6 +183,15 @@ func (t *memoryTx) Audit(r *auditpb.Record) error {
 	return nil
 }
 
+func (t *memoryTx) Overlords() (names []string, _ error) {
+	for _, c := range t.certs {
+		if c.Identity.Role == pki.Overlord {
+			names = append(names, c.Identity.Name)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names))), nil
+}
+
 func (t *memoryTx) LogOwner(logID string) (string, error) { return t.logs[logID], nil }
 
 func (t *memoryTx) SetLogOwner(logID, overlord string) error {

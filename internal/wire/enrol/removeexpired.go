@@ -7,12 +7,14 @@ import (
 	"dominion/internal/trust/pki"
 )
 
-// remove takes a machine or overlord whose certificates have all expired out of the fleet. The revocation
+// removeExpired takes a machine or overlord whose certificates have all expired out of the fleet. The revocation
 // list does not change, so the root's key is not needed. Like a revoked key, the removed key never gets
 // another certificate.
-func (r *Registrar) remove(tx Tx, actor string, id pki.Identity, v Revocation, reason string) error {
+func (r *Registrar) removeExpired(tx Tx, actor string, m *Removal, reason string) error {
+	id := m.Identity
+	v := m.Revocation
 	for _, c := range v.Certs {
-		c.Revoked, c.Reason = r.cfg.Now(), reason
+		c.Revoked, c.Reason = r.cfg.Now(), m.chooseReason(c, reason)
 		if err := tx.PutCert(c); err != nil {
 			return err
 		}
@@ -26,6 +28,26 @@ func (r *Registrar) remove(tx Tx, actor string, id pki.Identity, v Revocation, r
 		return err
 	}
 	return r.record(tx, actor, "revoked", id, nil, fmt.Sprintf("removed from the fleet: %s; its certificates had ended, the last on %s", reason, day(lastOf(v.Certs).NotAfter)))
+}
+
+// replaceExpired marks the expired certificates of a name whose key stays valid. They would keep it in the fleet.
+func (r *Registrar) replaceExpired(tx Tx, m *Removal) error {
+	certs, err := tx.Certs(m.Identity)
+	if err != nil {
+		return err
+	}
+	for _, c := range certs {
+		hasExpired := c.Revoked.IsZero() && !r.mayCount(c)
+		if !hasExpired || (len(m.OtherKeys) > 0 && !m.sharesKey(c)) {
+			continue
+		}
+		c.Revoked = r.cfg.Now()
+		c.Reason = pki.Replaced
+		if err := tx.PutCert(c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // lastOf returns the certificate that expires last. certs must not be empty.
