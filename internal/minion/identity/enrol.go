@@ -192,6 +192,11 @@ func (k *Keeper) askWith(ctx context.Context, addr, token, read string, attempts
 	g, err := k.ask(asking, enrol.Options{
 		Address: addr, Pin: k.trust.Pin(), Identity: pki.Identity{Role: pki.Minion, Name: k.cfg.Name},
 		Key: crypto.Signer(k.key), Token: token, Attempts: attempts, Dialer: k.cfg.Dialer,
+		OnRejected: func(list []byte) { // Only the list stops the work of an overlord that it no longer dials.
+			if len(k.enrolledWith()) > 0 {
+				k.takeList(addr, list)
+			}
+		},
 		Progress: func(p enrol.Progress) {
 			said = k.progress(addr, p, said)
 			// A machine that was replaced gets no session, and learns only from this list that its work is stopped.

@@ -102,6 +102,11 @@ func (l *Link) Rejoin(ctx context.Context) error {
 		Address: p.CurrentAddress(), Pin: p.Pin, Identity: pki.Identity{Role: pki.Overlord, Name: l.Config.Name}, Key: l.Keys.Sub.TLS,
 		Overlord: &req, Attempts: attempts, Progress: func(p enrol.Progress) { said = l.tellJoining(p, said) },
 		Dialer: l.Config.ParentDialer(),
+		OnRejected: func(list []byte) { // It stops the machines and overlords below this one too.
+			if err := p.Agent.TakeRevocations(list); err != nil {
+				l.Log.Warn("revocation list not accepted", "parent", p.Name, "error", err)
+			}
+		},
 	})
 	if err != nil {
 		return err

@@ -54,6 +54,8 @@ type Options struct {
 	Attempts int
 	// Progress is called on Ask's goroutine before each wait for a retry. May be nil.
 	Progress func(Progress)
+	// OnRejected gets the signed revocation list that comes with a rejection, unverified. May be nil.
+	OnRejected func(revocations []byte)
 	// OnEphemeral is called on Ask's goroutine if the overlord says that Token is ephemeral. It may be nil.
 	OnEphemeral func()
 }
@@ -151,6 +153,10 @@ func (a *asker) run(ctx context.Context) (*Granted, error) {
 	for {
 		resp, err := a.once(ctx)
 		if err == nil && resp.Msg.State != apipb.EnrolResponse_PENDING {
+			hasList := resp.Msg.State == apipb.EnrolResponse_REJECTED && len(resp.Msg.Revocations) > 0
+			if hasList && a.OnRejected != nil {
+				a.OnRejected(resp.Msg.Revocations)
+			}
 			granted, err := a.finish(resp.Msg)
 			return granted, errkind.Mark(err, errkind.Kind(resp.Header().Get(errkind.Header)))
 		}
