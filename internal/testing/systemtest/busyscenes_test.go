@@ -171,6 +171,14 @@ func (b *busyTree) changeIdentities() {
 		return number > 0 && number >= newest
 	})
 
+	// The site must learn from the top that an offline machine has not moved.
+	gone := low.minion("low-3")
+	low.until("low-3 is connected", func() bool { return low.machine("low-3").GetConnected() })
+	b.awaitRepetitions()
+	gone.stop()
+	low.until("low-3 is offline", func() bool { return !low.machine("low-3").GetConnected() })
+	low.root.do("machines remove low-3").lacks("whether it has moved")
+
 	b.awaitRepetitions()
 	dialled.stop()
 	top.ageCertificate("m01", pki.MinionLife-day)

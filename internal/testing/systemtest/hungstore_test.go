@@ -142,6 +142,7 @@ func TestFleetStopsGetThroughAHungStore(t *testing.T) {
 		{"Maintenance", "maintenance set m*,low-* --for 3h", orders, "maintenance.begin"},
 		{"RevokeMachine", "cert revoke m01", "m01:order m01:schedule", "revoked"},
 		{"RemoveMachine", "machines remove m01", "m01:order m01:schedule", "revoked"},
+		{"RemoveMachines", "machines remove m0* --overlord-hosts --yes", "m01:order m01:schedule", "revoked"},
 		{"RemoveSubOverlord", "machines remove low", "low-1:order low-1:schedule", "revoked"},
 		{"RevokeOperator", "cert revoke operator/bob", orders, "revoked"},
 		{"RemoveOperator", "operator remove bob", orders + " commands", "revoked"},
@@ -193,6 +194,8 @@ func TestFleetStopsGetThroughAHungStore(t *testing.T) {
 				wait.Promise(t, "the stop arrives", time.Since(began), limit)
 				if outage.isBelow {
 					command.exits(0)
+				} else if stop.name == "RemoveMachines" {
+					command.exits(3).prints("not stored yet")
 				} else {
 					command.exits(1).tells("not stored yet")
 				}

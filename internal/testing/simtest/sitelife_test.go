@@ -1,0 +1,288 @@
+package simtest
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/internal/minion"
+	"dominion/target"
+)
+
+// siteLife has web1 at the top, web2 at east, web3 at deep below east, and web4 at west. A schedule covers web*.
+type siteLife struct {
+	*site
+	east, deep, west *site
+	agents           map[string]*agent
+	runs             *ledger
+}
+
+func startSiteLife(top *site) *siteLife {
+	top.useOneFleet()
+	top.start(0)
+	f := &siteLife{site: top, east: top.subLikeTop("east"), west: top.subLikeTop("west"), runs: top.ledger("tick")}
+	f.deep = f.east.subLikeTop("deep")
+	f.agents = map[string]*agent{
+		"web1": top.enrolWith("web1", "", ""), "web2": f.east.enrolWith("web2", "", "env=prod"),
+		"web3": f.deep.enrolWith("web3", "", ""), "web4": f.west.enrolWith("web4", "", ""),
+	}
+	time.Sleep(newsTime)
+	top.root.do("schedule set tick web* --every 10s --shell --", f.runs.Line)
+	return f
+}
+
+// listRunning returns the machines that run the schedule within half a minute, after the news has spread.
+func (f *siteLife) listRunning() string {
+	f.bubble.Pass(20 * time.Second)
+	before := f.runs.Runs()
+	f.bubble.Pass(30 * time.Second)
+
+	counts := make(map[string]int)
+	for _, name := range f.runs.Runs() {
+		counts[name]++
+	}
+	for _, name := range before {
+		counts[name]--
+	}
+	var running []string
+	for name, n := range counts {
+		if n > 3 {
+			f.t.Errorf("%s has run the schedule %d times in three periods", name, n)
+		}
+		if n > 0 {
+			running = append(running, name)
+		}
+	}
+	slices.Sort(running)
+	return strings.Join(running, " ")
+}
+
+// wantSchedule wants exactly these machines to run the schedule, and schedule show to name them.
+func (f *siteLife) wantSchedule(machines string) {
+	f.t.Helper()
+	running := f.listRunning()
+	shown, err := target.Unfold(decode[struct{ Machines string }](f.root.do("schedule show tick -o json"))[0].Machines)
+	noError(f.t, err)
+	if running != machines || strings.Join(shown, " ") != machines {
+		f.t.Errorf("the schedule runs on %q, and names %q; want %q", running, shown, machines)
+	}
+}
+
+// restartAt starts a machine's agent again with other overlords, and with a token of the last.
+func (f *siteLife) restartAt(name string, overlords ...*site) {
+	f.t.Helper()
+	last := overlords[len(overlords)-1]
+	cfg := minion.Config{State: f.agents[name].State, TokenFile: last.createPool(last.root, "--name "+name).file}
+	for _, s := range overlords {
+		cfg.Overlords = append(cfg.Overlords, s.Address)
+	}
+	f.agents[name].stop()
+	f.agents[name] = last.minionWith(name, cfg)
+}
+
+// move follows the manual, except for the removal of the old record.
+func (f *siteLife) move(name string, from, to *site) {
+	f.t.Helper()
+	f.restartAt(name, from, to)
+	time.Sleep(newsTime)
+	if strings.Contains(to.root.do("cert pending").out.String(), name) {
+		to.root.do("cert sign --replace " + name)
+	}
+	to.Until(name+" is connected", func() bool { return to.machine(name).GetConnected() })
+	f.restartAt(name, to)
+	to.Until(name+" is back", func() bool { return to.machine(name).GetConnected() && !from.machine(name).GetConnected() })
+}
+
+// rebuild starts a site again at its address, with a fresh state directory.
+func (f *siteLife) rebuild(s *site) {
+	f.t.Helper()
+	c := s.Settings()
+	noError(f.t, os.RemoveAll(c.State))
+	c.Token = f.root.do("token create --role overlord --replace --name " + c.Name).word()
+	s.Up()
+	s.Until(c.Name+" has a parent", func() bool { return f.root.try("ping "+c.Name).status == 0 })
+}
+
+func TestMachineMovesBetweenAnyTwoOverlordsAndKeepsTheTopsLabels(t *testing.T) {
+	for _, isPinned := range []bool{true, false} {
+		simulate(t, func(_ *testing.T, top *site) {
+			f := startSiteLife(top)
+			selected := "web2"
+			if isPinned {
+				top.root.do("label set web2 role=shop")
+				top.root.do("group set shops web2")
+				selected = `@shops --where labels.role=="shop"`
+			}
+
+			from := f.east
+			for i, to := range []*site{f.west, top, f.deep, f.east, f.deep, top, f.east} {
+				f.move("web2", from, to)
+				moved := "web2 is enrolled at " + to.config.Name + ", so it keeps its key"
+				from.root.do("machines remove web2 --dry-run").prints(moved)
+				removal := from.root.do("machines remove web2").prints(moved)
+				if i == 0 {
+					removal.prints("LOST", "env=prod")
+				}
+
+				f.wantSchedule("web1 web2 web3 web4")
+				top.root.wantReach(reach{target: selected, ran: "web2"})
+				top.root.try("status").lacks("has left", "is left out")
+				from = to
+			}
+		})
+	}
+}
+
+func TestMovedMachineKeepsItsMaintenanceAtTheTop(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		top.root.do("maintenance set web1 --for 3h --reason moving")
+		f.move("web1", top, f.west)
+		top.root.do("machines remove web1* --yes").prints("MOVED")
+		top.root.do("maintenance list").prints("web1", "moving")
+	})
+}
+
+func TestOnlyTheRemovalOfAnOfflineMachineSparesItsKey(t *testing.T) {
+	for name, step := range map[string]func(f *siteLife){
+		"revoked": func(f *siteLife) {
+			f.move("web2", f.east, f.west)
+			f.east.root.do("cert revoke web2").lacks("MOVED")
+		},
+		"removed while it is connected": func(f *siteLife) {
+			f.restartAt("web2", f.east, f.west)
+			f.bubble.Pass(newsTime)
+			f.east.root.do("machines remove web2").lacks("MOVED")
+		},
+		"removed before it enrols elsewhere": func(f *siteLife) {
+			f.agents["web2"].stop()
+			f.east.root.do("machines remove web2").lacks("MOVED")
+			f.bubble.Pass(newsTime)
+			f.restartAt("web2", f.west)
+			f.agents["web2"].awaitSaid("this key was revoked")
+			f.west.root.do("cert list").lacks("web2")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(_ *testing.T, top *site) {
+				f := startSiteLife(top)
+				step(f)
+				f.wantSchedule("web1 web3 web4")
+			})
+		})
+	}
+}
+
+func TestRemovalAtACutOffSiteDoesNotLockAMovedMachineOut(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.move("web2", f.east, f.west)
+		top.Down()
+		f.bubble.Pass(newsTime)
+		f.east.root.do("machines remove web2").prints("the key of web2 at other overlords")
+		top.Up()
+
+		f.bubble.Pass(2 * time.Minute)
+		f.wantSchedule("web1 web2 web3 web4")
+		f.east.root.try("status").lacks("only this overlord refuses")
+	})
+}
+
+func TestRemovingASiteStopsItsWholeBranch(t *testing.T) {
+	for _, tt := range []struct{ line, prints, left string }{
+		{line: "machines remove east", prints: "overlords below it: deep", left: "web1 web4"},
+		{line: "cert revoke overlord/east", prints: "overlords below it: deep", left: "web1 web4"},
+		{line: "machines remove deep", prints: "the way through it to web3", left: "web1 web2 web4"},
+	} {
+		t.Run(tt.line, func(t *testing.T) {
+			simulate(t, func(_ *testing.T, top *site) {
+				f := startSiteLife(top)
+				f.wantSchedule("web1 web2 web3 web4")
+				top.root.do(tt.line).prints(tt.prints).lacks("MAY RUN")
+				f.wantSchedule(tt.left)
+				top.root.do("ping *")
+			})
+		})
+	}
+}
+
+func TestRemovingASiteNamesWhatItCannotReach(t *testing.T) {
+	simulate(t, func(t *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.wantSchedule("web1 web2 web3 web4")
+		local := f.deep.ledger("local")
+		top.login("alice").do("run web3 --at +10m --context alice --overlord "+f.deep.Address+" --shell --", local.Line)
+		f.bubble.Pass(newsTime)
+		f.east.silence(f.deep)
+		top.root.do("machines remove east").prints("MAY RUN", "on deep,web3, not reached")
+		if got := f.listRunning(); got != "web1 web3 web4" {
+			t.Errorf("the schedule runs on %q; want it only on the machine that was named, and outside the branch", got)
+		}
+
+		f.deep.Up() // It learns of the revocation from its parent.
+		f.bubble.Pass(2 * time.Minute)
+		f.wantSchedule("web1 web4")
+		f.bubble.Pass(10 * time.Minute)
+		local.once(0)
+	})
+}
+
+func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.east.enrolWith("web5", "", "").stop()
+		f.east.enrolWith("web6", "", "").stop()
+		f.east.enrolWith("web7", "", "").stop()
+		time.Sleep(newsTime)
+		top.silence(f.east)
+		f.rebuild(f.east)
+		top.restart()
+		f.bubble.Pass(5 * time.Minute)
+
+		top.root.wantReach(reach{target: "web*", ran: "web1 web3 web4", unreachable: "web2 web5 web6 web7"})
+		top.root.ends(3, "ping web*").tells("it has not enrolled at east again")
+		top.root.do("machines web2").prints("unreachable")
+		top.root.try("status").prints("4 machines have not enrolled again at their rebuilt sites: web[2,5-7]")
+		top.root.ends(1, "cert revoke web5").tells("dominion machines remove web5")
+		f.wantSchedule("web1 web3 web4")
+
+		f.east.root.do("cert sign web2")
+		top.root.do("machines remove web5")
+		top.root.do("machines remove web6,web7 --yes")
+		top.restart()
+		f.bubble.Pass(time.Minute)
+		f.wantSchedule("web1 web2 web3 web4")
+		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4"})
+		top.root.try("status").lacks("rebuilt")
+	})
+}
+
+func TestRebuiltDeepSiteKeepsItsMachines(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.east.silence(f.deep)
+		f.rebuild(f.deep)
+		f.bubble.Pass(time.Minute)
+		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web4", unreachable: "web3"}).within(time.Second)
+
+		f.deep.root.do("cert sign web3")
+		f.bubble.Pass(time.Minute)
+		f.wantSchedule("web1 web2 web3 web4")
+	})
+}
+
+func TestTopNamesTheSiteThatCanRevokeAMachine(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		top.root.do("token create --name web3") // Withdrawing it would be no revocation.
+		top.root.ends(1, "cert revoke web3 --reason stolen").tells(
+			"the site deep", "there: dominion cert revoke web3 --reason stolen\n", "dominion cert revoke overlord/deep")
+		top.root.ends(1, "cert revoke deep").tells("dominion cert revoke overlord/deep")
+		top.root.ends(4, "machines remove web2").tells("the site east", "there: dominion machines remove web2")
+		top.root.ends(4, "machines remove web[2-9]* --offline-for 1h").tells(
+			"there: dominion machines remove web2 --offline-for 1h", "there: dominion machines remove web4 --offline-for 1h")
+		f.wantSchedule("web1 web2 web3 web4")
+	})
+}
