@@ -12,10 +12,10 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/nameset"
+	"dominion/internal/text/owners"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
@@ -185,7 +185,7 @@ func (cm *Manager) chooseRemovals(
 }
 
 // leaveToSites leaves out the machines below sub-overlords, with the command that removes them there.
-func (s *selection) leaveToSites(r *apipb.RemoveMachinesRequest, owners directory.Owners, below []string) {
+func (s *selection) leaveToSites(r *apipb.RemoveMachinesRequest, atSites owners.Table, below []string) {
 	var filter string
 	switch {
 	case r.OfflineMs > 0:
@@ -195,10 +195,10 @@ func (s *selection) leaveToSites(r *apipb.RemoveMachinesRequest, owners director
 	}
 
 	spell := func(machines []string) string { return newTargetRequest(r, nil).spellCommand(machines) + filter }
-	sentences := owners.Describe("the certificate", spell)
-	for i, site := range owners.ListSites() {
-		s.leftOut[sentences[i]] = owners[site]
-		below = nameset.Subtract(below, owners[site])
+	sentences := atSites.Describe("the certificate", spell)
+	for i, site := range atSites.ListSites() {
+		s.leftOut[sentences[i]] = atSites[site]
+		below = nameset.Subtract(below, atSites[site])
 	}
 	if len(below) > 0 { // The caller may not see their sites.
 		s.leftOut[isBelow] = below
