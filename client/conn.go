@@ -95,6 +95,8 @@ type Conn struct {
 	Proofs          apipbconnect.ProofServiceClient
 
 	RosterPreview apipbconnect.RosterPreviewServiceClient
+	// Owners needs an overlord that is newer than 0.5.0.
+	Owners apipbconnect.OwnerServiceClient
 	Cleanup       apipbconnect.CleanupServiceClient
 	Removal       apipbconnect.RemovalServiceClient
 
@@ -322,6 +324,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
 	c.Groups = apipbconnect.NewGroupServiceClient(hc, base, opts...)
 	c.Previews = apipbconnect.NewPreviewServiceClient(hc, base, opts...)
+	c.Owners = apipbconnect.NewOwnerServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.ScheduleControl = apipbconnect.NewScheduleControlServiceClient(hc, base, opts...)

@@ -1108,9 +1108,12 @@ type TreeOverlord struct {
 	Problem   string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why the machines of this sub-overlord are unreachable; empty if it answered
 	// true if the sub-overlord reported only names and states, because it or an overlord above it has an older version,
 	// or was restored from a backup
-	Brief         bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Brief bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
+	// the number of requests for a certificate that wait at this sub-overlord; absent if that is unknown, because it is
+	// silent, because it or an overlord above it has an older version, or because the caller may not read all machines
+	PendingRequests *uint64 `protobuf:"varint,6,opt,name=pending_requests,json=pendingRequests,proto3,oneof" json:"pending_requests,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TreeOverlord) Reset() {
@@ -1176,6 +1179,13 @@ func (x *TreeOverlord) GetBrief() bool {
 		return x.Brief
 	}
 	return false
+}
+
+func (x *TreeOverlord) GetPendingRequests() uint64 {
+	if x != nil && x.PendingRequests != nil {
+		return *x.PendingRequests
+	}
+	return 0
 }
 
 // Notice is one line of dominion status. It says whether something that an administrator sets up, such as a policy or
@@ -4806,7 +4816,7 @@ type SetGroupResponse struct {
 	Unknown string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // given names that belong to no machine and no node (folded, as in web[1-3])
 	// true if the group's condition uses labels and no facts, so that a policy can use the group
 	ByLabels      bool     `protobuf:"varint,3,opt,name=by_labels,json=byLabels,proto3" json:"by_labels,omitempty"`
-	Hints         []string `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`          // human-readable hints about labels in the condition that may be mistyped
+	Hints         []string `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`          // human-readable hints, such as labels in the condition that may be mistyped
 	Unchanged     bool     `protobuf:"varint,5,opt,name=unchanged,proto3" json:"unchanged,omitempty"` // true if the group was already like this, so that nothing was stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4923,6 +4933,7 @@ func (x *DeleteGroupRequest) GetName() string {
 
 type DeleteGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hints         []string               `protobuf:"bytes,1,rep,name=hints,proto3" json:"hints,omitempty"` // human-readable notes about sub-overlords that have not answered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4955,6 +4966,13 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
 	return file_apipb_api_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *DeleteGroupResponse) GetHints() []string {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
 }
 
 type BuildMapRequest struct {
@@ -9411,13 +9429,15 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\toverlords\x18\x02 \x03(\v2\x19.dominion.v1.TreeOverlordR\toverlords\x12-\n" +
 	"\anotices\x18\x03 \x03(\v2\x13.dominion.v1.NoticeR\anotices\x12\x18\n" +
 	"\amissing\x18\x04 \x01(\tR\amissing\x12\x1c\n" +
-	"\tconflicts\x18\x05 \x01(\tR\tconflicts\"\x8c\x01\n" +
+	"\tconflicts\x18\x05 \x01(\tR\tconflicts\"\xd1\x01\n" +
 	"\fTreeOverlord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\x04R\bmachines\x12\x1c\n" +
 	"\tconnected\x18\x03 \x01(\x04R\tconnected\x12\x18\n" +
 	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x14\n" +
-	"\x05brief\x18\x05 \x01(\bR\x05brief\"L\n" +
+	"\x05brief\x18\x05 \x01(\bR\x05brief\x12.\n" +
+	"\x10pending_requests\x18\x06 \x01(\x04H\x00R\x0fpendingRequests\x88\x01\x01B\x13\n" +
+	"\x11_pending_requests\"L\n" +
 	"\x06Notice\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x12\n" +
@@ -9749,8 +9769,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05hints\x18\x04 \x03(\tR\x05hints\x12\x1c\n" +
 	"\tunchanged\x18\x05 \x01(\bR\tunchanged\"(\n" +
 	"\x12DeleteGroupRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
-	"\x13DeleteGroupResponse\"y\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"+\n" +
+	"\x13DeleteGroupResponse\x12\x14\n" +
+	"\x05hints\x18\x01 \x03(\tR\x05hints\"y\n" +
 	"\x0fBuildMapRequest\x12\x16\n" +
 	"\x06append\x18\x01 \x01(\bR\x06append\x12\x1d\n" +
 	"\n" +
@@ -10504,6 +10525,7 @@ func file_apipb_api_proto_init() {
 	file_apipb_node_proto_init()
 	file_apipb_rollout_proto_init()
 	file_apipb_api_proto_msgTypes[5].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[9].OneofWrappers = []any{}
 	file_apipb_api_proto_msgTypes[36].OneofWrappers = []any{
 		(*CallEvent_Accepted)(nil),
 		(*CallEvent_Output)(nil),

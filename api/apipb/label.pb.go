@@ -320,7 +320,8 @@ type SetLabelsResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changed string                 `protobuf:"bytes,1,opt,name=changed,proto3" json:"changed,omitempty"` // the machines whose labels have changed (folded, as in web[1-3])
 	// given names that are neither enrolled at this overlord nor in the map (folded, as in web[1-3])
-	Unknown       string `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	Unknown       string   `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	Hints         []string `protobuf:"bytes,3,rep,name=hints,proto3" json:"hints,omitempty"` // human-readable notes about sub-overlords that have not answered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -369,6 +370,13 @@ func (x *SetLabelsResponse) GetUnknown() string {
 	return ""
 }
 
+func (x *SetLabelsResponse) GetHints() []string {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
+}
+
 var File_apipb_label_proto protoreflect.FileDescriptor
 
 const file_apipb_label_proto_rawDesc = "" +
@@ -399,10 +407,11 @@ const file_apipb_label_proto_rawDesc = "" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
 	"\x11SetLabelsResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\tR\achanged\x12\x18\n" +
-	"\aunknown\x18\x02 \x01(\tR\aunknown2\xa2\x01\n" +
+	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x14\n" +
+	"\x05hints\x18\x03 \x03(\tR\x05hints2\xa2\x01\n" +
 	"\fLabelService\x12F\n" +
 	"\x06Labels\x12\x1a.dominion.v1.LabelsRequest\x1a\x1b.dominion.v1.LabelsResponse\"\x03\x90\x02\x01\x12J\n" +
 	"\tSetLabels\x12\x1d.dominion.v1.SetLabelsRequest\x1a\x1e.dominion.v1.SetLabelsResponseB\x14Z\x12dominion/api/apipbb\x06proto3"

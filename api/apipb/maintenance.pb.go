@@ -84,10 +84,12 @@ func (x *ListMaintenanceRequest) GetDelegate() bool {
 }
 
 type MaintenanceList struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Maintenance   []*Maintenance         `protobuf:"bytes,1,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Planned       []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"`   // maintenance that is planned and has not begun
-	Coverage      *Coverage              `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"` // set only by ListMaintenance
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Maintenance []*Maintenance         `protobuf:"bytes,1,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
+	Planned     []*Maintenance         `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"`   // maintenance that is planned and has not begun
+	Coverage    *Coverage              `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"` // set only by ListMaintenance
+	// set only by EndMaintenance: human-readable notes about sub-overlords that have not answered
+	Hints         []string `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +141,13 @@ func (x *MaintenanceList) GetPlanned() []*Maintenance {
 func (x *MaintenanceList) GetCoverage() *Coverage {
 	if x != nil {
 		return x.Coverage
+	}
+	return nil
+}
+
+func (x *MaintenanceList) GetHints() []string {
+	if x != nil {
+		return x.Hints
 	}
 	return nil
 }
@@ -341,11 +350,12 @@ const file_apipb_maintenance_proto_rawDesc = "" +
 	"\x16ListMaintenanceRequest\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\x12\x1a\n" +
-	"\bdelegate\x18\x03 \x01(\bR\bdelegate\"\xb4\x01\n" +
+	"\bdelegate\x18\x03 \x01(\bR\bdelegate\"\xca\x01\n" +
 	"\x0fMaintenanceList\x12:\n" +
 	"\vmaintenance\x18\x01 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x122\n" +
 	"\aplanned\x18\x02 \x03(\v2\x18.dominion.v1.MaintenanceR\aplanned\x121\n" +
-	"\bcoverage\x18\x03 \x01(\v2\x15.dominion.v1.CoverageR\bcoverage\"\x7f\n" +
+	"\bcoverage\x18\x03 \x01(\v2\x15.dominion.v1.CoverageR\bcoverage\x12\x14\n" +
+	"\x05hints\x18\x04 \x03(\tR\x05hints\"\x7f\n" +
 	"\x17BeginMaintenanceRequest\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x1b\n" +
 	"\tlength_ms\x18\x02 \x01(\x04R\blengthMs\x12\x16\n" +

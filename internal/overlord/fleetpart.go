@@ -36,6 +36,7 @@ func (o *Overlord) declareFleetPart() core.Part {
 			mux.Handle(apipbconnect.NewFleetServiceHandler(fleetService{fleetAPI{o}, o.jobs, o.targets}, options,
 				connect.WithReadMaxBytes(maxWithMap)))
 			mux.Handle(apipbconnect.NewGroupServiceHandler(o.targets, options))
+			mux.Handle(apipbconnect.NewOwnerServiceHandler(o.targets, options))
 		},
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/inventories"
 	"dominion/internal/overlord/records"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -84,17 +85,20 @@ func (tr *Resolver) listReached() []string {
 
 // machinesAndNodes returns the possible members of a group: enrolled machines and nodes yet to enrol.
 func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {
-	known := tr.listReached()
+	nodes, err := tr.listNodes(ctx)
+	if err != nil || len(nodes) == 0 {
+		return tr.listReached(), err
+	}
+	return nameset.Sort(slices.Concat(tr.listReached(), nodes)), nil
+}
+
+// listNodes returns the sorted names of this overlord's nodes.
+func (tr *Resolver) listNodes(ctx context.Context) ([]string, error) {
 	if !tr.Config.Provision.Enabled {
-		return known, nil
+		return nil, nil
 	}
 	nodes, err := tr.Storage.DB.NodeNames(ctx)
-	if err != nil {
-		return nil, err
-	}
-	known = slices.Concat(known, nodes)
-	slices.Sort(known)
-	return slices.Compact(known), nil
+	return nameset.Sort(nodes), err
 }
 
 // query selects the machines that match Target and not exclude. If Narrow is set they must be in among,

@@ -237,6 +237,15 @@ func declareFields() map[string]fields {
 			"unknown": folded,
 			"hints":   text,
 		},
+		"DeleteGroupResponse": {
+			"hints": text,
+		},
+		"FindOwnersResponse": {
+			"owners":    mapOf(route, folded),
+			"rest":      folded,
+			"undecided": folded,
+			"sites":     folded,
+		},
 		"LabelsResponse": {
 			"labels": rows,
 		},
@@ -249,10 +258,12 @@ func declareFields() map[string]fields {
 		"SetLabelsResponse": {
 			"changed": folded,
 			"unknown": folded,
+			"hints":   text,
 		},
 		"MaintenanceList": {
 			"maintenance": rows,
 			"planned":     rows,
+			"hints":       text,
 		},
 		"Maintenance": {
 			"machines": folded,
