@@ -184,7 +184,7 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			if isPreview {
 				answer, err := admin.PreviewGroup(ctx, conn, req, statErr == nil)
 				if err == nil {
-					a.noteGroupCondition(req, answer.GetOutcome())
+					a.noteGroupHints(cmd, req, answer.GetOutcome())
 				}
 				return a.ShowPreview(setting, answer.GetPreview(), err)
 			}
@@ -193,7 +193,7 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			if err != nil {
 				return err
 			}
-			a.noteGroupCondition(req, done)
+			a.noteGroupHints(cmd, req, done)
 			if done.GetUnchanged() {
 				a.NoteUnchanged(setting)
 			}
@@ -214,9 +214,9 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	return cmd
 }
 
-func (a *app) noteGroupCondition(req *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
+func (a *app) noteGroupHints(cmd *cobra.Command, req *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
 	for _, hint := range done.GetHints() {
-		a.Note("dominion group set: %s", hint)
+		a.Note("%s: %s", cmd.CommandPath(), hint)
 	}
 	if req.Where != "" && !done.GetByLabels() {
 		a.Note("dominion group set: a line of the policy that names @%s allows nothing, because this group "+
@@ -254,15 +254,13 @@ func (a *app) groupDeleteCmd() *cobra.Command {
 		Args: cli.Args(1, 1, "a group's name"), ValidArgsFunction: a.CompleteGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			name := cli.GroupName(words[0])
-			req := connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})
 			if isPreview {
-				resp, err := conn.Previews.PreviewDeleteGroup(ctx, req)
+				resp, err := conn.Previews.PreviewDeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
 				return a.ShowPreviewAnswer(cli.Setting{Kind: "group", Name: name}, resp, err)
 			}
-			if _, err := conn.Fleet.DeleteGroup(ctx, req); err != nil {
+			if err := admin.DeleteGroup(ctx, conn, name); err != nil {
 				return err
 			}
-			admin.NoteSchedulesOfGroup(ctx, conn, name)
 			if a.Output == cli.OutText {
 				return nil
 			}

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
@@ -24,6 +25,9 @@ func ChangeGroup(
 		return nil, err
 	}
 	resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(r))
+	if call.CodeOf(err) == call.Conflict { // A site keeps its members, but this overlord's own are removed.
+		NoteSchedulesOfGroup(ctx, conn, r.Name)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -31,6 +35,18 @@ func ChangeGroup(
 	noteAddedMembers(ctx, conn, r, resp.Msg)
 	NoteSchedulesOfGroup(ctx, conn, r.Name)
 	return resp.Msg, nil
+}
+
+// DeleteGroup deletes a group. It fails if a site has a group of that name, after it has deleted the overlord's own.
+func DeleteGroup(ctx context.Context, conn *client.Conn, name string) error {
+	resp, err := conn.Fleet.DeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
+	if err == nil {
+		mistake.Note(ctx, resp.Msg.GetHints()...)
+	}
+	if err == nil || call.CodeOf(err) == call.Conflict {
+		NoteSchedulesOfGroup(ctx, conn, name)
+	}
+	return err
 }
 
 // PreviewGroup is ChangeGroup without the change.

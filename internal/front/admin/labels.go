@@ -7,9 +7,11 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/text/errkind"
+	"dominion/internal/work/mistake"
 	"dominion/target"
 )
 
@@ -22,6 +24,9 @@ func SetLabels(
 		return nil, nil, err
 	}
 	resp, err := conn.Labels.SetLabels(ctx, connect.NewRequest(r))
+	if call.CodeOf(err) == call.Conflict { // A site keeps its labels, but this overlord's own are removed.
+		noteSchedulesOfMachines(ctx, conn, listLabelled(r))
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -31,6 +36,14 @@ func SetLabels(
 		noteSchedulesOfMachines(ctx, conn, changed)
 	}
 	return changed, unknown, err
+}
+
+func listLabelled(r *apipb.SetLabelsRequest) (machines []string) {
+	for _, c := range r.GetChanges() {
+		some, _ := target.Unfold(c.GetMachines()) // The overlord has accepted them.
+		machines = append(machines, some...)
+	}
+	return machines
 }
 
 // PreviewLabels asks what a change of labels would do. A released overlord has only a dry run, whose answer lacks the
@@ -68,6 +81,7 @@ func ReadLabelOutcome(
 	if len(unknown) > 0 {
 		noteUnenrolled(ctx, conn, m.GetUnknown())
 	}
+	mistake.Note(ctx, m.GetHints()...)
 	return changed, unknown, nil
 }
 

@@ -207,6 +207,8 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 		return out, err
 	}
 
+	mistake.Note(ctx, resp.Msg.GetHints()...)
+
 	ended := out.Periods.ListPeriods()
 	isAsTyped := len(ended) == 1 && ended[0].By == m.operator && len(ended[0].Machines) == len(e.Machines)
 	if !isAsTyped {

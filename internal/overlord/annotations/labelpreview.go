@@ -40,12 +40,17 @@ func (p LabelPreview) PreviewSetLabels(
 		return nil, err
 	}
 
+	hints, err := s.checkLabelsAtSites(ctx, changes, true)
+	if err != nil {
+		return nil, err
+	}
+
 	changed := slices.Sorted(maps.Keys(after))
 	_, hidden := caller.ViewOf(ctx).Split(policy.Facts, changed)
 	return connect.NewResponse(&apipb.PreviewLabelsResponse{
 		Preview: compareLabels(before, after, hidden),
 		Outcome: &apipb.SetLabelsResponse{
-			Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
+			Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)), Hints: hints,
 		},
 	}), nil
 }

@@ -69,9 +69,10 @@ func (s *Service) SetLabels(
 	if err != nil {
 		return nil, err
 	}
+	hints, err := s.checkLabelsAtSites(ctx, changes, r.Msg.DryRun)
 	return connect.NewResponse(&apipb.SetLabelsResponse{
-		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
-	}), nil
+		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)), Hints: hints,
+	}), err
 }
 
 // readChanges checks a request, and also returns all of its machines, sorted.

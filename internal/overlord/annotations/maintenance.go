@@ -119,13 +119,16 @@ func (s *Service) EndMaintenance(
 		return slices.Contains(ended[machine], p)
 	})
 	if err == nil {
-		without := slices.DeleteFunc(names, func(name string) bool { return len(ended[name]) > 0 })
+		without := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(ended[name]) > 0 })
 		err = s.Storage.RecordNoMaintenance(ctx, c.Actor(), without)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(storage.DescribeTable(ended)), nil
+
+	out := storage.DescribeTable(ended)
+	out.Hints, err = s.checkMaintenanceAtSites(ctx, r.Msg, names)
+	return connect.NewResponse(out), err
 }
 
 func readTime(ms int64) time.Time {

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -115,13 +116,15 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Condition != nil {
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Condition)
 	}
-	out.Hints = append(out.Hints, req.hints...)
-	return connect.NewResponse(out), nil
+	atSites, err := tr.checkMembersAtSites(ctx, r.Header(), req, false)
+	out.Hints = slices.Concat(out.Hints, req.hints, atSites)
+	return connect.NewResponse(out), err
 }
 
 // groupRequest is a valid request to change a group, from a caller who may do that.
 type groupRequest struct {
 	storage.GroupChange
+	members *target.Expr
 	live    *storage.LiveGroup // live is nil unless the group is to be dynamic.
 	unknown []string           // unknown has the given names that no machine or node has.
 	hints   []string
@@ -152,6 +155,7 @@ func (tr *Resolver) admitAmong(
 	}
 
 	req.GroupChange = storage.GroupChange{Name: name, Named: slices.Concat(res.Names, res.Unknown), Mode: m.Mode}
+	req.members = e
 	req.unknown = res.Unknown
 	if m.Mode == apipb.SetGroupRequest_REMOVE { // A pattern also takes out members that are retired, or below.
 		members, _ := tr.Storage.Group(name)
@@ -207,8 +211,10 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *connect.Request[apipb.De
 	if err != nil {
 		return nil, err
 	}
-	if err := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Msg.Name); err != nil {
-		return nil, err
+	missing := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Msg.Name)
+	if missing != nil && call.CodeOf(missing) != call.NotFound {
+		return nil, missing
 	}
-	return connect.NewResponse(&apipb.DeleteGroupResponse{}), nil
+	hints, err := tr.checkGroupAtSites(ctx, r.Header(), r.Msg.Name, false)
+	return connect.NewResponse(&apipb.DeleteGroupResponse{Hints: hints}), cmp.Or(err, missing)
 }

@@ -45,7 +45,11 @@ func (p GroupPreview) PreviewSetGroup(
 	if next.Where != "" {
 		outcome.Hints = tr.hintAtLabels(ctx, req.live.Condition)
 	}
-	outcome.Hints = append(outcome.Hints, req.hints...)
+	atSites, err := tr.checkMembersAtSites(ctx, r.Header(), req, true)
+	if err != nil {
+		return nil, err
+	}
+	outcome.Hints = slices.Concat(outcome.Hints, req.hints, atSites)
 	if view.HasAll(policy.Names) {
 		outcome.Unknown = target.Fold(req.unknown)
 	}
@@ -97,6 +101,10 @@ func (p GroupPreview) PreviewDeleteGroup(
 	if _, err := p.Resolver.access.Admit(ctx, policy.GroupsDelete, r.Msg.Name); err != nil {
 		return nil, err
 	}
+	hints, err := p.Resolver.checkGroupAtSites(ctx, r.Header(), r.Msg.Name, true)
+	if err != nil {
+		return nil, err
+	}
 	old, members, err := p.Resolver.Storage.FindGroup(ctx, r.Msg.Name)
 	if err != nil {
 		return nil, err
@@ -105,7 +113,11 @@ func (p GroupPreview) PreviewDeleteGroup(
 	}
 
 	changes, err := p.compareGroups(ctx, storage.GroupPlan{Old: old, Before: members}, nil)
-	return connect.NewResponse(changes), err
+	if err != nil {
+		return nil, err
+	}
+	changes.Notes = append(changes.Notes, hints...)
+	return connect.NewResponse(changes), nil
 }
 
 // compareGroups describes a plan. next is nil if the group would be deleted.
