@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
+	"dominion/internal/text/owners"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/frommemory"
 	"dominion/internal/wire/mapchoice"
@@ -207,6 +208,10 @@ func (a fleetAPI) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMin
 	}
 	c, err := a.o.access.Admit(ctx, policy.MinionSet, name)
 	if err != nil {
+		return nil, err
+	}
+	atSite := a.o.Directory.Now().FindOwners(caller.ViewOf(ctx), []string{name})
+	if err := atSite.Refuse("the address", owners.SpellWith("machines set", "address="+r.Msg.DialAddress)); err != nil {
 		return nil, err
 	}
 	st, ok := a.o.Fleet.State(name)

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/store"
+	"dominion/internal/text/owners"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/enrol"
@@ -127,6 +128,9 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	if err != nil {
 		return nil, err
 	}
+	if err := cm.checkReplacement(ctx, r.Msg); err != nil {
+		return nil, err
+	}
 	spec := enrol.TokenSpec{
 		Name: r.Msg.Name, Role: pki.Role(r.Msg.Role), Uses: r.Msg.Uses, Life: time.Duration(r.Msg.LifeMs) * time.Millisecond, Replace: r.Msg.Replace,
 		Labels: r.Msg.Labels, Succeeds: r.Msg.Succeeds,
@@ -148,6 +152,16 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 		resp.Header().Set(install.RosterHeader, v.Digest)
 	}
 	return resp, nil
+}
+
+// checkReplacement refuses a token that would replace a site's machine, whose certificate would stay valid. A token for
+// an overlord at any level comes from the root's key.
+func (cm *Manager) checkReplacement(ctx context.Context, r *apipb.CreateTokenRequest) error {
+	if !r.Replace || pki.Role(r.Role) == pki.Overlord {
+		return nil
+	}
+	atSite := cm.Directory.Now().FindOwners(caller.ViewOf(ctx), []string{strings.ToLower(r.Name)})
+	return atSite.Refuse("the certificate", owners.SpellWith("token create --replace --name"))
 }
 
 func tokenPB(t enrol.Token) *apipb.Token {

@@ -10,6 +10,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/text/owners"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/cluster"
@@ -96,8 +98,26 @@ func (k *Keeper) applyPB(ctx context.Context, c change) (*connect.Response[apipb
 	return connect.NewResponse(out), nil
 }
 
+// checkOwners refuses a change that names a site's machine, unless this overlord's cluster has a node of that name.
+func (k *Keeper) checkOwners(ctx context.Context, nodes []string, spell owners.Spell) error {
+	var missing []string
+	v := k.current()
+	for _, name := range nodes {
+		if v != nil {
+			if _, err := v.doc.Node(name); call.CodeOf(err) != call.NotFound {
+				continue
+			}
+		}
+		missing = append(missing, strings.ToLower(name))
+	}
+	return k.Directory.Now().FindOwners(caller.ViewOf(ctx), missing).Refuse("the cluster data", spell)
+}
+
 // SetMaster implements ClusterServiceHandler.
 func (k *Keeper) SetMaster(ctx context.Context, r *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+	if err := k.checkOwners(ctx, []string{r.Msg.Node}, owners.SpellWith("cluster set-master")); err != nil {
+		return nil, err
+	}
 	return k.edit(ctx, true, r.Msg.Node, "master "+r.Msg.Node, cluster.SetMaster(r.Msg.Node))
 }
 
@@ -107,6 +127,15 @@ func (k *Keeper) SetCandidates(ctx context.Context, r *connect.Request[apipb.Clu
 	if len(names) == 0 || len(names) > cluster.MaxCandidates {
 		return nil, call.Errorf(call.Invalid, "%d nodes; from 1 to %d are allowed", len(names), cluster.MaxCandidates)
 	}
+	verb := "cluster candidate add "
+	if r.Msg.Remove {
+		verb = "cluster candidate remove "
+	}
+	spell := func(machines []string) string { return verb + strings.Join(machines, " ") }
+	if err := k.checkOwners(ctx, names, spell); err != nil {
+		return nil, err
+	}
+
 	subject := strings.Join(names, ",")
 	if r.Msg.Remove {
 		return k.edit(ctx, false, subject, "no candidates any more: "+subject, cluster.RemoveCandidates(names...))
@@ -118,13 +147,18 @@ func (k *Keeper) SetCandidates(ctx context.Context, r *connect.Request[apipb.Clu
 func (k *Keeper) SetNode(ctx context.Context, r *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
 	c := cluster.NodeChange{Primary: r.Msg.Primary, Secondary: r.Msg.Secondary}
 	detail := "node " + r.Msg.Node
+	var flags []string
 	for _, f := range []struct {
 		name  string
 		value *string
 	}{{"primary", c.Primary}, {"secondary", c.Secondary}, {"role", r.Msg.Role}} {
 		if f.value != nil {
 			detail += fmt.Sprintf(", %s %q", f.name, truncate.Bytes(*f.value, 100))
+			flags = append(flags, "--"+f.name, *f.value)
 		}
+	}
+	if err := k.checkOwners(ctx, []string{r.Msg.Node}, owners.SpellWith("cluster node set", flags...)); err != nil {
+		return nil, err
 	}
 	if r.Msg.Role != nil {
 		c.Role = new(cluster.Role(*r.Msg.Role))
@@ -144,6 +178,9 @@ func (k *Keeper) RemoveNode(ctx context.Context, r *connect.Request[apipb.Cluste
 				return nil, call.Errorf(call.Conflict, "node %s is an enrolled machine, and every one is a node; take it out of use with: dominion cluster node set %[1]s --role offline", n.Name)
 			}
 		}
+	}
+	if err := k.checkOwners(ctx, []string{r.Msg.Node}, owners.SpellWith("cluster node remove")); err != nil {
+		return nil, err
 	}
 	return k.edit(ctx, false, r.Msg.Node, "node removed: "+r.Msg.Node, cluster.RemoveNode(r.Msg.Node))
 }

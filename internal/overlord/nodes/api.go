@@ -182,6 +182,9 @@ func (ns *Service) Nodes(ctx context.Context, r *connect.Request[apipb.NodesRequ
 
 // AddNode implements NodeServiceHandler.
 func (ns *Service) AddNode(ctx context.Context, r *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
+	if err := ns.checkOwner(ctx, r.Msg); err != nil {
+		return nil, err
+	}
 	s, c, err := ns.admit(ctx, policy.NodeAdd, truncate.Bytes(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
 	if err != nil {
 		return nil, err

@@ -160,7 +160,7 @@ func (ns *Service) ListenBoot(main net.Listener) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	ln, err := net.Listen("tcp", ns.prov.cfg.Listen)
+	ln, err := ns.Config.Network.Listen("tcp", ns.prov.cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("listen for booting nodes: %w", err)
 	}
