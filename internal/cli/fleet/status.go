@@ -119,7 +119,7 @@ func statusTable(d document.Status) ui.Table {
 		{"overlord", d.Name},
 		{"version", d.Version},
 		{"minions", n(d.Connected) + " connected of " + n(d.Minions)},
-		{"pending", n(d.Pending) + " requests for certificates"},
+		{"pending", n(d.Pending) + " requests for certificates" + d.PendingAtSites.Describe()},
 		{"jobs", n(d.RunningJobs) + " running"},
 		{"audit log", d.LogID + ", " + n(d.LogSize) + " records"},
 		{"revocations", "list " + n(d.Revocations)},
@@ -164,11 +164,13 @@ func addMachines(ctx context.Context, d *document.Status, v treeView, census *ap
 			d.Versions = document.VersionsOf(listMinions(rows))
 		}
 		d.ReplaceMapNotices(s)
+		d.PendingAtSites = document.PendingAtSitesOf(s)
 		return countFurtherDown(s)
 	}
 
 	if d.CountCensus(census) {
 		d.ReplaceMapNotices(census.GetSummary())
+		d.PendingAtSites = document.PendingAtSitesOf(census.GetSummary())
 		return ""
 	}
 
@@ -179,6 +181,7 @@ func addMachines(ctx context.Context, d *document.Status, v treeView, census *ap
 		return ""
 	}
 	d.ReplaceMapNotices(resp.Msg.GetSummary())
+	d.PendingAtSites = document.PendingAtSitesOf(resp.Msg.GetSummary())
 	d.CountTree(resp.Msg)
 	return ""
 }

@@ -3,11 +3,14 @@ package document
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -45,6 +48,9 @@ type Status struct {
 
 	Versions []Version `json:"versions,omitempty"` // of the agents
 	Notices  []Notice  `json:"notices,omitempty"`
+
+	// PendingAtSites is absent without sub-overlords. Pending never includes its requests.
+	PendingAtSites *PendingAtSites `json:"pending_at_sites,omitempty"`
 
 	// With Tree, the keys about machines and versions cover every level.
 	Tree *Tree `json:"tree,omitempty"`
@@ -141,6 +147,46 @@ type Refusals struct {
 func (d Refusals) String() string {
 	return "orders refused by " + phrase.Plural(int(d.Refusing), "machine") + ": " + target.Readable(d.RefusingNames) +
 		"; to see why: dominion machines"
+}
+
+// PendingAtSites is the JSON form of the requests for a certificate that wait at sub-overlords.
+type PendingAtSites struct {
+	Requests uint64            `json:"requests"`
+	Sites    map[string]uint64 `json:"sites"`             // Sites has the sub-overlords at which some wait, by name.
+	Unknown  []string          `json:"unknown,omitempty"` // Unknown has those that have not said how many wait.
+}
+
+// PendingAtSitesOf returns nil for a summary without sub-overlords.
+func PendingAtSitesOf(s *apipb.TreeSummary) *PendingAtSites {
+	if len(s.GetOverlords()) == 0 {
+		return nil
+	}
+	d := &PendingAtSites{Sites: make(map[string]uint64)}
+	for _, o := range s.GetOverlords() {
+		site := path.Base(o.GetPath())
+		if o.PendingRequests == nil {
+			d.Unknown = append(d.Unknown, site)
+		} else if n := o.GetPendingRequests(); n > 0 {
+			d.Requests += n
+			d.Sites[site] += n
+		}
+	}
+	d.Unknown = nameset.Sort(d.Unknown)
+	return d
+}
+
+// Describe returns the end of the line about requests. d may be nil.
+func (d *PendingAtSites) Describe() (text string) {
+	if d == nil {
+		return ""
+	}
+	if d.Requests > 0 {
+		text = fmt.Sprintf("; %d more at %s", d.Requests, phrase.ReadableNames(slices.Sorted(maps.Keys(d.Sites))))
+	}
+	if len(d.Unknown) > 0 {
+		text += "; unknown at " + phrase.ReadableNames(d.Unknown)
+	}
+	return text
 }
 
 // Tree is the JSON form of the overlords below this one.

@@ -31,7 +31,7 @@ func (rt *Router) CountMachines(ctx context.Context, r *apipb.CensusRequest) (*a
 }
 
 func (a TreeAPI) countTree(ctx context.Context, groups bool) (*apipb.Census, error) {
-	ask := session.MapArgs{Details: true, Groups: groups}
+	ask := session.MapArgs{Details: true, Groups: groups, Pending: true}
 	s, err := a.surveyTree(ctx, surveyOptions{ask: ask, wait: listWait, total: listTotal})
 	if err != nil {
 		return nil, err

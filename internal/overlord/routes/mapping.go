@@ -27,6 +27,8 @@ const (
 	pageStep = 1000
 	// probeWaits bounds the probe of a sub-overlord that is sending, in timeouts of the build.
 	probeWaits = 4
+	// pendingWait is well below summaryWait, so that a slow store does not make its overlord look silent.
+	pendingWait = 300 * time.Millisecond
 )
 
 // MapBelow answers session.map with a page of local machines, or relays the request along its path.
@@ -65,6 +67,9 @@ func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (out session.
 	}
 
 	out.Policy = rt.access.ReportPolicyState()
+	if in.Pending {
+		out.Pending = rt.countPending(ctx)
+	}
 	if in.Details {
 		out.Problems = rt.reportProblems(ctx)
 	}
@@ -74,6 +79,21 @@ func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (out session.
 		}
 	}
 	return out, nil
+}
+
+// countPending returns the number of requests for a certificate, or nil if the store does not answer at once.
+func (rt *Router) countPending(ctx context.Context) *uint32 {
+	if rt.Storage.DB.Away() > 0 {
+		return nil
+	}
+	ctx, stop := context.WithTimeout(ctx, pendingWait)
+	defer stop()
+
+	n, err := rt.Storage.PendingCount(ctx)
+	if err != nil {
+		return nil
+	}
+	return new(uint32(n))
 }
 
 // describeOwn returns the machines of a page.

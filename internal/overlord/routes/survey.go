@@ -58,6 +58,7 @@ type report struct {
 	detailed bool
 	problems []session.MapProblem // problems is nil if the overlord, or one on the way, is too old for them.
 	policy   session.PolicyState
+	pending  *uint32 // pending counts the requests for a certificate. It is nil if that is unknown.
 
 	// These are set only for a census.
 	classes []*session.MapClass // classes has the class of each of machines, or nil if its row is complete.
@@ -301,6 +302,7 @@ func (p *prober) keepPage(path delegation.Path, r *report, page session.MapResul
 		size += len(r.problems) * maxProblemText
 	}
 	r.policy = cmp.Or(r.policy, page.Policy)
+	r.pending = cmp.Or(r.pending, page.Pending)
 	r.machines, r.detailed = append(r.machines, page.Machines...), page.Detailed
 	if err := p.spend(branch, size); err != nil || !p.opt.ask.Groups {
 		return err

@@ -11,8 +11,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
+	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
+	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -37,7 +39,7 @@ func (a TreeAPI) Summary(
 	if len(a.Fleet.Subs()) == 0 && len(a.noteGaps().listNotices(false)) == 0 {
 		return connect.NewResponse(&apipb.TreeSummary{}), nil // there is nothing to count or compare
 	}
-	s, err := a.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal})
+	s, err := a.surveyTree(ctx, surveyOptions{ask: session.MapArgs{Pending: true}, wait: summaryWait, total: summaryTotal})
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +57,7 @@ func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb
 	}
 	out.Below -= uint64(len(s.tree.Self.Below))
 	policies := make(map[string]session.PolicyState)
+	seesRequests := caller.ViewOf(ctx).HasAll(policy.Facts)
 	for _, sub := range s.subs {
 		if sub.report != nil {
 			policies[sub.via] = sub.report.policy
@@ -62,6 +65,9 @@ func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb
 		o := &apipb.TreeOverlord{Path: sub.via, Machines: uint64(len(sub.node.Below)), Problem: sub.problem}
 		o.Brief = detailed && sub.report != nil && !sub.report.detailed
 		o.Connected = uint64(sub.connected)
+		if seesRequests && sub.report != nil && sub.report.pending != nil {
+			o.PendingRequests = new(uint64(*sub.report.pending))
+		}
 		out.Overlords = append(out.Overlords, o)
 	}
 	narrowSummary(ctx, s, out)

@@ -214,6 +214,9 @@ type MapArgs struct {
 	Census bool   `json:"census,omitempty"`
 	Known  []byte `json:"known,omitempty"`
 	Names  string `json:"names,omitempty"`
+
+	// Pending asks for MapResult.Pending. Releases up to 0.5.0 ignore and drop it.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // MapResult answers MapArgs.
@@ -228,6 +231,8 @@ type MapResult struct {
 	Problems []MapProblem `json:"problems,omitzero"`
 	// Policy is on the first page.
 	Policy PolicyState `json:"policy,omitempty"`
+	// Pending counts the requests for a certificate, on the first page after MapArgs.Pending. Nil means unknown.
+	Pending *uint32 `json:"pending,omitempty"`
 
 	// Census has all machines that Machines lacks. With it there is no further page.
 	Census *MapCensus `json:"census,omitempty"`
