@@ -14,7 +14,11 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
+	"dominion/internal/text/input"
+	"dominion/internal/text/owners"
 	"dominion/internal/text/phrase"
+	"dominion/internal/wire/enrol"
+	"dominion/internal/work/mistake"
 )
 
 func (a *app) certCmd() *cobra.Command {
@@ -31,7 +35,7 @@ prints. If they match, run dominion cert sign.`,
 		a.certPendingCmd(), a.certSignCmd(), a.certRejectCmd(), a.certListCmd(), a.certRevokeCmd())
 }
 
-func (a *app) certPendingCmd() *cobra.Command {
+func (a *app) certPendingCmd() (cmd *cobra.Command) {
 	return &cobra.Command{
 		Use: "pending [NAME]", Short: "List the waiting certificate requests",
 		Long: `Pending lists the requests that wait for a signature. A request is kept for 7
@@ -66,9 +70,36 @@ machine's name comes from the same key.`,
 					KnownKey: known.KeyFor(p),
 				})
 			}
+			defer a.noteRequestsAtSites(ctx, conn, cmd, words)
 			return cli.List(a.App, "pending", docs, []string{"NAME", "ROLE", "FROM", "SINCE", "FINGERPRINT", "NOTE"}, pendingRow)
 		}),
 	}
+}
+
+// noteRequestsAtSites names the sites at which requests wait, each with this command.
+func (a *app) noteRequestsAtSites(ctx context.Context, conn *client.Conn, cmd *cobra.Command, words []string) {
+	mistake.Note(ctx, admin.DescribeRequestsAtSites(ctx, conn, a.SpellAgain(cmd, words, nil))...)
+}
+
+// addRequestsAtSites completes the outcome of a decision about the requests of a name or glob, which is the only word.
+// If this overlord has no such request, the error names the sites that may have it.
+func (a *app) addRequestsAtSites(
+	ctx context.Context, conn *client.Conn, cmd *cobra.Command, words []string, outcome error,
+) error {
+	_, bare := enrol.CutRole(words[0])
+	_, notAName := input.Name(bare)
+	if notAName != nil && outcome == nil {
+		a.noteRequestsAtSites(ctx, conn, cmd, words)
+	}
+	if call.CodeOf(outcome) != call.NotFound {
+		return outcome
+	}
+
+	sentences := admin.DescribeRequestsAtSites(ctx, conn, a.SpellAgain(cmd, words, nil))
+	if len(sentences) == 0 {
+		return outcome
+	}
+	return owners.Refuse(slices.Insert(sentences, 0, "no such request waits at this overlord")...)
 }
 
 func pendingRow(p document.CertRequest) []string {
@@ -118,7 +149,7 @@ terminal or tunnel. On a terminal it also asks for confirmation, unless you give
 		}
 		resp, err := conn.Admin.SignCert(ctx, connect.NewRequest(&apipb.SignCertRequest{Name: words[0], Fingerprint: fingerprint, Replace: replace}))
 		if err != nil {
-			return err
+			return a.addRequestsAtSites(ctx, conn, cmd, words, err)
 		}
 		if held := resp.Msg.GetHeld(); len(held) > 0 {
 			a.Note("dominion cert sign: left alone: %s (not signed, because the name is in use by another key, "+
@@ -126,7 +157,8 @@ terminal or tunnel. On a terminal it also asks for confirmation, unless you give
 				"dominion cert pending",
 				strings.Join(slices.Compact(slices.Sorted(slices.Values(held))), ", "))
 		}
-		return a.names("signed", words[0], "request of", resp.Msg.GetSigned())
+		err = a.names("signed", words[0], "request of", resp.Msg.GetSigned())
+		return a.addRequestsAtSites(ctx, conn, cmd, words, err)
 	})
 	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
 		"sign only the request with this key `FINGERPRINT`, as cert pending shows it")
@@ -162,17 +194,17 @@ requests from the same key are refused too.`,
 	}
 	cmd.RunE = a.WithStrictConn(cmd, func(ctx context.Context, conn *client.Conn, words []string) error {
 		resp, err := conn.Admin.RejectCert(ctx, connect.NewRequest(&apipb.RejectCertRequest{Name: words[0], Fingerprint: fingerprint}))
-		if err != nil {
-			return err
+		if err == nil {
+			err = a.names("rejected", words[0], "request of", resp.Msg.GetRejected())
 		}
-		return a.names("rejected", words[0], "request of", resp.Msg.GetRejected())
+		return a.addRequestsAtSites(ctx, conn, cmd, words, err)
 	})
 	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
 		"reject only the request with this key `FINGERPRINT`, as cert pending shows it")
 	return cmd
 }
 
-func (a *app) certListCmd() *cobra.Command {
+func (a *app) certListCmd() (cmd *cobra.Command) {
 	return &cobra.Command{
 		Use: "list [NAME]", Aliases: []string{"show"},
 		Short: "List the certificates",
@@ -195,7 +227,18 @@ func (a *app) certListCmd() *cobra.Command {
 			for _, c := range resp.Msg.GetCerts() {
 				docs = append(docs, document.CertOf(c))
 			}
-			return a.listCerts("certificates", docs)
+			if err := a.listCerts("certificates", docs); err != nil {
+				return err
+			}
+
+			// This overlord may have old certificates of a machine that is now at a site, so the whole name is listed.
+			check := cli.SiteCheck{Command: cmd, Subject: "the certificate", Target: req.Name, Words: cli.ReplaceWord(words, 0)}
+			share, err := a.FindSiteShare(ctx, conn, check)
+			a.NoteSiteShare(check, share)
+			if share.IsNamed {
+				return cli.QuietExit(cli.ExitIncomplete)
+			}
+			return err
 		}),
 	}
 }

@@ -75,7 +75,18 @@ unless you give others, and may reuse the names of the old token's machines.`,
 		if err := c.settle(cmd.Flags().Changed); err != nil {
 			return err
 		}
-		return c.run(ctx, conn)
+		if !c.req.Replace || c.req.Role != string(pki.Minion) {
+			return c.run(ctx, conn)
+		}
+
+		check := cli.SiteCheck{
+			Command: cmd, Subject: "the certificate", Target: c.req.Name, MayBeEmpty: true,
+			Words: func(target string) []string { return []string{"--name", target} },
+		}
+		return a.RunOwnPart(ctx, conn, check, func(target string) error {
+			c.req.Name = target
+			return c.run(ctx, conn)
+		})
 	})
 	f := cmd.Flags()
 	f.StringVar(&c.req.Name, "name", "", "`NAME` or glob of the machines that may enrol")

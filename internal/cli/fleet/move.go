@@ -1,7 +1,9 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -74,15 +76,47 @@ command to it with --overlord and --context.`,
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
 		o.HasFixedTimeout = true
 		defer o.TellTooOld()
-		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			return sendMove(ctx, o, strings.Join(addresses, ","), len(words) == 1)
-		})
+		return a.followMove(ctx, cmd, o, words, strings.Join(addresses, ","))
 	})
 	how.Register(cmd)
 	for _, name := range []string{"delegate", "map", "during-maintenance", "connected"} {
 		cmd.Flags().Lookup(name).Hidden = true
 	}
 	return cmd
+}
+
+// followMove gives the order to the overlord's own machines, and shows its job. Without a target, the machines of
+// sites need nothing: their sites are told.
+func (a *app) followMove(
+	ctx context.Context, cmd *cobra.Command, o *jobview.Ordering, words []string, address string,
+) error {
+	if len(words) == 1 {
+		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) { return sendMove(ctx, o, address, true) })
+	}
+
+	check := cli.SiteCheck{
+		Command: cmd, Subject: "the connection", Target: words[1], Words: cli.ReplaceWord(words, 1),
+		Caution: "a site's machines connect only to that site, so give an address of the site; " +
+			"an order there needs a login, and --overlord with --context",
+	}
+	var verdict error // It waits until the job of the own machines is shown.
+	err := o.Follow(ctx, func(ctx context.Context) (out order.Outcome, _ error) {
+		isSent := false
+		verdict = a.RunOwnPart(ctx, o.Sender.Conn, check, func(own string) (err error) {
+			o.Request.Target = own
+			out, err = sendMove(ctx, o, address, false)
+			isSent = err == nil
+			return err
+		})
+		if isSent {
+			return out, nil
+		}
+		return out, verdict
+	})
+	if errors.As(verdict, new(*client.WaitingError)) { // Follow has shown the request for an approval.
+		return err
+	}
+	return cmp.Or(err, verdict)
 }
 
 // reportMissingHosts objects to fewer addresses than the overlord has hosts. Machines give up all others.

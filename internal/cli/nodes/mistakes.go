@@ -9,6 +9,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/admin"
+	"dominion/internal/text/nameset"
 	"dominion/internal/work/mistake"
 	"dominion/target"
 )
@@ -23,18 +25,26 @@ func checkTarget(ctx context.Context, conn *client.Conn, expr, exclude string) e
 		for _, n := range resp.Msg.GetNodes() {
 			found.Names = append(found.Names, n.GetName())
 		}
-		found.Unknown, err = target.Unfold(resp.Msg.GetUnknown())
+		if found.Unknown, err = target.Unfold(resp.Msg.GetUnknown()); err != nil {
+			return found, err
+		}
+
+		// A site's machine is no typing error.
+		share, err := admin.FindSiteShare(ctx, conn, &apipb.FindOwnersRequest{Target: expr, Nodes: true})
+		for _, machines := range share.Owners {
+			found.Names = append(found.Names, machines...)
+			found.Unknown = nameset.Subtract(found.Unknown, machines)
+		}
+		found.Names = nameset.Sort(found.Names)
 		return found, err
 	}
 	_, err := mistake.CheckTarget(ctx, expr, exclude, lookup)
 	return err
 }
 
-// changeNodes is WithConn for a command that changes the nodes which its first word names. The command needs withForce.
-func (a *app) changeNodes(
-	change func(ctx context.Context, conn *client.Conn, words []string) error,
-) func(*cobra.Command, []string) error {
-	return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+// changeNodes is withOwnNodes for a command that changes nodes. The command needs withForce.
+func (a *app) changeNodes(change nodeAction) func(*cobra.Command, []string) error {
+	return a.withOwnNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 		if err := checkTarget(ctx, conn, words[0], ""); err != nil {
 			return err
 		}

@@ -196,7 +196,7 @@ changing only a network card, use "dominion node set NODE mac=..." instead.`,
   # By the MAC addresses of the new machine
   dominion node replace n0003 52:54:00:12:34:56,52:54:00:12:34:57`,
 		Args: cli.Args(2, 2, "a node, and another node or MAC addresses"), ValidArgsFunction: a.completeNode,
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		RunE: a.withOwnNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.ReplaceNode(ctx, connect.NewRequest(&apipb.ReplaceNodeRequest{Name: words[0], By: words[1]}))
 			if err != nil {
 				return err

@@ -71,7 +71,7 @@ func (a *app) powerActionCmd(action, short, long string) *cobra.Command {
 		Use: action + " TARGET", Short: short, Long: long,
 		Example: fmt.Sprintf("  # One node\n  dominion node power %s n0003\n  # A rack without one node, as JSON\n  dominion node power %[1]s @rack4 -x n0007 -o json", action),
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
-		RunE: a.WithConn(p.run),
+		RunE: a.withOwnNodes(p.run),
 	}
 	cli.ExcludeFlag(cmd.Flags(), &p.exclude, "nodes")
 	if action != "status" {

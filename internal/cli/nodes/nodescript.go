@@ -70,7 +70,7 @@ func rulesFlag(cmd *cobra.Command, rules *string) {
 // read returns the node, the state and the rules of a command line. Values without a flag come from the
 // overlord, if one runs and --statedir is not given.
 func (f *nodeFlags) read(ctx context.Context, a *app, cmd *cobra.Command, words []string) (nodescript.Node, string, nodescript.Rules, error) {
-	if err := f.askOverlord(ctx, a, cmd, words[0]); err != nil {
+	if err := f.askOverlord(ctx, a, cmd, words); err != nil {
 		return nodescript.Node{}, "", 0, err
 	}
 	rules, err := nodescript.ParseRules(f.rules)

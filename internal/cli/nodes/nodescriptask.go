@@ -8,17 +8,18 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/text/input"
 )
 
 // askOverlord fills in the overlord's record of a node and its provisioning settings. If no overlord runs,
 // or it does not provision, only the flags count.
-func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command, node string) error {
+func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command, words []string) error {
 	if f.dir != "" {
 		return nil
 	}
-	name, err := input.Name(node)
+	name, err := input.Name(words[0])
 	if err != nil {
 		return cli.Usagef("%v", err)
 	}
@@ -30,6 +31,13 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 		return nil
 	}
 	defer conn.Close()
+	return a.RunOwnPart(ctx, conn, describeNodeCommand(cmd, words), func(string) error {
+		return f.fetchNode(ctx, a, cmd, conn, name)
+	})
+}
+
+// fetchNode is askOverlord for a name that no site has.
+func (f *nodeFlags) fetchNode(ctx context.Context, a *app, cmd *cobra.Command, conn *client.Conn, name string) error {
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name}))
 	if call.CodeOf(err) == call.Unavailable {
 		return nil

@@ -181,7 +181,7 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 		Example: "  # All nodes\n  dominion node " + use + "\n  # A range, as JSON\n  dominion node " + use + " 'n[0000-0015]' -o json",
 		Args:    cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.completeNode,
 	}
-	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+	cmd.RunE = a.withOwnNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 		req := &apipb.NodesRequest{Exclude: exclude}
 		if len(words) == 1 {
 			req.Target = words[0]

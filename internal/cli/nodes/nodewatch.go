@@ -48,7 +48,7 @@ has received.`,
   # Print the table and exit
   dominion node watch --once`,
 		Args: cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.completeNode,
-		RunE: a.WithConn(w.run),
+		RunE: a.withOwnNodes(w.run),
 	}
 	cli.ExcludeFlag(cmd.Flags(), &w.req.Exclude, "nodes")
 	cmd.Flags().BoolVar(&w.once, "once", false, "print the boots once and exit; -o json and -o csv imply it")

@@ -109,7 +109,7 @@ func (p *perceus) command(use, short, example, title, options string, verbs []pe
 		if len(words) > 0 {
 			for _, v := range verbs {
 				if v.name == words[0] {
-					return v.run(ctx, words[1:])
+					return p.runVerb(ctx, cmd, v, words[1:])
 				}
 			}
 		}
@@ -307,14 +307,18 @@ func (p *perceus) confirm(ctx context.Context, question string, rows []string) (
 	}
 }
 
+// connect dials the overlord, unless it has done so.
+func (p *perceus) connect(ctx context.Context) (err error) {
+	if p.conn == nil {
+		p.conn, err = p.a.Dial(ctx)
+	}
+	return err
+}
+
 // nodes fetches all nodes and the provisioning settings from the overlord.
 func (p *perceus) nodes(ctx context.Context) (*apipb.NodesResponse, error) {
-	if p.conn == nil {
-		conn, err := p.a.Dial(ctx)
-		if err != nil {
-			return nil, err
-		}
-		p.conn = conn
+	if err := p.connect(ctx); err != nil {
+		return nil, err
 	}
 	resp, err := p.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 	if err != nil {

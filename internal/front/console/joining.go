@@ -23,6 +23,7 @@ const joiningPerPage = 50
 
 type joiningPage struct {
 	Requests  []*apipb.PendingRequest
+	AtSites   []string // AtSites has a sentence for each site at which requests wait, or may wait.
 	Known     admin.KnownKeys
 	Pager     pager
 	Held      []*apipb.Node
@@ -68,6 +69,9 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 	d.Requests, d.Pager = cutPage(r.query, pending, joiningPerPage)
 	if d.Known, err = admin.FindKnownKeys(ctx, c.conn, d.Requests...); err != nil {
 		return v, err
+	}
+	if r.pulse.status.GetSubOverlords() > 0 {
+		d.AtSites = admin.DescribeRequestsAtSites(ctx, c.conn, "cert pending")
 	}
 	if nodes.GetAll() > 0 {
 		resp, err := c.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
