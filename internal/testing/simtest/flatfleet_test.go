@@ -29,11 +29,13 @@ func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 			var cases []comparedCase
 			var flat, tree [][]outcome
 			simulate(t, func(_ *testing.T, top *site) {
+				top.config.Policy = top.write("policy.yaml", comparedPolicy)
 				f := startComparedFleet(top, l, false)
 				cases = f.drawCases(random)
 				flat = f.playAll(cases)
 			})
 			simulate(t, func(_ *testing.T, top *site) {
+				top.config.Policy = top.write("policy.yaml", comparedPolicy)
 				tree = startComparedFleet(top, l, true).playAll(cases)
 			})
 			if t.Failed() {
@@ -94,6 +96,8 @@ type comparedFleet struct {
 	*site
 	layout *layout
 	users  map[string]*user
+
+	overlords map[string]*site // overlords has each one by its name. In a flat fleet, all are the top.
 }
 
 const helloModule = `#!/bin/sh
@@ -107,15 +111,14 @@ esac
 func startComparedFleet(top *site, l *layout, isTree bool) *comparedFleet {
 	top.useOneFleet()
 	top.enableHooks()
-	top.config.Policy = top.write("policy.yaml", comparedPolicy)
 	top.start(0)
-	l.build(top, isTree)
+	overlords := l.build(top, isTree)
 
 	top.write("script.sh", "#!/bin/sh\necho $DOMINION_MACHINE\n")
 	top.write("append.sh", `printf '%s ' $DOMINION_MACHINE >>"${0%/*}/$1.sequence"`)
 	top.write("hello.sh", helloModule)
 	top.write("labels.csv", "name,room\n"+strings.Join(l.machines, ",7\n")+",8\nweb99,9\n")
-	f := &comparedFleet{site: top, layout: l, users: make(map[string]*user)}
+	f := &comparedFleet{site: top, layout: l, overlords: overlords, users: make(map[string]*user)}
 	for _, name := range []string{"alice", "bob", "carol", "dave"} {
 		f.users[name+":"] = top.login(name)
 	}
@@ -268,8 +271,8 @@ var (
 	// chanceKeys differ between any two fleets. In a flat fleet, live has the names below a dynamic group's site.
 	chanceKeys = strings.Fields("id job args_digest digest index leaf leaf_hash note serial live")
 
-	// chanceTexts matches times, digests, the folder of a site and the IDs of jobs.
-	chanceTexts = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ][\d:.]+|sha256:\w+|DIR/\w+|` + jobID.String())
+	// chanceTexts matches times, digests, the folder of a site, the addresses of hosts and the IDs of jobs.
+	chanceTexts = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ][\d:.]+|sha256:\w+|DIR/\w+|127\.1\.[\d.]+|` + jobID.String())
 
 	machineName = regexp.MustCompile(`\b(web|db|site)(\d+\b|\[[\d,-]+\])`)
 )

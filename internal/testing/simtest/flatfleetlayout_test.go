@@ -142,6 +142,12 @@ func (l *layout) String() string {
 // useOneFleet turns one_fleet on. Call it before start.
 func (s *site) useOneFleet() { s.config.OneFleet = true }
 
+// enableProvisioning lets the overlord have nodes. Call it before start.
+func (s *site) enableProvisioning() {
+	s.config.Provision.Enabled = true
+	s.config.Provision.Listen = s.root.host.Address(51237)
+}
+
 // subLikeTop is sub for an overlord with the top's keys for delegation. A ledger records it under its name.
 func (s *site) subLikeTop(name string) *site {
 	s.t.Helper()
@@ -154,6 +160,9 @@ func (s *site) subLikeTop(name string) *site {
 	c.DelegateViews, c.LiveMap = above.DelegateViews, above.LiveMap
 	c.Token = low.top.root.do("token create --role overlord --name " + name).word()
 	low.root.state, low.root.host = c.State, s.bubble.Host(c.State)
+	if above.Provision.Enabled {
+		low.enableProvisioning()
+	}
 
 	low.start(0)
 	s.Until(name+" is connected", func() bool { return s.machine(name).GetConnected() })
@@ -170,6 +179,7 @@ func (s *site) enrolWith(name, tier, label string) *agent {
 	cfg := minion.Config{
 		TokenFile: s.createPool(s.root, flags).file, FactsDir: s.makeDir(name + ".facts"),
 		ModulesDir: s.makeDir(name + ".modules"), ModulesPush: true,
+		Confd: minion.Confd{Listen: "off"}, // A candidate would open a real socket.
 	}
 	if tier != "" {
 		s.write(name+".facts/tier", tier)
@@ -181,8 +191,8 @@ func (s *site) enrolWith(name, tier, label string) *agent {
 }
 
 // build starts the machines below a running top. In a flat fleet, a plain machine stands in for each sub-overlord,
-// and the top is told all that the sites would be told.
-func (l *layout) build(top *site, isTree bool) {
+// and the top is told all that the sites would be told. It returns the overlords by name.
+func (l *layout) build(top *site, isTree bool) map[string]*site {
 	overlords := map[string]*site{topName: top}
 	for _, name := range l.sites {
 		if isTree {
@@ -227,6 +237,7 @@ func (l *layout) build(top *site, isTree bool) {
 		overlords[e.at].root.do("maintenance set --until 23:00 --reason repair", e.machine)
 	}
 	time.Sleep(newsTime)
+	return overlords
 }
 
 // selection is a target with the flags that narrow it.

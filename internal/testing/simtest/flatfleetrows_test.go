@@ -11,10 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/cli/cluster"
 	"dominion/internal/cli/demo"
 	"dominion/internal/cli/mcpserver"
-	"dominion/internal/cli/nodes"
 	"dominion/internal/cli/webconsole"
 )
 
@@ -128,6 +126,9 @@ var differences = []struct{ commands, subject, inTree string }{
 	{subject: "schedules and shared rules", inTree: "do not run on a sub-overlord's own host"},
 	{subject: "a silent site", inTree: "can leave machines [unknown](#while-a-site-is-silent)"},
 	{subject: "output", inTree: "also shows routes, and the site that has set a label, group or maintenance"},
+	{subject: "what a site owns", inTree: "can be changed only there; [the command says how](#what-a-site-owns)"},
+	{subject: "cluster data", inTree: "cover the machines of one overlord"},
+	{commands: "move", inTree: "without a target, tells the sites, whose machines need no new address"},
 	{commands: "map route", inTree: "shows the sub-overlords on the way"},
 	{commands: "audit explain, audit verify", inTree: "refuse a site's machines; run them at that site"},
 	{subject: "Func's programs", inTree: "need their own `--delegate` and [a built map](#the-map), as in Func"},
@@ -136,14 +137,6 @@ var differences = []struct{ commands, subject, inTree string }{
 // needProcesses are compared by TestFleetTreeAnswersEveryClientAsAFlatFleet in systemtest.
 const needProcesses = `changes, check, connect, console, forward, inventory, job replay, request, roster adopt,
 	shell, upgrade`
-
-// stillOpen do not yet handle what a site owns: its certificates, nodes, labels, groups and maintenances.
-const stillOpen = `cert list, cert pending, cert reject, cert revoke, cert sign, token create,
-	machines remove, machines set, move, label remove, group remove, group delete, maintenance,
-	cluster candidate add, cluster candidate remove, cluster node remove, cluster node set, cluster set-master,
-	node add, node approve, node list, node power cycle, node power off, node power on, node power status,
-	node remove, node replace, node retry, node set, node show, node status, node summary, node watch,
-	nodescript explain, nodescript show, perceus group, perceus node`
 
 // takeNoTarget name no machine of the fleet. The target of install consists of hosts for ssh.
 const takeNoTarget = `alert list, alert remove, alert set, alert test, approve, audit recover, audit redact, audit show,
@@ -177,8 +170,7 @@ func splitCommands(list string) (commands []string) {
 func listUsages() map[string]string {
 	program, free := newProgram()
 	defer free()
-	program.Parts = append(program.Parts,
-		cluster.Part(), demo.Part(), mcpserver.Part(), nodes.Part(), webconsole.Part())
+	program.Parts = append(program.Parts, demo.Part(), mcpserver.Part(), webconsole.Part())
 
 	usages := make(map[string]string)
 	var visit func(parent *cobra.Command)
@@ -196,8 +188,8 @@ func listUsages() map[string]string {
 }
 
 func TestEveryCommandHasARowInTheComparisonOfFleets(t *testing.T) {
-	listed := splitCommands(needProcesses + "," + stillOpen + "," + takeNoTarget)
-	for _, row := range comparisons {
+	listed := splitCommands(needProcesses + "," + takeNoTarget)
+	for _, row := range slices.Concat(comparisons, ownedComparisons) {
 		for _, command := range splitCommands(row.commands) {
 			if !strings.Contains(strings.Join(row.lines, "\n"), command+" ") {
 				t.Errorf("the row of %q has no line with that command", command)

@@ -6,10 +6,12 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/access"
 	"dominion/internal/cli/auditlog"
+	"dominion/internal/cli/cluster"
 	"dominion/internal/cli/fleet"
 	funccmd "dominion/internal/cli/func"
 	"dominion/internal/cli/host"
 	"dominion/internal/cli/monitor"
+	"dominion/internal/cli/nodes"
 	"dominion/internal/cli/orders"
 	"dominion/internal/cli/streams"
 )
@@ -19,7 +21,7 @@ import (
 func newProgram() (p *cli.Program, free func()) {
 	p = &cli.Program{Version: "devel", Parts: []cli.Part{
 		orders.Part(), fleet.Part(), monitor.Part(), access.Part(), auditlog.Part(), host.Part(),
-		streams.Part(), funccmd.Part(),
+		streams.Part(), funccmd.Part(), cluster.Part(), nodes.Part(),
 	}}
 
 	handle := &cobra.Command{Use: "simtest", Hidden: true} // It only leads to the root.
