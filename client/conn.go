@@ -95,8 +95,6 @@ type Conn struct {
 	Proofs          apipbconnect.ProofServiceClient
 
 	RosterPreview apipbconnect.RosterPreviewServiceClient
-	// Owners needs an overlord that is newer than 0.5.0.
-	Owners apipbconnect.OwnerServiceClient
 	Cleanup       apipbconnect.CleanupServiceClient
 	Removal       apipbconnect.RemovalServiceClient
 
@@ -104,6 +102,8 @@ type Conn struct {
 	Groups apipbconnect.GroupServiceClient
 	// Previews needs an overlord that is newer than 0.3.0.
 	Previews apipbconnect.PreviewServiceClient
+	// Owners needs an overlord that is newer than 0.5.0.
+	Owners apipbconnect.OwnerServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory

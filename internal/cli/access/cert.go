@@ -232,7 +232,9 @@ func (a *app) certListCmd() (cmd *cobra.Command) {
 			}
 
 			// This overlord may have old certificates of a machine that is now at a site, so the whole name is listed.
-			check := cli.SiteCheck{Command: cmd, Subject: "the certificate", Target: req.Name, Words: cli.ReplaceWord(words, 0)}
+			check := cli.SiteCheck{
+				Command: cmd, Subject: "the certificate", Target: req.Name, Words: cli.ReplaceWord(words, 0),
+			}
 			share, err := a.FindSiteShare(ctx, conn, check)
 			a.NoteSiteShare(check, share)
 			if share.IsNamed {

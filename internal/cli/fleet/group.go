@@ -255,7 +255,8 @@ func (a *app) groupDeleteCmd() *cobra.Command {
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			name := cli.GroupName(words[0])
 			if isPreview {
-				resp, err := conn.Previews.PreviewDeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
+				req := connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})
+				resp, err := conn.Previews.PreviewDeleteGroup(ctx, req)
 				return a.ShowPreviewAnswer(cli.Setting{Kind: "group", Name: name}, resp, err)
 			}
 			if err := admin.DeleteGroup(ctx, conn, name); err != nil {

@@ -39,7 +39,8 @@ func (a TreeAPI) Summary(
 	if len(a.Fleet.Subs()) == 0 && len(a.noteGaps().listNotices(false)) == 0 {
 		return connect.NewResponse(&apipb.TreeSummary{}), nil // there is nothing to count or compare
 	}
-	s, err := a.surveyTree(ctx, surveyOptions{ask: session.MapArgs{Pending: true}, wait: summaryWait, total: summaryTotal})
+	ask := session.MapArgs{Pending: true}
+	s, err := a.surveyTree(ctx, surveyOptions{ask: ask, wait: summaryWait, total: summaryTotal})
 	if err != nil {
 		return nil, err
 	}

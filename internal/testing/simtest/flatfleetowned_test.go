@@ -87,7 +87,8 @@ var ownedComparisons = []comparison{
 		"fails: node replace $MACHINE 52:54:00:00:01:0$N", "home: node show $MACHINE -o json",
 	}},
 	{commands: "node list, node show, node status, node summary, node watch", lines: []string{
-		"leaves: node list", "leaves: node list 'db*,web*'", "fails: node show $MACHINE", "fails: node status $MACHINE,web1",
+		"leaves: node list", "leaves: node list 'db*,web*'", "fails: node show $MACHINE",
+		"fails: node status $MACHINE,web1",
 		"fails: node summary $MACHINE", "fails: node watch $MACHINE --once",
 	}},
 	{commands: "node power status, node power on, node power off, node power cycle", lines: []string{

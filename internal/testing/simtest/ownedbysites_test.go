@@ -25,7 +25,8 @@ func TestRemovalAtTheTopTakesNoSilentSiteForOneWithoutEntries(t *testing.T) {
 			low.Down()
 			time.Sleep(newsTime)
 
-			top.root.ends(1, "label remove dc1-a env").tells("no answer from dc1", "there: dominion label remove dc1-a env")
+			top.root.ends(1, "label remove dc1-a env").
+				tells("no answer from dc1", "there: dominion label remove dc1-a env")
 			for _, line := range []string{
 				"label remove dc1-b env", "maintenance remove dc1-b", "group remove web dc1-b", "group delete web",
 			} {
@@ -49,7 +50,8 @@ func TestStatusCountsTheRequestsThatWaitAtSites(t *testing.T) {
 			at.minion(name)
 			at.root.sees("cert pending", name)
 		}
-		top.root.ends(1, "cert sign new2").tells("the site rack1 keeps 2 waiting requests; run there: dominion cert sign new2")
+		top.root.ends(1, "cert sign new2").
+			tells("the site rack1 keeps 2 waiting requests; run there: dominion cert sign new2")
 		top.root.ends(1, "cert reject new1").tells("the site dc1 keeps 1 waiting request;").neverTells("no request for")
 
 		type status struct {
@@ -99,7 +101,8 @@ func TestRefusalNamesNoMachineThatItsCallerMayNotRead(t *testing.T) {
 		low.root.do("group set web dc1-a,dc1-b")
 		ann := top.login("ann")
 
-		ann.ends(1, "group remove web dc1-*").tells("there: dominion group remove web dc1-a").neverTells("dc1-b", "dc1-[")
+		ann.ends(1, "group remove web dc1-*").
+			tells("there: dominion group remove web dc1-a").neverTells("dc1-b", "dc1-[")
 		ann.do("token create --name dc1-* --replace").tells("--name dc1-a").neverTells("dc1-b", "dc1-[")
 		ann.ends(1, "machines set dc1-b address=").neverTells("site")
 	})

@@ -53,7 +53,8 @@ func (t Table) Describe(subject string, spell Spell) (sentences []string) {
 		if len(t[site]) > 0 {
 			what += " of " + phrase.FoldedNames(t[site])
 		}
-		sentences = append(sentences, fmt.Sprintf("the site %s keeps %s; run there: dominion %s", site, what, spell(t[site])))
+		sentence := fmt.Sprintf("the site %s keeps %s; run there: dominion %s", site, what, spell(t[site]))
+		sentences = append(sentences, sentence)
 	}
 	return sentences
 }
