@@ -102,6 +102,8 @@ type Conn struct {
 	Groups apipbconnect.GroupServiceClient
 	// Previews needs an overlord that is newer than 0.3.0.
 	Previews apipbconnect.PreviewServiceClient
+	// Owners needs an overlord that is newer than 0.5.0.
+	Owners apipbconnect.OwnerServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory
@@ -322,6 +324,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
 	c.Groups = apipbconnect.NewGroupServiceClient(hc, base, opts...)
 	c.Previews = apipbconnect.NewPreviewServiceClient(hc, base, opts...)
+	c.Owners = apipbconnect.NewOwnerServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.ScheduleControl = apipbconnect.NewScheduleControlServiceClient(hc, base, opts...)
