@@ -125,24 +125,6 @@ func (a *app) buildFiles(ctx context.Context, out string, f *initramfsFlags) err
 	return a.showBuilt(out, pair, built, notes)
 }
 
-// buildForCapsule is vnfs.Import.BuildPair. If the image's kernel cannot be used, nodes boot the shared one.
-func (a *app) buildForCapsule(ctx context.Context, f initramfsFlags, capsule string) error {
-	pair, built, err := a.buildPair(ctx, &f, true)
-	isDemanded := len(f.modules) > 0 || f.version != ""
-	if err != nil && !isDemanded && ctx.Err() == nil {
-		built.Warnings = []string{fmt.Sprintf("the capsule gets no kernel of its own, because "+
-			"dominion boot build-initramfs fails for it: %v", err)}
-		err = nil
-	} else if err == nil {
-		a.Note("its nodes boot its own kernel, %s", pair.Version)
-		_, err = pair.WriteFiles(ctx, filepath.Join(capsule, "initramfs"), filepath.Join(capsule, "kernel"))
-	}
-	for _, text := range built.Warnings {
-		a.Note("warning: %s", strings.NewReplacer(f.root+"/", "/", f.root, "the image").Replace(text))
-	}
-	return err
-}
-
 // buildPair builds and checks both files in memory.
 func (a *app) buildPair(ctx context.Context, f *initramfsFlags, withKernel bool) (pair boot.Pair, built boot.Built, err error) {
 	i, err := f.parts()

@@ -134,7 +134,7 @@ func (a *app) vnfsImportCmd() *cobra.Command {
 	var f statedirFlag
 	var in vnfs.Import
 	var isShared bool
-	own := initramfsFlags{busybox: defaultBusybox}
+	var own initramfsFlags
 	cmd := &cobra.Command{
 		Use: "import SOURCE [NAME]", Short: "Make a capsule from a directory, a tar or a container image",
 		Long: `Import makes a capsule from SOURCE: a directory, a tar, or "-" for a tar on
@@ -150,10 +150,11 @@ SOURCE holds one of these, at its top or in its only folder:
   a capsule            from vnfs export, or a .vnfs file of Perceus. Import copies it
                        and links its scripts in nodescripts/STATE/ for its nodes.
 
-If a root file system or a container image has exactly one kernel, import builds an
-initramfs for it, and the capsule's nodes boot that kernel. This initramfs also gets the
-pin and the modules of the shared one. Nodes of other capsules boot the shared kernel
-and initramfs in STATEDIR/boot.
+If a root file system or a container image has kernels, import builds an initramfs for
+the newest that is not a debug kernel, and the capsule's nodes boot that kernel. This
+initramfs also gets the pin and the modules of the shared one. Nodes of other capsules
+boot the shared kernel and initramfs in STATEDIR/boot. Nodes get the kernel argument
+panic=30, unless --kernel-args or provision.kernel_args has panic=.
 
 Import leaves out sockets, /.dockerenv and /run/.containerenv, and never runs the
 programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be installed.`,
@@ -179,8 +180,8 @@ programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be instal
 		}
 		if !isShared && in.Kernel+in.Initramfs == "" {
 			in.BuildPair = func(root, capsule string) error {
-				own.root, own.shared = root, filepath.Join(s.Dir(), "boot", "initramfs")
-				return a.buildForCapsule(ctx, own, capsule)
+				own.root = root
+				return a.buildForCapsule(ctx, own, s.Dir(), capsule)
 			}
 		}
 		c, err := s.Import(ctx, name, in)
@@ -194,7 +195,7 @@ programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be instal
 	cmd.Flags().StringVar(&in.Kernel, "kernel", "", "`FILE` with the kernel that provisions its nodes")
 	cmd.Flags().StringVar(&in.Initramfs, "initramfs", "", "`FILE` with the initramfs for that kernel")
 	cmd.Flags().StringVar(&in.KernelArgs, "kernel-args", "", "further kernel arguments (`TEXT`) for its nodes")
-	cmd.Flags().StringVar(&own.version, "kernel-version", "", "`VERSION` of the kernel, if the image has several")
+	cmd.Flags().StringVar(&own.version, "kernel-version", "", "`VERSION` of the image's kernel (default: the newest)")
 	cmd.Flags().StringArrayVar(&own.modules, "module", nil,
 		"also pack the module `NAME` into its initramfs; may be a list")
 	cmd.Flags().BoolVar(&isShared, "shared-kernel", false, "let its nodes boot the shared kernel, not the image's")

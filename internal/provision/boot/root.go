@@ -144,7 +144,7 @@ func (r Root) Versions() ([]string, error) {
 		if r.HasVersion(e.Name()) {
 			all = append(all, e.Name())
 		}
-		if r.isDir(path.Join(modulesDir, e.Name(), "kernel")) {
+		if r.HasModules(e.Name()) {
 			complete = append(complete, e.Name())
 		}
 	}
@@ -160,6 +160,11 @@ func (r Root) Versions() ([]string, error) {
 // HasVersion reports whether the root has a directory of modules for a kernel version.
 func (r Root) HasVersion(version string) bool {
 	return isVersion(version) && r.isDir(path.Join(modulesDir, version))
+}
+
+// HasModules reports whether the root has a kernel's own modules, and not only what a removed kernel leaves behind.
+func (r Root) HasModules(version string) bool {
+	return r.isDir(path.Join(modulesDir, version, "kernel"))
 }
 
 func isVersion(s string) bool { return word(s, ".-_+~^") && s[0] != '.' }

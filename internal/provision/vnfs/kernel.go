@@ -31,7 +31,8 @@ func (im *importer) buildPair(ctx context.Context, top *node) (err error) {
 
 	scratch, at := Store{root: im.s.root, isScratch: true}, path.Join(im.at, temp+"root")
 	defer func() { err = errors.Join(err, scratch.root.RemoveAll(at)) }()
-	if err := scratch.root.Mkdir(at, 0o700); err != nil {
+	// A module may link into /usr/lib, and boot.Root finds such a file below /lib only if that directory exists.
+	if err := scratch.root.MkdirAll(path.Join(at, "usr/lib"), 0o700); err != nil {
 		return err
 	}
 	var copied []*node // Often lib is a link to usr/lib.
