@@ -158,7 +158,7 @@ func (p *perceus) vnfsImport(ctx context.Context, s *vnfs.Store, words []string)
 	if _, err := s.Get(name); err == nil {
 		return failedf("VNFS '%s' is already installed!", name)
 	}
-	c, err := s.Import(ctx, name, vnfs.Import{Source: words[0], Progress: Packing(p.a.App)})
+	c, err := s.Import(ctx, name, vnfs.Import{Source: words[0], Progress: Packing(p.a.App), Note: p.a.Note})
 	if err != nil {
 		return errors.Join(err, p.info("There was an error importing the VNFS '%s'!", name))
 	}

@@ -31,10 +31,11 @@ func (s *Store) Export(ctx context.Context, name string, to io.Writer, c Compres
 }
 
 // ExportPerceus writes a capsule as the tar that Perceus compresses with bzip2. It omits vnfs.img if the
-// capsule has the rootfs that the image is built from.
+// capsule has the rootfs that the image is built from, unless Import has packed that folder: only the images of such a
+// capsule have its owners and modes.
 func (s *Store) ExportPerceus(ctx context.Context, name string, to io.Writer) error {
 	return s.export(ctx, name, to, Plain, func(top *node) {
-		if root := top.children[rootFolder]; root != nil && root.children != nil {
+		if root := top.children[rootFolder]; root != nil && root.children != nil && !hasAny(top, rootfs.ImageName) {
 			maps.DeleteFunc(top.children, func(file string, n *node) bool { return n.children == nil && strings.HasPrefix(file, perceusImage) })
 		}
 	})

@@ -247,8 +247,16 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 			delete(top.children, name)
 		}
 	}
-	root := top.children[rootFolder]
-	pack := root != nil && isRoot(root) && !hasAny(top, imageNames...)
+	root, lacksImage := top.children[rootFolder], lacksPerceusImage(top)
+	if lacksImage {
+		delete(top.children, perceusImage)
+	}
+	hasRoot, hasImage := root != nil && isRoot(root), hasAny(top, imageNames...)
+	if lacksImage && !hasRoot && !hasImage {
+		return fmt.Errorf("the capsule's %s is empty or missing, and it has no root file system in %s/ to build it "+
+			"from; import the root file system instead: dominion vnfs import DIR NAME", perceusImage, rootFolder)
+	}
+	pack := hasRoot && !hasImage
 	if pack {
 		delete(top.children, rootfs.ManifestName)
 	}
@@ -256,6 +264,9 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 		e.Mode = e.Mode&0o755 | 0o400
 		return rootfs.Cancelable(ctx, im.counted(content))
 	})
+	if err == nil && lacksImage && hasRoot {
+		err = im.packPerceusImage(ctx, root)
+	}
 	switch {
 	case err != nil:
 		return err
