@@ -104,8 +104,8 @@ func (a *app) nodescriptInstallCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "install", Short: "Write the standard scripts 00-init and 90-finish",
 		Long: `Install writes two scripts to STATEDIR/nodescripts/init/all. 00-init stops a
-disabled node, mounts /proc, /sys and /dev, and defines helper functions.
-90-finish cleans up.
+disabled node, mounts /proc, /sys and /dev, sets a clock that is more than a
+minute wrong, and defines helper functions. 90-finish cleans up.
 
 If one of these files exists with different content, install keeps it and exits
 with status 1, unless you give --replace.`,

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -57,6 +58,7 @@ mount() { for at in "$@"; do :; done; all="$all $at"; }
 umount() { echo umount; }
 sync() { echo sync; }
 getfile() { :; }
+date() { if [ "$1" = +%s ]; then echo $(($(command date +%s) + ${SKEW:-0})); else echo "date $*" >&2; fi; }
 sleep() { [ "$1" = 1 ] || echo "sleep $1"; }
 mounts() { for at in $all; do case $at in /sys | /dev | /run) ;; *) echo "also $at" ;; esac; done; }
 `
@@ -136,6 +138,39 @@ func TestOwnScripts(t *testing.T) {
 					t.Errorf("it made %v, %v", left, err)
 				}
 			})
+		}
+	}
+}
+
+func TestInitSetsOnlyAClockThatIsWrong(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := nodescript.Install(dir, false); err != nil {
+		t.Fatal(err)
+	}
+	a, err := nodescript.New(nodescript.Config{Statedir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, shell := range shells(t) {
+		for skew, isWrong := range map[int]bool{0: false, 30: false, -55: false, 65: true, -5 * 3600: true} {
+			before := time.Now().Unix()
+			s, err := a.Assemble(t.Context(), nodescript.Node{Name: "n1", Enabled: true}, "init")
+			if err != nil {
+				t.Fatal(err)
+			}
+			cmd := exec.CommandContext(t.Context(), shell[0], shell[1:]...)
+			cmd.Stdin = strings.NewReader(stubs + string(s.Text))
+			cmd.Env = []string{"PATH=/bin:/usr/bin", "DESTDIR=" + t.TempDir(), fmt.Sprint("SKEW=", skew)}
+			out, err := cmd.CombinedOutput()
+
+			var to int64
+			_, rest, isSet := strings.Cut(string(out), "date -u -s @")
+			_, _ = fmt.Sscan(rest, &to) // Without a number it stays zero.
+			isRight := to >= before && to <= time.Now().Unix()
+			if err != nil || isSet != isWrong || isSet && !isRight {
+				t.Errorf("%s, with a clock that is %d s ahead: %v\n%s", shell, skew, err, out)
+			}
 		}
 	}
 }
