@@ -19,12 +19,9 @@ const maxArgsFile = 64 << 10
 // addKernel adds the kernel and its arguments to the script of a boot. A node never boots without its arguments: it
 // asks again if they cannot be read, and its boot fails if they are invalid.
 func (s *Service) addKernel(ctx context.Context, b *BootScript, from netip.Addr) {
-	own, err := s.readKernelArgs(ctx, b.VNFS)
-	b.Args = s.cfg.KernelArgs + " " + string(own)
+	args, err := s.readKernelArgs(ctx, b.VNFS)
 	if err == nil {
-		err = boot.CheckArgs(b.Args)
-	}
-	if err == nil {
+		b.Args = args
 		b.KernelSum, b.InitramfsSum = s.pairSums(ctx, b.VNFS)
 		return
 	}
@@ -44,7 +41,17 @@ func (s *Service) addKernel(ctx context.Context, b *BootScript, from netip.Addr)
 	}
 }
 
-func (s *Service) readKernelArgs(ctx context.Context, capsule string) ([]byte, error) {
+// readKernelArgs returns all arguments for a capsule's nodes. The error wraps boot.ErrText if they are invalid.
+func (s *Service) readKernelArgs(ctx context.Context, capsule string) (string, error) {
+	own, err := s.readArgsFile(ctx, capsule)
+	if err != nil {
+		return "", err
+	}
+	args := boot.JoinArgs(s.cfg.KernelArgs, string(own))
+	return args, boot.CheckArgs(args)
+}
+
+func (s *Service) readArgsFile(ctx context.Context, capsule string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, pairTime)
 	defer cancel()
 	if capsule == "" {

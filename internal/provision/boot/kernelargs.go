@@ -2,6 +2,7 @@ package boot
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"dominion/internal/text/input"
@@ -9,6 +10,22 @@ import (
 
 // maxArgs leaves room for our own arguments in the 2,048 bytes that a kernel takes.
 const maxArgs = 1024
+
+// PanicLine is the last line that an import gives a capsule's arguments. A kernel that panics then restarts, so that
+// the overlord can give it another capsule.
+const PanicLine = "\npanic=30\n"
+
+// JoinArgs returns the arguments for all nodes, and then a capsule's. PanicLine is only a default: it is left out if
+// the others have panic=, or leave no room for it.
+func JoinArgs(common, capsule string) string {
+	all := common + " " + capsule
+	chosen := strings.TrimSuffix(all, PanicLine)
+	setsPanic := func(arg string) bool { return strings.HasPrefix(arg, "panic=") }
+	if slices.ContainsFunc(splitArgs(chosen), setsPanic) || CheckArgs(all) != nil {
+		return chosen
+	}
+	return all
+}
 
 // splitArgs splits kernel arguments at blanks and line ends, as a YAML block has them.
 func splitArgs(args string) []string {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/internal/provision/boot"
 	"dominion/internal/provision/vnfs/rootfs"
 )
 
@@ -26,7 +27,7 @@ type Import struct {
 	Image string
 	// Kernel and Initramfs, if set, name files that replace the source's own for the provisioning boot.
 	Kernel, Initramfs string
-	// KernelArgs, if set, replace the source's own.
+	// KernelArgs, if set, replace the source's own. Unless those are kept, boot.PanicLine is added.
 	KernelArgs string
 	// BuildPair, if not nil, is called for a root file system that has kernel modules. The directory root has its
 	// kernels, modules and firmware. BuildPair may write a kernel and an initramfs into the directory capsule.
@@ -86,10 +87,11 @@ func (s *Store) build(ctx context.Context, at string, in Import) (err error) {
 			return err
 		}
 	}
-	if in.KernelArgs == "" {
+	args := path.Join(at, ArgsName)
+	if _, err := s.root.Lstat(args); err == nil && in.KernelArgs == "" {
 		return nil
 	}
-	return s.replaceFile(path.Join(at, ArgsName), strings.NewReader(in.KernelArgs+"\n"))
+	return s.replaceFile(args, strings.NewReader(in.KernelArgs+boot.PanicLine))
 }
 
 // takeFile copies an outside file into STATEDIR, replacing any of that name.
