@@ -248,7 +248,7 @@ func (s *Service) Approve(ctx context.Context, actor string, names []string) ([]
 		}
 		if n.Claim.IsValid() {
 			n.Claim, n.ClaimAt = netip.Addr{}, time.Time{}
-			if err := tx.DeleteNonce(n.Name); err != nil {
+			if err := endBoot(tx, n.Name); err != nil {
 				return false, err
 			}
 		}

@@ -79,7 +79,7 @@ func (s *Service) begin(tx Tx, n Node, hwaddr string, from netip.Addr) (string, 
 	} else if had && s.justBegan(&old) {
 		cards = append(cards, old.Cards...)
 	}
-	if err := tx.DeleteNonce(n.Name); err != nil {
+	if err := endBoot(tx, n.Name); err != nil {
 		return "", err
 	}
 	var b [nonceLen / 2]byte

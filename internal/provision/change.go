@@ -185,8 +185,8 @@ func save(tx Tx, before, n *Node) error {
 	var err error
 	switch {
 	case endsBoot(before, n):
-		err = tx.DeleteNonce(n.Name)
-	case before.Failures != n.Failures:
+		err = endBoot(tx, n.Name)
+	case before.Failures != n.Failures, before.VNFS != n.VNFS: // A boot of the old capsule must not stop the node.
 		err = forgetFailures(tx, n.Name)
 	}
 	if err == nil && before.Stopped() && !n.Stopped() {

@@ -208,7 +208,7 @@ func (s *Service) legacyBoot(tx Tx, n Node, from netip.Addr) error {
 	if err != nil || had && old.open(now) && old.Source == from {
 		return err
 	}
-	if err := tx.DeleteNonce(n.Name); err != nil {
+	if err := endBoot(tx, n.Name); err != nil {
 		return err
 	}
 	nonce := Nonce{Node: n.Name, Source: from, Created: now, Expires: now.Add(NonceLife)}

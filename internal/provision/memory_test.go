@@ -22,6 +22,7 @@ type memory struct {
 	mu     sync.Mutex
 	nodes  map[string]Node
 	nonces map[string]Nonce
+	booted map[string]Booted
 	groups map[string][]string
 	taken  map[string]bool
 	log    []*auditpb.Record
@@ -30,7 +31,10 @@ type memory struct {
 }
 
 func newMemory() *memory {
-	return &memory{nodes: map[string]Node{}, nonces: map[string]Nonce{}, groups: map[string][]string{}, taken: map[string]bool{}, alarms: map[string]string{}}
+	return &memory{
+		nodes: map[string]Node{}, nonces: map[string]Nonce{}, booted: map[string]Booted{},
+		groups: map[string][]string{}, taken: map[string]bool{}, alarms: map[string]string{},
+	}
 }
 
 func (m *memory) Update(_ context.Context, fn func(Tx) error) error {
@@ -180,6 +184,8 @@ type bench struct {
 	m   *memory
 	now time.Time
 	t   testing.TB
+
+	connected time.Time // connected is when an agent last began a session.
 }
 
 func newBench(t testing.TB, change func(*Config)) *bench {
@@ -195,8 +201,9 @@ func newBench(t testing.TB, change func(*Config)) *bench {
 		IPXE:  func(b BootScript) []byte { return []byte(fmt.Sprint(b)) },
 		At:    func(netip.Addr) (string, string) { return "server", "boot" },
 
-		Overlords: func(server string) []string { return []string{server} },
-		Now:       func() time.Time { return b.now },
+		Overlords:   func(server string) []string { return []string{server} },
+		Now:         func() time.Time { return b.now },
+		LastConnect: func(string) time.Time { return b.connected },
 	}
 	var err error
 	if cfg.Sealer, err = seal.NewKey([]byte("test")); err != nil {
@@ -253,4 +260,11 @@ func (t memoryTx) Alarm(node string, open bool, text string) error {
 	return nil
 }
 
-func (memoryTx) UpdateBooted(string, func(*Booted)) error { return nil }
+func (t memoryTx) Booted(node string) (Booted, error) { return t.m.booted[node], nil }
+
+func (t memoryTx) UpdateBooted(node string, change func(*Booted)) error {
+	booted := t.m.booted[node]
+	change(&booted)
+	t.m.booted[node] = booted
+	return nil
+}

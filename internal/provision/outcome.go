@@ -118,12 +118,17 @@ func (s *Service) settle(tx Tx, n *Node, nonce *Nonce, outcome, reason string) e
 	return tx.PutNode(*n)
 }
 
-// silentFailure returns why a node's last boot counts as failed although it reported nothing, or "". The node
+// silentFailure returns why a node's last boot counts as failed although it reported no failure, or "". The node
 // now boots again. A boot that enrolled a minion, or that lasted as long as its nonce, has not failed. Nor has
 // a mere request for the iPXE script, as curl makes it.
-func (s *Service) silentFailure(n *Node, last *Nonce) string {
+func (s *Service) silentFailure(n *Node, last *Nonce, booted Booted) string {
+	hasConnected := s.cfg.LastConnect(n.Name).After(last.Created) // An agent that keeps its key needs no token.
 	switch {
-	case last.Outcome != "" || !last.open(s.cfg.Now()) || !n.Enabled:
+	case !last.open(s.cfg.Now()) || !n.Enabled:
+		return ""
+	case last.Outcome == wire.Finished && booted.HasEnrolled && !hasConnected:
+		return "its node script finished, but it restarted before its agent enrolled"
+	case last.Outcome != "":
 		return ""
 	case !last.Claimed.IsZero():
 		return "it restarted before its script reported a result"
@@ -133,17 +138,33 @@ func (s *Service) silentFailure(n *Node, last *Nonce) string {
 	return ""
 }
 
-// settleLast closes the count of a node's last boot, if that reported nothing. The caller stores the node.
+// settleLast closes the count of a node's last boot, if that reported no failure. The caller stores the node.
 func (s *Service) settleLast(tx Tx, n *Node) error {
 	last, ok, err := tx.NonceOf(n.Name)
 	if err != nil || !ok {
 		return err
 	}
-	if reason := s.silentFailure(n, &last); reason != "" {
+	booted, err := tx.Booted(n.Name)
+	if err != nil {
+		return err
+	}
+	if reason := s.silentFailure(n, &last, booted); reason != "" {
 		return s.settle(tx, n, &last, wire.Failed, reason)
 	}
 	if last.Outcome == "" && !last.open(s.cfg.Now()) {
 		n.Failures, n.FailureReason = 0, ""
 	}
 	return nil
+}
+
+// endBoot withdraws a node's nonce, and remembers whether an agent has used its token.
+func endBoot(tx Tx, node string) error {
+	last, _, err := tx.NonceOf(node)
+	if err == nil && !last.Used.IsZero() {
+		err = tx.UpdateBooted(node, func(b *Booted) { b.HasEnrolled = true })
+	}
+	if err != nil {
+		return err
+	}
+	return tx.DeleteNonce(node)
 }

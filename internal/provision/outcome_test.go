@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/provision/wire"
 )
@@ -74,6 +75,14 @@ func (b *bench) play(words string) (boot BootScript) {
 			nonce := b.m.nonces["n1"]
 			nonce.Used = b.now
 			b.m.nonces["n1"] = nonce
+		case "connect":
+			b.pass(time.Second)
+			b.connected = b.now
+		case "hold":
+			b.set("n1", Change{Boot: new(BootHold)})
+			b.set("n1", Change{Boot: new(BootProvision)})
+		case "go-back":
+			b.set("n1", Change{VNFS: new("old")})
 		case "hour":
 			b.pass(NonceLife)
 		default:
@@ -130,6 +139,35 @@ func TestWhatFollowsABoot(t *testing.T) {
 			b.play(fails)
 			if got := b.play(""); got.Nonce == "" || len(b.m.alarms) > 0 {
 				t.Errorf("after boot=provision and one failure, it boots as %+v, with the events %q", got, b.m.alarms)
+			}
+		})
+	}
+}
+
+func TestBootFailsIfItsAgentNoLongerEnrols(t *testing.T) {
+	const good, crash = "script exit0 enrol connect", "script exit0"
+	for name, c := range map[string]struct {
+		boots        []string
+		wantFailures int
+	}{
+		"one crash":                   {boots: []string{good, crash}, wantFailures: 1},
+		"three crashes":               {boots: []string{good, crash, crash, crash}, wantFailures: MaxFailures},
+		"crashes after a hold":        {boots: []string{good + " hold", crash, crash}, wantFailures: 2},
+		"a good boot in between":      {boots: []string{good, crash, crash, good, crash}, wantFailures: 1},
+		"the old capsule is set late": {boots: []string{good, crash, crash, crash + " go-back"}, wantFailures: 1},
+		"good boots":                  {boots: []string{good, good, good}},
+		"it never had an agent":       {boots: []string{crash, crash, crash}},
+		"it ran for an hour":          {boots: []string{good, crash + " hour"}},
+		"its agent keeps its key":     {boots: []string{good, crash + " connect"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newNodeBench(t)
+			for _, words := range c.boots {
+				b.play(words)
+			}
+			next := b.play("")
+			if n := b.node("n1"); n.Failures != c.wantFailures || (next.Boot == BootHold) != n.Stopped() {
+				t.Errorf("it has %d failures, and boots as %+v; want %d", n.Failures, next, c.wantFailures)
 			}
 		})
 	}

@@ -13,6 +13,8 @@ type Booted struct {
 	Kernel string    `json:"kernel"` // Kernel is the capsule that was set when the newest boot began.
 	Image  string    `json:"image"`  // Image is the capsule of the newest script in the state init.
 	At     time.Time `json:"at"`     // At is when the node got that script.
+	// HasEnrolled reports whether an agent has used the token of an earlier boot.
+	HasEnrolled bool `json:"has_enrolled,omitempty"`
 }
 
 // Status has all that the overlord knows about the system on a node.

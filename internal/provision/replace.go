@@ -38,7 +38,7 @@ func (s *Service) Replace(ctx context.Context, actor, which, by string) (n Node,
 		if n.held() {
 			n.Approved, n.ApprovedBy = s.cfg.Now(), actor
 		}
-		if err := tx.DeleteNonce(n.Name); err != nil {
+		if err := endBoot(tx, n.Name); err != nil {
 			return err
 		}
 		if err := save(tx, &before, &n); err != nil {

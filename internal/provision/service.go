@@ -61,6 +61,10 @@ type Config struct {
 	Labels func(node string) map[string]string
 	// KernelArgs are for all nodes, and may be empty.
 	KernelArgs string
+	// HasFileServer reports whether nodes are told an address for their images, which may be that of another host.
+	HasFileServer bool
+	// LastConnect returns when the agent of a node last began a session, or zero.
+	LastConnect func(node string) time.Time
 	// Above looks up files that are not here. Nil: there is no parent.
 	Above Above
 	// IPXE writes the script that a node boots with.

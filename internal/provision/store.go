@@ -69,7 +69,8 @@ type NonceTx interface {
 	PutNonce(n Nonce) error
 	// DeleteNonce withdraws a node's nonce, and its join token if that is unused.
 	DeleteNonce(node string) error
-	// UpdateBooted changes the record of a node's boots, which outlasts their nonces.
+	// Booted returns the record of a node's boots, which outlasts their nonces. UpdateBooted changes it.
+	Booted(node string) (Booted, error)
 	UpdateBooted(node string, change func(*Booted)) error
 }
 

@@ -88,6 +88,7 @@ func (ns *Service) Open() error {
 	}
 	p.service, err = provision.New(provision.Config{
 		Above: above, Labels: ns.listLabels, KernelArgs: c.KernelArgs,
+		HasFileServer: c.VNFS.Master != "", LastConnect: ns.findLastConnect,
 		Store: provStore{ns}, Scripts: scripts, Statedir: c.Statedir, States: c.States, Approve: approve, Names: c.Pattern(),
 		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: writeIPXE, At: p.at, Pin: ns.Keys.Pin(),
 		Legacy: legacy, Log: ns.Log,
@@ -105,6 +106,12 @@ func (ns *Service) listLabels(node string) map[string]string {
 	labels := maps.Clone(ns.Storage.Labels.Of(node))
 	maps.DeleteFunc(labels, func(key, _ string) bool { return !slices.Contains(ns.prov.cfg.Labels, key) })
 	return labels
+}
+
+// findLastConnect implements provision.Config.LastConnect.
+func (ns *Service) findLastConnect(node string) time.Time {
+	state, _ := ns.Fleet.State(node)
+	return state.Began
 }
 
 // at returns the addresses of the API and of /boot on the IP address at which this host was reached.

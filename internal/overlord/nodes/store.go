@@ -150,15 +150,20 @@ func (t provTx) DeleteNode(name string) error {
 	return t.tx.DeleteNode(t.ctx, name)
 }
 
+// Booted implements provision.NonceTx.
+func (t provTx) Booted(node string) (provision.Booted, error) {
+	booted, _, err := storage.MetaBooted.At(node).Get(t.ctx, t.tx)
+	return booted, err
+}
+
 // UpdateBooted implements provision.NonceTx.
 func (t provTx) UpdateBooted(node string, change func(*provision.Booted)) error {
-	key := storage.MetaBooted.At(node)
-	booted, _, err := key.Get(t.ctx, t.tx)
+	booted, err := t.Booted(node)
 	if err != nil {
 		return err
 	}
 	change(&booted)
-	return key.Set(t.ctx, t.tx, booted)
+	return storage.MetaBooted.At(node).Set(t.ctx, t.tx, booted)
 }
 
 // PutNonce implements provision.NonceTx.

@@ -37,6 +37,7 @@ type Fleet struct {
 type State struct {
 	Session     *session.Session // nil: not connected
 	Since       time.Time        // when the session began or was lost
+	Began       time.Time        // Began is when its last session began, even if that is lost.
 	birth       time.Time        // of the journal in the session's HELLO
 	Reason      string           // why there is no session
 	ends        time.Time        // expiry of its certificate; zero: unknown, as just after a grant
@@ -194,6 +195,7 @@ func (f *Fleet) Join(s *session.Session, now time.Time, refused func() bool) (ol
 		close(m.arrive)
 		m.arrive = nil
 	}
+	m.Began = now
 	m.birth = JournalBirth(s.PeerHello(), now)
 	m.Refusal.ahead, m.Refusal.birth = aheadOf(s.PeerHello().TimeMs, now), m.birth
 	m.Refusal.updateSince(now)
