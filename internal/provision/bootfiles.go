@@ -159,17 +159,27 @@ func (s *Service) pairSums(ctx context.Context, vnfs string) (kernel, initramfs 
 }
 
 func (s *Service) bootSum(ctx context.Context, vnfs, what string) string {
+	file, err := s.findBootFile(ctx, vnfs, what)
+	if err != nil {
+		return ""
+	}
+	return hex.EncodeToString(file.Sum[:])
+}
+
+// findBootFile describes the kernel or the initramfs that a capsule's nodes boot. The error wraps fs.ErrNotExist if
+// there is none.
+func (s *Service) findBootFile(ctx context.Context, vnfs, what string) (FileInfo, error) {
 	for _, name := range bootNames(vnfs, what) {
 		f, remote, err := s.findBoot(ctx, name)
 		if err == nil {
 			f.Close() // may be nil
-			return hex.EncodeToString(remote.Sum[:])
+			return remote.FileInfo, nil
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
-			break
+			return FileInfo{}, err
 		}
 	}
-	return ""
+	return FileInfo{}, fs.ErrNotExist
 }
 
 // BootPartner returns the initramfs beside a kernel, the manifest beside an image, and the reverse, or else "".

@@ -35,8 +35,27 @@ func (s Status) FindRunning() string {
 }
 
 // IsDiskless reports whether the node was provisioned at its last boot, and will be at its next.
-func (s Status) IsDiskless() bool {
-	return s.Node.Boot == BootProvision && (!s.Nonce.Used.IsZero() || s.FindRunning() != "")
+func (s Status) IsDiskless() bool { return s.Node.Boot == BootProvision && s.wasProvisioned() }
+
+func (s Status) wasProvisioned() bool { return !s.Nonce.Used.IsZero() || s.FindRunning() != "" }
+
+// explainHold says why a node that runs from memory would wait in its boot loader, or returns "".
+func (s Status) explainHold() string {
+	switch n := s.Node; {
+	case !s.wasProvisioned() || !n.Installed.IsZero():
+		return ""
+	case n.Boot == BootHold:
+		return "it is on hold; run: dominion node set " + n.Name + " boot=provision"
+	case n.Stopped():
+		return "it is " + n.whyStopped()
+	}
+	return ""
+}
+
+// IsReimagedSince reports whether the connected agent is from a good boot of the set capsule that began after a time.
+func (s Status) IsReimagedSince(t time.Time) bool {
+	isBack, _ := s.JudgeRestart(Departure{At: t, Failures: s.Node.Failures, VNFS: s.Node.VNFS})
+	return isBack && s.Nonce.Created.After(t)
 }
 
 // Departure is the state of a node just before it restarts.

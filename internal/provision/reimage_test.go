@@ -60,3 +60,27 @@ func TestNodeThatBootsFromItsDiskIsNotDiskless(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAGoodBootAfterTheOrderFulfilsIt(t *testing.T) {
+	at := func(minute int64) time.Time { return time.Unix(60*minute, 0) }
+	for name, change := range map[string]func(*Status){
+		"it fulfils":            func(*Status) {},
+		"the boot began before": func(s *Status) { s.Nonce.Created = at(9) },
+		"offline":               func(s *Status) { s.AgentBirth = time.Time{} },
+		"the old agent":         func(s *Status) { s.AgentBirth = at(2) },
+		"another token":         func(s *Status) { s.Nonce.Used = time.Time{} },
+		"another capsule":       func(s *Status) { s.Node.VNFS = "v3" },
+		"another kernel":        func(s *Status) { s.Booted.Kernel = "v1" },
+		"its script has failed": func(s *Status) { s.Nonce.Outcome = wire.Failed },
+		"no node":               func(s *Status) { *s = Status{AgentBirth: at(13)} },
+	} {
+		s := Status{
+			Node: Node{VNFS: "v2"}, Booted: Booted{Kernel: "v2", Image: "v2"}, AgentBirth: at(13),
+			Nonce: Nonce{Created: at(11), Used: at(12), Outcome: wire.Finished},
+		}
+		change(&s)
+		if got := s.IsReimagedSince(at(10)); got != (name == "it fulfils") {
+			t.Errorf("%s: IsReimagedSince = %t", name, got)
+		}
+	}
+}

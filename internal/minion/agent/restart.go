@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/modules/reboot"
 	"dominion/internal/sys/retry"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -15,22 +16,34 @@ import (
 const restartAskTime = time.Second
 
 // announceRestart calls session.MethodRestart. A node cannot boot without its overlord, so it waits for the answer.
-func (a *Agent) announceRestart(ctx context.Context, w *Work, args steps.Restart) (isDiskless bool, err error) {
-	var out session.RestartResult
+func (a *Agent) announceRestart(
+	ctx context.Context, w *Work, args steps.Restart,
+) (out session.RestartResult, err error) {
 	ask := func() error { return a.Ask(ctx, w.overlord, session.MethodRestart, args, &out) }
 	if !a.isNodeOf(w.overlord) {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, restartAskTime)
 		defer stop()
 		_ = ask() // It matters only if the machine is about to be installed again, and the call is then unknown.
-		return out.Diskless, nil
+		return out, nil
 	}
 
 	err = retry.Policy{First: time.Second, Most: 4 * time.Second}.Do(ctx, IsPassingFailure, ask)
 	if err != nil && call.CodeOf(err) != call.NotFound { // A released overlord lacks the method.
-		return false, call.Errorf(call.Failed, "this node does not restart without its overlord: %v", err)
+		return out, call.Errorf(call.Failed, "this node does not restart without its overlord: %v", err)
 	}
-	return out.Diskless, nil
+	return out, nil
+}
+
+// withBootCheck lets a reboot ask the overlord of a node whether the next boot can work.
+func (a *Agent) withBootCheck(ctx context.Context, w *Work) context.Context {
+	return reboot.WithBootCheck(ctx, func(ctx context.Context) (string, error) {
+		if !a.isNodeOf(w.overlord) {
+			return "", nil
+		}
+		next, err := a.announceRestart(ctx, w, steps.Restart{})
+		return next.Problem, err
+	})
 }
 
 // isNodeOf reports whether the machine's certificate is that of a node which is provisioned at each boot.

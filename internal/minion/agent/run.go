@@ -97,6 +97,7 @@ func (a *Agent) FindSender(job call.JobID) (string, error) {
 // limits its own output; the frame's limits apply on top of that.
 func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	ctx = textdiff.WithOrder(ctx, w.verdict.salt)
+	ctx = a.withBootCheck(ctx, w)
 	if w.verdict.steps != nil {
 		return a.performSteps(ctx, w)
 	}

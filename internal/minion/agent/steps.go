@@ -191,7 +191,8 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 			if args.Steps != nil {
 				args.Job = w.Order().Job.String()
 			}
-			return a.announceRestart(ctx, w, args)
+			next, err := a.announceRestart(ctx, w, args)
+			return next.Diskless, err
 		},
 		Resume: func(ctx context.Context, method string, note []byte) ([]byte, error) {
 			m, _ := table.Lookup(method) // Only built-in methods leave a note.

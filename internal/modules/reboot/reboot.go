@@ -35,7 +35,8 @@ var Module = module.Module{
 	Doc: "Restarts the machine through systemd-logind. With wait=true, reboot.now finishes when the machine and " +
 		"its agent are back online. The call fails if the machine has not restarted 25 minutes after the planned " +
 		"time, or if another job replaces or cancels the restart. On a diskless node, it also fails if the " +
-		"network boot fails, or brings another capsule than the one that is set. " +
+		"network boot fails, or brings another capsule than the one that is set. It does not restart a node " +
+		"that is on hold, or whose capsule cannot boot, unless force=true is given. " +
 		"With if_wanted=true, and without force or delay, " +
 		"reboot.now first lets package changes finish. If a restart is wanted then, it waits for the changes, " +
 		"commands and lists of steps that were running at its arrival; at its timeout it fails and does not " +
@@ -82,7 +83,7 @@ type NowIn struct {
 	Wait     bool          `json:"wait" doc:"do not answer until the machine is back online; the delay counts towards the call's timeout (default 30m)"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
 	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted; without force or delay, wait for running jobs first"`
-	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor, and do not wait for running jobs"`
+	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor, or a diskless node cannot boot, and do not wait for running jobs"`
 }
 
 // isRoutine reports whether the reboot gives way to running work.
@@ -133,6 +134,9 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 	}
 
 	if err := nextstart.Refuse(ctx); err != nil {
+		return Planned{}, err
+	}
+	if err := refuseBadBoot(ctx, in); err != nil {
 		return Planned{}, err
 	}
 	l, err := m.dial(ctx)

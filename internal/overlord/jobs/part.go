@@ -31,7 +31,6 @@ func (jm *Manager) Part() core.Part {
 			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
 		},
 		FromMachines: []session.Route{
-			session.HandleJSON(session.MethodRestart, jm.takeRestart),
 			session.HandleJSON(session.MethodReview, jm.answerReview),
 		},
 		FromParent: []session.Route{

@@ -61,9 +61,9 @@ func (jm *Manager) FindAgentBirth(machine string) time.Time {
 	return time.Time{}
 }
 
-// readNode returns a status without a node for any other machine. It reads the session first, and the node last, so
+// ReadNode returns a status without a node for any other machine. It reads the session first, and the node last, so
 // that the store's part explains what it has read before.
-func (jm *Manager) readNode(ctx context.Context, name string) (s provision.Status, err error) {
+func (jm *Manager) ReadNode(ctx context.Context, name string) (s provision.Status, err error) {
 	s.AgentBirth = jm.FindAgentBirth(name)
 	s.Nonce, _, err = storage.Found(jm.Storage.DB.NonceOf(ctx, name))
 	if err == nil {
@@ -75,8 +75,8 @@ func (jm *Manager) readNode(ctx context.Context, name string) (s provision.Statu
 	return s, err
 }
 
-// takeRestart answers session.MethodRestart.
-func (jm *Manager) takeRestart(
+// TakeRestart stores the restart that a node announces by session.MethodRestart.
+func (jm *Manager) TakeRestart(
 	ctx context.Context, s *session.Session, args steps.Restart,
 ) (out session.RestartResult, err error) {
 	if !jm.resumed.Load() {
@@ -84,7 +84,7 @@ func (jm *Manager) takeRestart(
 	}
 	args.Detail = truncate.Bytes(args.Detail, session.MaxDetail)
 	re := restart{Restart: args, Machine: s.Peer().Name}
-	status, err := jm.readNode(ctx, re.Machine)
+	status, err := jm.ReadNode(ctx, re.Machine)
 	if err != nil || status.Node.Name == "" {
 		return out, err
 	}
@@ -123,7 +123,7 @@ func (jm *Manager) followRestarts(ctx context.Context) (err error) {
 }
 
 func (r *Running) followRestart(ctx context.Context, re restart) error {
-	status, err := r.jm.readNode(ctx, re.Machine)
+	status, err := r.jm.ReadNode(ctx, re.Machine)
 	if err != nil {
 		return err
 	}

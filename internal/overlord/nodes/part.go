@@ -24,8 +24,11 @@ func (ns *Service) Part() core.Part {
 			}
 			return ns.Open()
 		},
-		Tasks:        []core.Task{core.Every(time.Second, "keep the parent's files for nodes", ns.above.keepServed)},
-		FromMachines: []session.Route{session.HandleOnReader(session.MethodProvisionFile, ns.ServeProvisionFile)},
+		Tasks: []core.Task{core.Every(time.Second, "keep the parent's files for nodes", ns.above.keepServed)},
+		FromMachines: []session.Route{
+			session.HandleOnReader(session.MethodProvisionFile, ns.ServeProvisionFile),
+			session.HandleJSON(session.MethodRestart, ns.answerRestart),
+		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewNodeServiceHandler(ns, options))
 			mux.Handle(apipbconnect.NewNodeControlServiceHandler(ns, options))

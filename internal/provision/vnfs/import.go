@@ -196,9 +196,7 @@ func isRoot(top *node) bool {
 	return top.children["etc"] != nil && (top.children["usr"] != nil || top.children["bin"] != nil)
 }
 
-func isCapsule(top *node) bool {
-	return !isRoot(top) && (hasAny(top, kernelName, initramfsName, scripts, perceusKernel) || hasAny(top, imageNames...))
-}
+func isCapsule(top *node) bool { return !isRoot(top) && hasAny(top, ListParts()...) }
 
 func hasAny(dir *node, names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return dir.children[name] != nil })

@@ -188,6 +188,11 @@ const (
 
 var imageNames = []string{rootfs.ImageName, "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", "rootfs.squashfs", perceusImage}
 
+// ListParts returns the names by which a capsule is recognised. It has at least one of them.
+func ListParts() []string {
+	return slices.Concat(imageNames, []string{kernelName, initramfsName, scripts, perceusKernel})
+}
+
 // IsHere reports whether a folder of STATEDIR has a capsule's image or node scripts.
 func IsHere(statedir *os.Root, dir string) bool {
 	return slices.ContainsFunc(append([]string{scripts}, imageNames...), func(name string) bool {

@@ -8,4 +8,6 @@ const MethodRestart = "session.restart"
 type RestartResult struct {
 	// Diskless reports whether the machine was provisioned at its last boot, and will be at its next.
 	Diskless bool `json:"diskless,omitempty"`
+	// Problem says why that boot cannot work. Only a question without a job gets it.
+	Problem string `json:"problem,omitempty"`
 }

@@ -19,7 +19,7 @@ const (
 
 // Restart is the arguments of session.MethodRestart: what the overlord needs to finish a reboot, or its list.
 type Restart struct {
-	Job  string          `json:"job,omitempty"`  // Job is empty if the agent only asks whether it is diskless.
+	Job  string          `json:"job,omitempty"`  // Job is empty if the agent only asks about its next boot.
 	Note json.RawMessage `json:"note,omitempty"` // Note is that of reboot.now.
 
 	// Steps, Code and Detail are the result of a list, if the restart in its last step succeeds.
