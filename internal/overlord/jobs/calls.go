@@ -74,6 +74,9 @@ type streamKey struct{ machine, name string }
 
 // Send implements job's wire.
 func (r *Running) Send(machine string, again bool, shared, part []byte) error {
+	if r.finishIfRebooted(machine) {
+		return nil
+	}
 	hint := r.copied.LoadHint(r.Run.Plan)
 	r.sending.Lock()
 	defer r.sending.Unlock()
