@@ -106,12 +106,14 @@ type lab struct {
 	name   string // of the overlord
 	port   int    // of its sessions; that of /boot is higher by two
 	daemon *exec.Cmd
+
+	panicArg string // panicArg is a part of provision.kernel_args.
 }
 
 // newHost returns a lab without a network.
 func newHost(t *testing.T) *lab {
 	t.Helper()
-	l := &lab{t: t, dir: t.TempDir(), binary: program.Today(t), name: "master", port: 51235}
+	l := &lab{t: t, dir: t.TempDir(), binary: program.Today(t), name: "master", port: 51235, panicArg: "panic=5"}
 	l.state, l.files = filepath.Join(l.dir, "state"), filepath.Join(l.dir, "files")
 	return l
 }
@@ -206,9 +208,9 @@ provision:
   listen: %[2]s:%[6]d
   labels: [ib, disk]
   kernel_args: |
-    console=ttyS0 panic=5
+    console=ttyS0 %[7]s
     memmap=4K$0x100000000
-`, l.state, master, l.files, l.name, l.port, l.port+2), 0o600)
+`, l.state, master, l.files, l.name, l.port, l.port+2, l.panicArg), 0o600)
 	l.daemon = exec.CommandContext(l.t.Context(), l.binary,
 		append([]string{"overlord", "--config", config}, flags...)...)
 	l.start("overlord", l.daemon)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"
@@ -43,8 +44,7 @@ func (l *lab) rollForwardAndBack(check, wantOfV2 string) {
 	l.dominion("vnfs", "import", filepath.Join(l.dir, "v2"), "v3")
 	l.says(0, "node set c* vnfs=v3")
 	l.says(3, rollThree, "c001", "its boot has failed: the script put no system into /newroot", "c[002-003]")
-	l.says(0, "node set c* vnfs=v2")
-	l.says(0, "node retry c*")
+	l.goBack("v2")
 	l.awaitRunning("v2", "v2", "v2")
 	wantV2("c001")
 	if wantV2("c002", "c003") != before {
@@ -71,6 +71,95 @@ func TestBootRollsImagesOverVirtualMachines(t *testing.T) {
 	l.rollForwardAndBack(load, l.run("ls", filepath.Join(l.dir, "v2/lib/modules"))+"dummy\n")
 }
 
+func TestBootOutlivesTwoKernelsAWrongClockAndAPanic(t *testing.T) {
+	night.Only(t)
+	newer := debianRoot(t, "debian13")
+	if !inside(t) {
+		return
+	}
+	l := newNodeLab(t)
+	l.killOverlord()
+	l.panicArg = ""
+	l.overlord()
+
+	image := l.makeImage("v1", strings.TrimSpace(l.run("realpath", newer)), l.binary)
+	newest := l.run("ls", image+"/lib/modules")
+	older := l.makeImage("older", strings.TrimSpace(l.run("realpath", kernelRoot(t))), l.binary)
+	l.run("cp", "-a", older+"/boot", older+"/usr", image)
+	l.says(0, "vnfs import "+image, "its own kernel, "+newest)
+	l.write(older+"/sbin/init", "#!/bin/busybox sh\nexit 1\n", 0o755)
+	l.run("rm", older+"/usr/bin/dominion")
+	l.says(0, "vnfs import "+older+" panics")
+
+	l.dnsmasq()
+	var m vm
+	l.bootNodes(1, func(n int) {
+		slow := time.Now().UTC().Add(-5 * time.Hour).Format("2006-01-02T15:04:05")
+		m = l.machine("tap1", macOf(n), "", "-rtc", "base="+slow)
+	})
+	l.prints(m, "s wrong; setting it")
+	l.says(0, "run c001 -- uname -r", newest) // An agent with a wrong clock would refuse the order.
+
+	l.says(0, "node set c001 vnfs=panics")
+	l.says(3, rebootOne, "its boot has failed", "restarted before its agent enrolled")
+	l.prints(m, "Kernel panic")
+	l.prints(m, "Rebooting in 30 seconds")
+	l.awaitStopped("c001")
+	l.goBack("v1")
+	l.awaitRunning("v1")
+	l.says(0, "run c001 -- uname -r", newest)
+}
+
+func TestBootRefusesARestartThatCannotWork(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	l := newNodeLab(t)
+	l.importImages("v1", "v2")
+	l.bootNodes(1, l.switchOn)
+	list := l.write(l.dir+"/steps.yaml", "[{call: reboot.now, with: {wait: true}}]", 0o600)
+	wantRefusal := func(reason string) {
+		t.Helper()
+		for _, line := range []string{rebootOne, rebootOne + " --dry-run", "steps " + list + " c001 --yes-count 1"} {
+			l.says(3, line, "not restarted", reason)
+		}
+	}
+
+	l.says(0, "node set c001 vnfs=typo")
+	wantRefusal(`capsule "typo" does not exist`)
+	l.says(0, "node set c001 vnfs=v2 boot=hold")
+	wantRefusal("on hold")
+	l.says(0, "node set c001 boot=provision")
+	l.says(0, rebootOne+" --dry-run")
+	l.run("rm", l.files+"/vnfs/v2/kernel")
+	wantRefusal("kernel for its capsule")
+	l.says(0, "call c001 reboot.now wait=true force=true --dry-run")
+	l.wantStarts(1, 1)
+}
+
+func TestBootThatCrashesStopsAndIsRescued(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	l := newNodeLab(t)
+	l.importImages("v1")
+	l.bootNodes(1, l.switchOn)
+	l.write(l.dir+"/v1/sbin/init", "#!/bin/busybox sh\nexit 1\n", 0o755)
+	l.says(0, "vnfs import "+l.dir+"/v1 crashes")
+
+	l.says(0, "node set c001 vnfs=crashes")
+	l.says(3, rebootOne, "restarted before its agent enrolled")
+	l.awaitStopped("c001")
+	l.wantStarts(1, 4)
+
+	// The boot of the rescue fulfils an order that has waited for the node.
+	job := l.startJob(rebootOne + " --wait-for 10m")
+	l.goBack("v1")
+	l.says(0, "job watch "+job, "back: true", "vnfs: v1")
+	l.wantStarts(1, 5)
+	l.says(0, "audit verify --fleet")
+}
+
 func TestBootRollsImagesOverNamespaces(t *testing.T) {
 	if !inside(t) {
 		return
@@ -82,7 +171,9 @@ func TestBootRollsImagesOverNamespaces(t *testing.T) {
 	l.wantStarts(3, 2)
 
 	l.says(0, "node set c001 vnfs=v1")
-	l.says(0, rebootOne, "vnfs: v1")
+	listStale := strings.Replace(l.readGuideLine("node list -o"), ">stale", ">"+l.dir+"/stale", 1)
+	l.run("sh", "-c", `"$0" --state "$1" `+listStale, l.binary, l.state)
+	l.says(0, "call c* reboot.now wait=true --yes-count 1 --hosts-from "+l.dir+"/stale", "c001", "vnfs: v1")
 	l.says(0, "run c001 -- cat /proc/sys/kernel/osrelease", "6.1.0-v1")
 
 	// This system starts no agent.
@@ -93,7 +184,8 @@ func TestBootRollsImagesOverNamespaces(t *testing.T) {
 	l.awaitRunning("", "v2", "v2")
 
 	l.write(filepath.Join(l.files, "vnfs/silent/kernel_args"), "a || b", 0o644)
-	l.says(3, "call c002 reboot.now wait=true --yes-count 1", "its boot has failed", `kernel argument "||"`)
+	l.says(3, "call c002 reboot.now wait=true --yes-count 1", "not restarted", `kernel argument "||"`)
+	l.says(3, "call c002 reboot.now wait=true force=true --yes-count 1", "its boot has failed", `kernel argument "||"`)
 
 	l.says(0, "boot build-initramfs --root "+l.dir+"/v1", "does not change", "vnfs/v2/initramfs")
 	l.says(0, "vnfs import --shared-kernel "+l.dir+"/v2 unfit")
@@ -168,7 +260,8 @@ func TestBootEndsAListOfSteps(t *testing.T) {
 	l.says(0, "audit verify --fleet")
 
 	l.says(0, "node set c001 vnfs=missing")
-	l.says(3, steps("[{run: 'true', timeout: 12h}, {REBOOT, timeout: 5s}]"), "step 2", "not back in time")
+	l.says(3, steps("[{run: 'true', timeout: 12h}, {call: reboot.now, with: {wait: true, force: true}, timeout: 5s}]"),
+		"step 2", "not back in time")
 }
 
 func TestBootAtASiteWithARosterAndAlone(t *testing.T) {
@@ -197,8 +290,18 @@ func TestBootAtASiteWithARosterAndAlone(t *testing.T) {
 	top.says(0, "roster init --context ann --quorum 1 --keeper ann="+key+".pub --keeper safe="+key+"2.pub")
 	top.says(0, "roster adopt --context ann --delegate c* --yes-count 2")
 
-	site.says(0, "node set c* vnfs=v2")
-	top.says(0, "call --context ann --delegate c* reboot.now wait=true --canary 1 --batch 10 --yes-count 2", "vnfs: v2")
+	site.says(0, "node set c* vnfs=typo")
+	top.says(3, "call --context ann --delegate c* reboot.now wait=true --dry-run", `capsule "typo" does not exist`)
+	site.says(0, "node set c* vnfs=v2") // The site has none of its files yet.
+	job := top.startJob("call --context ann --delegate c* reboot.now wait=true --canary 1 --confirm --yes-count 2")
+	top.says(0, "call --context ann --delegate c002 reboot.now --yes-count 1") // It boots before its stage.
+	site.awaitRunning("v2", "v2")
+	wait.Within(t, bootTime, "the second stage begins", func() bool {
+		_, err := top.try(top.binary, "--state", top.state, "job", "resume", job)
+		return err == nil
+	})
+	top.says(0, "job watch --context ann "+job, "c[001-002]", "vnfs: v2")
+	site.wantStarts(2, 2)
 	top.says(0, "run --context ann --delegate c* -- grep roster: /etc/dominion/minion.yaml")
 
 	top.killOverlord()

@@ -3,6 +3,7 @@
 package boot_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,8 +25,10 @@ func (l *lab) addExamples(folder string) {
 	l.says(0, "nodescript lint")
 }
 
-// slurmStandIn is sinfo and scontrol for one idle node. The file /reason has the reason of its drain.
+// slurmStandIn is sinfo, scontrol and systemctl for one idle node. The file /reason has the reason of its drain, and
+// /broken the command that fails.
 const slurmStandIn = `#!/bin/sh
+if grep -qsx "${0##*/}" /broken; then exit 1; fi
 case $* in
 *%E) cat /reason 2>/dev/null || echo none ;;
 *%T) if [ -e /reason ]; then echo drained; else echo idle; fi ;;
@@ -34,14 +37,56 @@ case $* in
 esac
 `
 
+// makeSlurmImage is makeImage with stand-ins for Slurm.
+func (l *lab) makeSlurmImage(name string) string {
+	l.t.Helper()
+	image := l.makeImage(name, "6.1.0-"+name)
+	for _, program := range []string{"sinfo", "scontrol", "systemctl"} {
+		l.write(image+"/sbin/"+program, slurmStandIn, 0o755)
+	}
+	l.write(image+"/usr/lib/systemd/system/slurmd.service", "", 0o644)
+	return image
+}
+
+// readSlurmLine returns the command in the first line of the example, for all nodes. It waits for the result.
+func (l *lab) readSlurmLine(count int) string {
+	l.t.Helper()
+	line := strings.TrimPrefix(l.run("head", "-n", "1", examples+"steps/slurm-reimage.yaml"), "# dominion ")
+	return strings.NewReplacer("slurm-", examples+"steps/slurm-", "'c[001-100]'", "c*", "--async", "").Replace(line) +
+		fmt.Sprint(" --yes-count ", count)
+}
+
+func TestBootWithoutSlurmdHarmsOnlyTheCanary(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	const count = 20
+	l := newNodeLab(t)
+	l.dominion("vnfs", "import", l.makeSlurmImage("v1"))
+	bad := l.makeSlurmImage("v2")
+	l.run("rm", bad+"/usr/lib/systemd/system/slurmd.service")
+	l.dominion("vnfs", "import", bad)
+	l.run("cp", examples+"nodescripts/optional/70-slurm-resume", l.files+"/nodescripts/init/all")
+	l.bootNodes(count, l.switchOn)
+
+	l.says(0, "node set c* vnfs=v2")
+	l.says(3, l.readSlurmLine(count), "c001", "the capsule has no slurmd.service", "c[002-020]")
+	l.says(0, "run c[002-020] --fold --yes-count 19 -- sinfo %T", "c[002-020] (19): idle")
+	for n := 2; n <= count; n++ {
+		l.wantStarts(n, 1)
+	}
+}
+
 func TestBootExamplesMakeNodesDiffer(t *testing.T) {
 	if !inside(t) {
 		return
 	}
 	l := newNodeLab(t)
-	image := l.makeImage("v1", "6.1.0-v1")
-	l.write(image+"/sbin/sinfo", slurmStandIn, 0o755)
-	l.write(image+"/sbin/scontrol", slurmStandIn, 0o755)
+	image := l.makeSlurmImage("v1")
+	l.write(image+"/etc/hosts", "10.77.0.9 nfs", 0o644)
+	l.dominion("vnfs", "import", image, "no-networkd")
+	l.run("mkdir", "-p", image+"/etc/systemd/system/multi-user.target.wants")
+	l.run("ln", "-s", "/lib/systemd/system/systemd-networkd.service", image+"/etc/systemd/system/multi-user.target.wants")
 	l.dominion("vnfs", "import", image)
 	l.addExamples("optional")
 	key := l.write(l.dir+"/munge.key", "\x00\xff'\nEND_OF_KEY\n", 0o600)
@@ -58,20 +103,33 @@ func TestBootExamplesMakeNodesDiffer(t *testing.T) {
 		t.Error("the list must drain c001, and keep the reason of c002")
 	}
 	l.says(0, "run c001 -- cat /seen /etc/hosts /etc/systemd/network/10-ib.network",
-		"10.77.0.101 unlisted", "10.77.0.102 c002", "Address=10.2.0.1/16")
+		"10.77.0.101 unlisted", "10.77.0.9 nfs\n", "::1 localhost", "10.77.0.102 c002", "Name=ib0", "Address=10.2.0.1/16")
 	l.says(0, "run c002 -- test ! -e /etc/systemd/network/10-ib.network")
 	l.says(0, "run c001 -- sha256sum /etc/munge/munge.key", l.run("sha256sum", key)[:64])
 	l.says(0, "run c001 -- stat -c %a:%u:%g /etc/munge/munge.key", "400:101:102")
 
-	const resume = `echo "$0" >/reason
-		$(sed -n s/^ExecStart=//p /etc/systemd/system/slurmd.service.wants/slurm-resume.service); sinfo %T`
-	for _, c := range [][3]string{
-		{"c001", "re-image", "idle"}, {"c001", "re-image", "drained"}, {"c002", "fan", "drained"},
+	const resume = `echo "$0" >/reason; echo "$1" >/broken
+		$(sed -n s/^ExecStart=//p /etc/systemd/system/multi-user.target.wants/slurm-resume.service)
+		echo $? "$(sinfo %T)"`
+	for _, c := range []struct{ node, reason, broken, want string }{
+		{node: "c001", reason: "re-image", broken: "systemctl", want: "1 drained"},
+		{node: "c001", reason: "re-image", want: "0 idle"},
+		{node: "c001", reason: "re-image", want: "0 drained"}, // This is the next drain.
+		{node: "c002", reason: "fan", want: "0 drained"},
 	} {
-		if got := l.on(c[0], "sh", "-c", resume, c[1]); got != c[2]+"\n" {
-			t.Errorf("%s, drained for %s, is then %s; want %s", c[0], c[1], got, c[2])
+		if got := l.on(c.node, "sh", "-c", resume, c.reason, c.broken); got != c.want+"\n" {
+			t.Errorf("%+v: the unit's exit status and the node's state are %s", c, got)
 		}
 	}
+	got := l.on("c002", "sh", "-c", "rmdir /run/slurm-resume; "+resume, "re-image", "scontrol")
+	if got != "1 drained\n" {
+		t.Errorf("if Slurm refuses the resume, the unit's exit status and the node's state are %s", got)
+	}
+
+	l.says(0, "node set c001 vnfs=no-networkd")
+	l.says(3, rebootOne, "needs systemd-networkd")
+	l.goBack("v1")
+	l.awaitRunning("v1", "v1")
 
 	// A shell that expanded or split the label would report another text.
 	const label = `a'b"c $(echo x)  '$(echo y)' \ ` + "`echo z`"
@@ -138,7 +196,7 @@ func TestBootFilesOfACapsuleKeepTheSharedOptions(t *testing.T) {
 	const unpack = "zcat $0/initramfs | busybox cpio -idv; cat etc/dominion/pin; ls -A $0; " +
 		"cmp $0/kernel $1/boot/vmlinuz-*"
 	got := l.run("env", "-C", t.TempDir(), "sh", "-c", unpack, l.files+"/vnfs/v1", image)
-	const files = "\ninitramfs\nkernel\nrootfs.manifest\nrootfs.tar.gz\n"
+	const files = "\ninitramfs\nkernel\nkernel_args\nrootfs.manifest\nrootfs.tar.gz\n"
 	for _, want := range []string{"/dummy.ko", "/virtio_blk.ko", pin + files} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the capsule lacks %q:\n%s", want, got)
@@ -149,6 +207,44 @@ func TestBootFilesOfACapsuleKeepTheSharedOptions(t *testing.T) {
 	l.says(2, "vnfs import "+image+" v2 --kernel-args ${mac}"+here, "iPXE would replace")
 	l.write(l.files+"/boot/initramfs", "made by hand", 0o644)
 	l.says(0, "vnfs import "+image+" v2"+here, "not built by Dominion", "boot the shared kernel")
-	l.run("mkdir", "-p", image+"/lib/modules/5.10.0/kernel")
-	l.says(0, "vnfs import "+image+" v3"+here, "several kernels in the image", "boot the shared kernel")
+}
+
+func TestBootFilesOfACapsuleAreThoseOfItsNewestKernel(t *testing.T) {
+	missing(t)
+	l := newHost(t)
+	l.write(l.dir+"/logind", "", 0o755)
+	image, here := l.makeImage("v1", "6.1.0-10-amd64"), " --statedir "+l.files
+	l.run("cp", "-a", l.makeImage("old", "6.1.0-9-amd64")+"/.", l.makeImage("debug", "6.2.0+debug")+"/.", image)
+	l.run("mkdir", l.files)
+	wantFailure := func(source string) {
+		t.Helper()
+		l.says(1, "vnfs import "+source+" failed"+here, "6.1.0-10-amd64", "--shared-kernel")
+		if got := l.run("ls", "-A", l.files+"/vnfs"); strings.Contains(got, "failed") || strings.Contains(got, ".new") {
+			t.Errorf("the import has left a capsule:\n%s", got)
+		}
+	}
+
+	// SUSE links the drivers of an older kernel into /usr.
+	l.write(image+"/usr/lib/modules/6.1.0-9-amd64/updates/vendor.ko", "", 0o644)
+	l.run("mkdir", image+"/usr/lib/modules/6.1.0-10-amd64/weak-updates")
+	l.run("ln", "-s", "/usr/lib/modules/6.1.0-9-amd64/updates/vendor.ko",
+		image+"/usr/lib/modules/6.1.0-10-amd64/weak-updates")
+	if got := l.says(0, "vnfs import "+image+here, "own kernel, 6.1.0-10-amd64"); strings.Contains(got, "not in the") {
+		t.Errorf("the import has lost a driver:\n%s", got)
+	}
+	l.run("cmp", l.files+"/vnfs/v1/kernel", image+"/boot/vmlinuz-6.1.0-10-amd64")
+	l.says(0, "vnfs import "+image+" chosen --kernel-version 6.1.0-9-amd64"+here, "own kernel, 6.1.0-9-amd64")
+
+	bare := l.makeImage("bare", "6.1.0-10-amd64")
+	l.run("rm", "-r", bare+"/boot")
+	wantFailure(bare)
+	l.write(l.files+"/boot/initramfs", "made by hand", 0o644) // No import can build an initramfs now.
+	l.says(0, "vnfs import "+image+" early"+here, "warning", "no kernel to boot yet")
+	l.run("cp", image+"/boot/vmlinuz-6.1.0-9-amd64", l.files+"/boot/kernel")
+	wantFailure(image)
+	l.says(0, "vnfs import "+image+" shared --shared-kernel"+here, "boot the shared kernel")
+	l.run("cp", image+"/boot/vmlinuz-6.1.0-10-amd64", l.files+"/boot/kernel")
+	l.says(0, "vnfs import "+bare+here, "warning", "boot the shared kernel")
+	l.run("rm", "-r", l.dir+"/old/boot", l.dir+"/old/lib/modules/6.1.0-9-amd64/kernel")
+	l.says(0, "vnfs import "+l.dir+"/old removed"+here, "boot the shared kernel")
 }

@@ -72,6 +72,29 @@ func (l *lab) awaitRunning(want ...string) {
 	})
 }
 
+// awaitStopped waits until a node has given up after its failed boots.
+func (l *lab) awaitStopped(name string) {
+	l.t.Helper()
+	wait.Within(l.t, 3*bootTime, name+" stops", func() bool {
+		time.Sleep(200 * time.Millisecond)
+		return strings.Contains(l.dominion("node", "list", name), "stopped after 3 failed boots")
+	})
+}
+
+// readGuideLine returns what follows "sudo dominion" in the guide's first command that has a text.
+func (l *lab) readGuideLine(text string) string {
+	l.t.Helper()
+	line := l.run("grep", "-m", "1", "^    sudo dominion .*"+text, "../../../docs/provision/reimage.md")
+	return strings.TrimPrefix(strings.TrimSpace(line), "sudo dominion ")
+}
+
+// goBack rescues the nodes as the guide does.
+func (l *lab) goBack(capsule string) {
+	l.t.Helper()
+	l.says(0, "node set c* vnfs="+capsule)
+	l.says(0, "node retry c*")
+}
+
 func (l *lab) killOverlord() {
 	_ = l.daemon.Process.Kill()
 	_ = l.daemon.Wait()
