@@ -1,0 +1,100 @@
+package probe
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Verdict says what a change has done to a machine. The zero value means that the machine is healthy.
+type Verdict struct {
+	// Failure completes the words "ran, but". It is empty unless the machine is unhealthy.
+	Failure string
+	// Restarted has the services that systemd has restarted during the wait. Only JudgeAgain can tell whether that
+	// goes on.
+	Restarted []string
+	// Warning says what could not be checked on a machine that counts as healthy.
+	Warning string
+}
+
+// Judge compares a machine's report from before a change with one from a wait after the change.
+func Judge(before, after Report, wait time.Duration) Verdict {
+	switch {
+	case after.Outcome == Silent:
+		return Verdict{Failure: "then it did not answer: " + after.Why}
+	case after.Outcome == Unprobed:
+		return Verdict{Failure: "its health cannot be checked: " + after.Why}
+	case after.Outcome == Unreadable && before.Outcome != Unreadable && before.Outcome != Pinged:
+		return Verdict{Failure: "then its services could not be read: " + after.Why}
+	case after.Outcome != Checked:
+		return Verdict{Warning: "only pinged, its services are not checked: " + after.Why}
+	}
+
+	var failed, restarted []string
+	for _, s := range after.Services {
+		switch {
+		case before.excuses(s, after.Boot, wait):
+		case s.IsFailed:
+			failed = append(failed, s.Name)
+		case s.wasRestartedWithin(wait):
+			restarted = append(restarted, s.Name)
+		}
+	}
+
+	switch {
+	case len(failed)+len(restarted) == 0:
+		return Verdict{}
+	case before.Outcome == Pinged: // An upgrade of the agent must not stop at each old failure.
+		return Verdict{Warning: "a service has failed or was restarted, but perhaps before the change"}
+	case len(failed) == 0:
+		return Verdict{Restarted: restarted}
+	case before.Outcome != Checked:
+		return Verdict{Failure: listNames(failed) + " failed, and the earlier state is not known"}
+	}
+	return Verdict{Failure: "then " + listNames(failed) + " failed"}
+}
+
+// JudgeAgain is Judge for a report from one more wait after a verdict with Restarted. Its own verdict is final.
+func JudgeAgain(before, after Report, wait time.Duration, restarted []string) Verdict {
+	isSuspect := func(s Service) bool { return slices.Contains(restarted, s.Name) }
+	before.Services = slices.DeleteFunc(slices.Clone(before.Services), isSuspect)
+
+	v := Judge(before, after, wait)
+	if len(v.Restarted) > 0 {
+		return Verdict{Failure: "then " + listNames(v.Restarted) + " kept being restarted"}
+	}
+	return v
+}
+
+// excuses reports whether a service was in trouble before the change, and nobody has started it since. Thus a change
+// that is repeated after its failure is judged again.
+func (r Report) excuses(now Service, boot uint64, wait time.Duration) bool {
+	at := slices.IndexFunc(r.Services, func(s Service) bool { return s.Name == now.Name })
+	if at < 0 {
+		return false
+	}
+
+	old := r.Services[at]
+	isSameBoot := boot == r.Boot
+	if old.IsFailed {
+		hasSameStart := now.IsFailed && now.Started == old.Started
+		return !isSameBoot || hasSameStart
+	}
+	wasLooping := old.Restarts > 1 && old.wasRestartedWithin(2*wait)
+	return wasLooping && (!isSameBoot || now.Restarts >= old.Restarts)
+}
+
+func (s Service) wasRestartedWithin(d time.Duration) bool {
+	return s.Restarts > 0 && time.Duration(s.UpSeconds)*time.Second < d.Truncate(time.Second)
+}
+
+const maxNamed = 3
+
+func listNames(services []string) string {
+	slices.Sort(services)
+	if more := len(services) - maxNamed; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(services[:maxNamed], ", "), more)
+	}
+	return strings.Join(services, ", ")
+}

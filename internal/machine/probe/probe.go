@@ -1,0 +1,88 @@
+// Package probe describes what an overlord learns when it probes a machine: whether the machine answers, and which of
+// its services have failed or were restarted by systemd. It also judges a change by the reports before and after it.
+package probe
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"dominion/internal/text/lazyregexp"
+	"dominion/internal/text/truncate"
+)
+
+// Outcome says how much a probe has learnt.
+type Outcome string
+
+// The outcomes. A machine reports only the last three.
+const (
+	Silent     Outcome = ""           // The machine, or a sub-overlord on its way, did not answer.
+	Unprobed   Outcome = "unprobed"   // A sub-overlord on its way is too old for a ping.
+	Pinged     Outcome = "pinged"     // The machine answered, but has no systemd or an older agent.
+	Unreadable Outcome = "unreadable" // The machine answered, but could not read its services.
+	Checked    Outcome = "checked"    // The machine has reported its services.
+)
+
+// Limits of a report.
+const (
+	MaxServices = 100
+	maxWhy      = 200      // bytes
+	maxAnswer   = 64 << 10 // bytes
+)
+
+// Report is the result of probing one machine.
+type Report struct {
+	Outcome Outcome `json:"outcome"`
+	// Why explains each outcome but Checked.
+	Why string `json:"why,omitempty"`
+	// Boot changes when the machine boots.
+	Boot uint64 `json:"boot,omitempty"`
+	// Services has those that have failed, and those that systemd has restarted.
+	Services []Service `json:"services,omitempty"`
+
+	// SiteUptime is how long the machine's sub-overlord has been running. It is zero if that is not known.
+	SiteUptime time.Duration `json:"-"`
+}
+
+// Service is a service of systemd that is or was in trouble.
+type Service struct {
+	Name     string `json:"name"`
+	IsFailed bool   `json:"failed,omitempty"`
+	// Started changes with each start of a failed service. It is zero if a timer, socket or path starts the service.
+	Started uint64 `json:"started,omitempty"`
+	// Restarts counts the automatic restarts since somebody started the service.
+	Restarts uint32 `json:"restarts,omitempty"`
+	// UpSeconds is the time since the last of those. It is zero while systemd is restarting the service.
+	UpSeconds uint32 `json:"up_s,omitempty"`
+}
+
+// NewReport returns a report without services.
+func NewReport(outcome Outcome, why string) Report {
+	return Report{Outcome: outcome, Why: truncate.Line(why, maxWhy)}
+}
+
+// HasAnswered reports whether the machine is known to be alive.
+func (r Report) HasAnswered() bool { return r.Outcome != Silent && r.Outcome != Unprobed }
+
+// IsFlawless reports whether no service of the machine is or was in trouble.
+func (r Report) IsFlawless() bool { return r.Outcome == Checked && len(r.Services) == 0 }
+
+var serviceName = lazyregexp.New(`^[A-Za-z0-9:_.\\@-]{1,247}\.service$`)
+
+// Parse reads a machine's answer. One that is malformed or too large has the outcome Unreadable.
+func Parse(answer []byte) Report {
+	malformed := NewReport(Unreadable, "its answer is malformed")
+	var r Report
+	if len(answer) > maxAnswer || json.Unmarshal(answer, &r) != nil {
+		return malformed
+	}
+	if r.Outcome == Pinged || r.Outcome == Unreadable {
+		return NewReport(r.Outcome, r.Why)
+	}
+
+	hasBadName := func(s Service) bool { return !serviceName().MatchString(s.Name) }
+	if r.Outcome != Checked || len(r.Services) > MaxServices || slices.ContainsFunc(r.Services, hasBadName) {
+		return malformed
+	}
+	return Report{Outcome: Checked, Boot: r.Boot, Services: r.Services}
+}
