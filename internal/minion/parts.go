@@ -9,10 +9,12 @@ import (
 	"dominion/internal/minion/identity"
 	"dominion/internal/minion/monitor"
 	"dominion/internal/minion/observer"
+	"dominion/internal/minion/prober"
 	"dominion/internal/minion/timetable"
 	"dominion/internal/minion/upgrader"
 	"dominion/internal/minion/witness"
 	"dominion/internal/modules/prune"
+	"dominion/internal/modules/service"
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
 	"dominion/internal/sys/process"
@@ -33,6 +35,7 @@ func (d *daemon) listParts() []agent.Part {
 		monitor.Part(d.cfg.rules, d.cfg.checks),
 		timetable.Part(),
 		witness.Part(),
+		prober.Part(service.Probe),
 		candidate.Part(d.cfg.confd),
 		funcface.Part(funcface.Options{
 			ACLDir: d.cfg.funcACL, OverlordOverride: d.cfg.funcOverride, Own: d.own, Running: d.cfg.running,

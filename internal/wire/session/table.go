@@ -97,6 +97,7 @@ var methods = []Method{
 	{Name: MethodFacts, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodOffer, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodLists, Direction: Down, Feature: FeatureLists, IsLarge: true, Busy: briefly},
+	{Name: MethodProbe, Direction: Down, Feature: FeatureProbe, IsLarge: true, Busy: briefly},
 
 	// Overlords ask sub-overlords.
 	{Name: MethodDelegate, Direction: Down, Busy: briefly},

@@ -60,11 +60,14 @@ type PingsArgs struct {
 	Path      []string `json:"path,omitempty"` // It is as in MapArgs.
 	Names     []string `json:"names"`
 	TimeoutMs uint64   `json:"timeout_ms"`
+	Probe     bool     `json:"probe,omitempty"` // It asks for Pong.Probe. Releases up to 0.5.0 drop it.
 }
 
 // PingsResult has one Pong for each name, in their order.
 type PingsResult struct {
 	Pongs []Pong `json:"pongs"`
+	// UptimeMs is how long the overlord of the machines has been running. Releases up to 0.5.0 leave it out.
+	UptimeMs uint64 `json:"uptime_ms,omitempty"`
 }
 
 // Pong is a machine's answer to a ping, or the reason why there is none.
@@ -72,4 +75,6 @@ type Pong struct {
 	Code   uint32 `json:"code,omitempty"`
 	Detail string `json:"detail,omitempty"`
 	TookUs uint64 `json:"took_us,omitempty"`
+	// Probe is the machine's answer to MethodProbe.
+	Probe json.RawMessage `json:"probe,omitempty"`
 }
