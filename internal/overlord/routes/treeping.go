@@ -210,24 +210,15 @@ func (rt *Router) PingBelow(ctx context.Context, args []byte) (out session.Pings
 			"a ping of %d machines through %d overlords; at most %d and %d are allowed",
 			len(in.Names), len(in.Path), session.MaxPings, call.MaxHops)
 	}
+	if in.Probe && len(in.Names) > session.MaxProbes {
+		const text = "a probe of %d machines; at most %d are allowed"
+		return out, call.Errorf(call.Invalid, text, len(in.Names), session.MaxProbes)
+	}
 	if len(in.Path) > 0 {
 		return subquery.Relay(ctx, in.Path[0], in, rt.pingsFrom)
 	}
 	if err := rt.Storage.CheckNotHeld(); err != nil {
 		return out, err
 	}
-	// A silent machine must not cost the answers of the others.
-	timeout := subquery.LimitWait(ctx, pingTimeout(in.TimeoutMs)).Truncate(time.Millisecond)
-	byName := make(map[string]session.Pong, len(in.Names))
-	names := slices.Compact(slices.Sorted(slices.Values(in.Names)))
-	err = rt.Fleet.Ping(ctx, rt.CallID.Add(1), names, timeout, func(pongs []*apipb.Pong) error {
-		for _, p := range pongs {
-			byName[p.Machine] = session.Pong{Code: p.Code, Detail: truncate.Line(p.Detail, maxWhy), TookUs: p.TookUs}
-		}
-		return nil
-	})
-	for _, name := range in.Names {
-		out.Pongs = append(out.Pongs, byName[name])
-	}
-	return out, err
+	return rt.pingOwn(ctx, in)
 }

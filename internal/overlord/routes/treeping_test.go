@@ -16,6 +16,7 @@ func FuzzPongs(f *testing.F) {
 	f.Add([]byte(`{"pongs": [{"took_us": 18446744073709551615}]}`))
 	f.Add([]byte(`{"pongs": [{"code": 4000000000, "detail": "\u001b[2J\n"}]}`))
 	f.Add([]byte(`{"pongs": []}`))
+	f.Add([]byte(`{"pongs": [{"probe": {"outcome": "pinged", "why": "\u001b[2J"}}], "uptime_ms": 1}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodePongs(b, 1)
 		if err != nil {
@@ -24,6 +25,10 @@ func FuzzPongs(f *testing.F) {
 			}
 			return
 		}
+		if why := readPong(r.Pongs[0], "dc1").Why; len(why) > 2*maxWhy || strings.ContainsFunc(why, unicode.IsControl) {
+			t.Fatalf("%q became a report with %q", b, why)
+		}
+
 		p := pongOf("web1", "dc1", r.Pongs[0])
 		_, err = proto.Marshal(p)
 		if status := call.Status(p.Status); err != nil || status != call.Answered && status != call.Unreachable ||

@@ -1,0 +1,169 @@
+package routes
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/api/apipb"
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/machine/probe"
+	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/subquery"
+	"dominion/internal/text/truncate"
+	"dominion/internal/wire/session"
+	"dominion/target"
+)
+
+const (
+	probeTime  = 15 * time.Second // One attempt takes at most so long, with its ping.
+	probeWidth = 500              // So many machines are asked for their services at once.
+)
+
+// ProbeMachines pings the machines that a branch leads to, and returns a report for each. With withServices it also
+// asks for their services. If a machine has several routes, an answer on one is enough.
+func (rt *Router) ProbeMachines(
+	ctx context.Context, reach *fleetpb.Branch, withServices bool,
+) map[string]probe.Report {
+	ctx, stop := context.WithTimeoutCause(ctx, probeTime, call.Errorf(call.NoAnswer, "no answer within %s", probeTime))
+	defer stop()
+
+	var mu sync.Mutex
+	reports := make(map[string]probe.Report)
+	var asking sync.WaitGroup
+	for _, in := range planProbes(reach, nil, withServices) {
+		asking.Go(func() {
+			found := rt.probeAt(ctx, in)
+			mu.Lock()
+			defer mu.Unlock()
+			for i, name := range in.Names {
+				if !reports[name].HasAnswered() || found[i].Outcome == probe.Checked {
+					reports[name] = found[i]
+				}
+			}
+		})
+	}
+	asking.Wait()
+	return reports
+}
+
+// planProbes returns the questions for the overlord at a path, and for those below it.
+func planProbes(b *fleetpb.Branch, path []string, withServices bool) (out []session.PingsArgs) {
+	names, _ := target.Unfold(b.GetMachines()) // The caller has checked the branch.
+	size := session.MaxPings
+	if len(path) == 0 {
+		size = call.MaxMachines
+	} else if withServices {
+		size = session.MaxProbes
+	}
+
+	timeout := uint64(sessiontable.DefaultPing.Milliseconds())
+	for some := range slices.Chunk(names, size) {
+		out = append(out, session.PingsArgs{Path: path, Names: some, TimeoutMs: timeout, Probe: withServices})
+	}
+	for _, sub := range b.GetBelow() {
+		out = append(out, planProbes(sub, append(slices.Clone(path), sub.GetName()), withServices)...)
+	}
+	return out
+}
+
+// probeAt returns a report for each name, in their order.
+func (rt *Router) probeAt(ctx context.Context, in session.PingsArgs) []probe.Report {
+	ask, overlord := rt.pingOwn, rt.Config.Name
+	if len(in.Path) > 0 {
+		ask, overlord = rt.pingsFrom, in.Path[len(in.Path)-1]
+	}
+	answer, err := ask(ctx, in)
+
+	reports := make([]probe.Report, len(in.Names))
+	for i := range reports {
+		switch {
+		case err == nil:
+			reports[i] = readPong(answer.Pongs[i], overlord)
+		case subquery.OutcomeOf(err) == subquery.TooOld:
+			reports[i] = probe.NewReport(probe.Unprobed, "overlord/"+overlord+" cannot ping: "+call.DetailOf(err))
+		default:
+			reports[i] = probe.NewReport(probe.Silent, "overlord/"+overlord+" is silent: "+call.DetailOf(err))
+		}
+		if err == nil && len(in.Path) > 0 {
+			reports[i].SiteUptime = pingTimeout(answer.UptimeMs)
+		}
+	}
+	return reports
+}
+
+// readPong converts what an overlord says of one machine.
+func readPong(p session.Pong, overlord string) probe.Report {
+	switch {
+	case p.Code != uint32(call.OK):
+		return probe.NewReport(probe.Silent, p.Detail)
+	case p.Probe == nil:
+		return probe.NewReport(probe.Pinged, "overlord/"+overlord+", or one above it, is too old")
+	}
+	return probe.Parse(p.Probe)
+}
+
+// pingOwn answers session.pings for this overlord's machines.
+func (rt *Router) pingOwn(ctx context.Context, in session.PingsArgs) (out session.PingsResult, _ error) {
+	// A silent machine must not cost the answers of the others.
+	timeout := subquery.LimitWait(ctx, pingTimeout(in.TimeoutMs)).Truncate(time.Millisecond)
+	byName := make(map[string]session.Pong, len(in.Names))
+	names := slices.Compact(slices.Sorted(slices.Values(in.Names)))
+	err := rt.Fleet.Ping(ctx, rt.CallID.Add(1), names, timeout, func(pongs []*apipb.Pong) error {
+		for _, p := range pongs {
+			byName[p.Machine] = session.Pong{Code: p.Code, Detail: truncate.Line(p.Detail, maxWhy), TookUs: p.TookUs}
+		}
+		return nil
+	})
+	if err != nil {
+		return out, err
+	}
+
+	out.UptimeMs = uint64(max(time.Since(rt.Started).Milliseconds(), 1))
+	for _, name := range in.Names {
+		out.Pongs = append(out.Pongs, byName[name])
+	}
+	if in.Probe {
+		rt.addServices(ctx, in.Names, out.Pongs)
+	}
+	return out, nil
+}
+
+// addServices completes the pongs of the machines that have answered.
+func (rt *Router) addServices(ctx context.Context, names []string, pongs []session.Pong) {
+	ctx, stop := context.WithTimeout(ctx, subquery.LimitWait(ctx, probeTime))
+	defer stop()
+
+	var g errgroup.Group
+	g.SetLimit(probeWidth)
+	for i, name := range names {
+		if pongs[i].Code == uint32(call.OK) {
+			g.Go(func() error {
+				pongs[i] = rt.askForServices(ctx, name)
+				return nil
+			})
+		}
+	}
+	_ = g.Wait() // The goroutines return no errors.
+}
+
+func (rt *Router) askForServices(ctx context.Context, name string) session.Pong {
+	var answer []byte
+	var report probe.Report
+	switch err := subquery.Ask(ctx, rt.Core, name, session.MethodProbe, nil, &answer); subquery.OutcomeOf(err) {
+	case subquery.Answered:
+		report = probe.Parse(answer)
+	case subquery.TooOld:
+		report = probe.NewReport(probe.Pinged, "its agent is too old")
+	default:
+		return session.Pong{Code: uint32(call.NoAnswer), Detail: truncate.Line(call.DetailOf(err), maxWhy)}
+	}
+
+	encoded, _ := json.Marshal(report) // It has only numbers and strings.
+	return session.Pong{Probe: encoded}
+}
