@@ -50,7 +50,7 @@ type Position struct {
 // Progress describes how far a rollout has come.
 type Progress struct {
 	Step      Step
-	Until     time.Time // with Rest: when the next stage begins
+	Until     time.Time // with Rest: when the next stage begins; with Await: when health is checked, or zero
 	Stage     int       // the latest one begun, from 1; 0: none
 	Stages    int
 	Coming    int // machines in the next stage

@@ -193,6 +193,7 @@ func TestBadRules(t *testing.T) {
 	for _, text := range []string{
 		"", "--max-failures 1", "--canary 10%,5%", "--canary 3,2", "--canary 0", "--canary 1,,2", "--canary 1,101%", "--batch 0", "--batch -1", "--batch 1.5",
 		"--batch 5 --pause 25h", "--batch 5 --pause -1s", "--batch 5 --pause x", "--order-by rack", "--order-by facts.", "--order-by group=", "--batch", "--batch 5 --x 1",
+		"--healthy-for 1m", "--batch 5 --healthy-for 1ms", "--batch 5 --healthy-for -1s", "--batch 5 --healthy-for 25h",
 		"--canary " + strings.Repeat("1%,", 200) + "1%", strings.Repeat("x", 10<<10),
 	} {
 		if r, err := rollout.Parse(text); call.CodeOf(err) != call.Invalid {
@@ -201,10 +202,28 @@ func TestBadRules(t *testing.T) {
 	}
 }
 
+func TestWaitsForHealthMustFitIntoADay(t *testing.T) {
+	for text, want := range map[string]call.Code{
+		"--batch 1 --healthy-for 8h":            call.OK,
+		"--batch 1 --healthy-for 8h1s":          call.Invalid,
+		"--batch 1 --healthy-for 6h --pause 3h": call.OK,
+		"--batch 1 --healthy-for 6h --pause 4h": call.Invalid,
+		"--batch 1 --pause 24h":                 call.OK,
+	} {
+		r, err := rollout.Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.Stages([]string{"a", "b", "c"}, nil); call.CodeOf(err) != want {
+			t.Errorf("%s over three machines: %v; want %s", text, err, want)
+		}
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{
 		"--canary 1,25%,100% --max-failures 1", "--canary 1 --batch 10% --order-by group=rack* --max-failures 0.5% --ignore-unreachable --pause 30s --confirm", "--batch 5",
-		"--no-turn --batch 1",
+		"--no-turn --batch 1", "--batch 1 --healthy-for 3h",
 	} {
 		f.Add(s, 12)
 	}
@@ -227,6 +246,7 @@ func FuzzParse(f *testing.F) {
 		for i := range names {
 			names[i] = fmt.Sprintf("m%d", i)
 		}
+		r.HealthyFor = 0 // It may refuse the stages.
 		stages, err := r.Stages(names, nil)
 		if err != nil {
 			t.Fatal(err)

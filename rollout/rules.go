@@ -27,6 +27,7 @@ type Rules struct {
 	MaxFailures       Share         // failures tolerated
 	IgnoreUnreachable bool          // an unreachable machine does not count as a failure
 	Pause             time.Duration // between two stages
+	HealthyFor        time.Duration // a success is final only if the machine is healthy so long after its stage
 	Confirm           bool          // an operator has to confirm each stage after the first
 	NoTurn            bool          // no stage waits for another rollout that takes the same machines out of service
 }
@@ -54,6 +55,8 @@ func (r *Rules) Check() error {
 	switch {
 	case r.Pause < 0 || r.Pause > Life:
 		return bad("--pause %s: give a duration of at most %gh", r.Pause, Life.Hours())
+	case r.HealthyFor != 0 && (r.HealthyFor < time.Second || r.HealthyFor > Life):
+		return bad("--healthy-for %s: give a duration from 1s to %gh", r.HealthyFor, Life.Hours())
 	case len(r.OrderBy) > maxWord || strings.ContainsAny(r.OrderBy, " \t\n"):
 		return bad("--order-by %.40q: give group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
 	case r.OrderBy == "" || r.OrderBy == "group":
@@ -105,6 +108,9 @@ func (r *Rules) String() string {
 	if r.Pause > 0 {
 		add("pause", r.Pause.String())
 	}
+	if r.HealthyFor > 0 {
+		add("healthy-for", r.HealthyFor.String())
+	}
 	if r.Confirm {
 		words = append(words, "--confirm")
 	}
@@ -154,6 +160,10 @@ func (r *Rules) set(name, value string) (err error) {
 	case "--pause":
 		if r.Pause, err = input.Duration(value); err != nil {
 			err = call.Errorf(call.Invalid, "--pause %.40q: %v", value, err)
+		}
+	case "--healthy-for":
+		if r.HealthyFor, err = input.Duration(value); err != nil {
+			err = call.Errorf(call.Invalid, "--healthy-for %.40q: %v", value, err)
 		}
 	default:
 		err = call.Errorf(call.Invalid, "%.40q is not a rule of a rollout", name)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"dominion/call"
 )
@@ -35,12 +36,28 @@ func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) 
 	if len(ends) > MaxStages {
 		return nil, call.Errorf(call.Invalid, "%s makes %d stages of %d machines; at most %d", r, len(ends), len(sorted), MaxStages)
 	}
+	if err := r.checkWaits(len(ends)); err != nil {
+		return nil, err
+	}
 	out, at := make([]Stage, len(ends)), 0
 	for i, end := range ends {
 		out[i] = Stage{Names: sorted[at:end], Key: keys[sorted[at]]}
 		at = end
 	}
 	return out, nil
+}
+
+// checkWaits refuses stages whose waits alone would outlast the order. It accepts any Pause without HealthyFor, as
+// released versions do.
+func (r *Rules) checkWaits(stages int) error {
+	waits := time.Duration(stages)*(r.HealthyFor+r.Pause) - r.Pause
+	if r.HealthyFor == 0 || waits <= Life {
+		return nil
+	}
+
+	const text = "%d stages would wait for %s in all, but a rollout expires after %gh; " +
+		"give larger stages, or a shorter --healthy-for or --pause"
+	return call.Errorf(call.Invalid, text, stages, waits, Life.Hours())
 }
 
 // ends returns the index at which each stage of n machines ends. No stage crosses a border.

@@ -29,7 +29,7 @@ type Rolling struct {
 	// a rollout.Step: 0 the next stage begins, 1 a stage is running, 2 the pause between two stages, 3 an operator must
 	// confirm the next stage, 4 paused by an operator, 5 stopped after too many failures, 6 all stages have finished
 	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
-	// when the pause between two stages is over; 0 if the rollout is not in such a pause
+	// with step 2: when the pause is over; with step 1: when the health of the stage's machines is checked; otherwise 0
 	UntilMs   int64  `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	Stage     uint64 `protobuf:"varint,3,opt,name=stage,proto3" json:"stage,omitempty"` // the number of the latest stage that has begun, counted from 1; 0 if none has
 	Stages    uint64 `protobuf:"varint,4,opt,name=stages,proto3" json:"stages,omitempty"`

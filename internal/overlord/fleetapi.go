@@ -40,7 +40,7 @@ type fleetAPI struct{ o *Overlord }
 // and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
 // Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
 // It also adds the census of StatusRequest, GroupService, and ephemeral machines.
-// Level 5 adds lists of labels, groups and maintenances that cover the tree.
+// Level 5 adds lists of labels, groups and maintenances that cover the tree, and --healthy-for.
 const apiLevel = 5
 
 // Status implements FleetServiceHandler.

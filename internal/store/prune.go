@@ -151,6 +151,9 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 		if end < to {
 			break // the next transaction removes the rest
 		}
+		if err := MetaHealth.At(call.JobID(j.id).String()).Delete(ctx, tx); err != nil {
+			return nil, 0, err
+		}
 		if err := errors.Join(tx.exec(ctx, "DELETE FROM rollouts WHERE job = $1", j.id), tx.exec(ctx, "DELETE FROM jobs WHERE num = $1", j.num)); err != nil {
 			return nil, 0, err
 		}

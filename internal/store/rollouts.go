@@ -6,7 +6,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/store/column"
+	"dominion/internal/store/meta"
 	"dominion/internal/store/scan"
+	"dominion/internal/work/job"
 )
 
 // Rollout holds the stages of a job and its progress through them.
@@ -20,6 +22,9 @@ type Rollout struct {
 	Confirmed int       // how many stages are confirmed, and so may begin
 	PausedBy  string    // the user who paused it; empty: not paused
 }
+
+// MetaHealth has what a rollout knows of the health of its machines, by the id of its job. It is pruned with the job.
+var MetaHealth = meta.NewFamily[job.Health]("health/", meta.JSON, meta.Warn)
 
 const rolloutColumns = "job, rules, stages, begun, since_ms, rested_ms, confirmed, paused_by"
 

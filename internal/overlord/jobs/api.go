@@ -130,7 +130,7 @@ func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) e
 			serving.SkipFlushes(ctx)
 		}
 		for _, g := range snap.Groups {
-			if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: groupPB(g)}}); err != nil {
+			if err := sendGroup(ctx, g, out); err != nil {
 				return err
 			}
 		}
@@ -244,6 +244,10 @@ func tookPB(took []time.Duration) []uint64 {
 	return out
 }
 
+func sendGroup(ctx context.Context, g job.Group, out eventSender) error {
+	return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: hideServices(ctx, groupPB(g))}})
+}
+
 func groupPB(g job.Group) *apipb.ResultGroup {
 	return &apipb.ResultGroup{
 		Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
@@ -329,7 +333,7 @@ func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last in
 		if g.Number >= last {
 			return nil
 		}
-		if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: groupPB(g)}}); err != nil {
+		if err := sendGroup(ctx, g, out); err != nil {
 			return err
 		}
 	}

@@ -268,7 +268,7 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 		return nil, err
 	}
 	status := make(map[string]call.Status)
-	var counts call.Counts
+	failures := len(ro.Health.Lost)
 	for _, g := range outcomes {
 		names, err := target.Unfold(g.Names)
 		if err != nil {
@@ -277,12 +277,15 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 		for _, n := range names {
 			status[n] = g.Status
 		}
-		if !job.IsRefused(g.Code, g.Detail) {
-			counts.Add(g.Status, len(names))
+		if ro.IsFailure(g.Code, g.Detail, g.Status) {
+			failures += len(names)
 		}
 	}
+	for _, n := range ro.Health.Lost {
+		status[n] = call.Unreachable
+	}
 	out := &apipb.Rollout{Rules: ro.Rules.String(), Stages: make([]*apipb.Stage, len(ro.Stages))}
-	at := rollout.Position{Stages: len(ro.Stages), Failures: ro.Rules.Failures(counts), Over: ro.State.Begun}
+	at := rollout.Position{Stages: len(ro.Stages), Failures: failures, Over: ro.State.Begun}
 	for i, s := range ro.Stages {
 		by := make(map[call.Status][]string)
 		for _, n := range s.Names {
@@ -303,6 +306,9 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 	now := ro.Rules.Progress(at, ro.State, time.Now())
 	if !j.Closed.IsZero() && now.Step != rollout.Stopped {
 		now.Step, now.Until = rollout.Done, time.Time{}
+	}
+	if now.Step == rollout.Await {
+		now.Until = ro.Health.CheckAt
 	}
 	if run := jm.Table.job(j.ID); run != nil && now.Step == rollout.Begin {
 		now.WaitsFor = run.Run.Watch(0).Rolling.WaitsFor

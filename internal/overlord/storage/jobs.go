@@ -45,6 +45,9 @@ func (k *Storage) Rollout(ctx context.Context, id call.JobID) (*job.Rollout, err
 	if ro.Rules, err = rollout.Parse(row.Rules); err != nil {
 		return nil, err
 	}
+	if ro.Health, _, err = store.MetaHealth.At(id.String()).Get(ctx, k.DB); err != nil {
+		return nil, err
+	}
 	for line := range strings.SplitSeq(row.Stages, "\n") {
 		key, folded, _ := strings.Cut(line, "\t")
 		names, err := target.Unfold(folded)
@@ -59,6 +62,11 @@ func (k *Storage) Rollout(ctx context.Context, id call.JobID) (*job.Rollout, err
 // KeepStage implements job's keeper.
 func (k *Storage) KeepStage(ctx context.Context, id call.JobID, s rollout.State) error {
 	return k.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetStage(ctx, id, s.Begun, s.Since, s.Rested) })
+}
+
+// KeepHealth implements job's keeper.
+func (k *Storage) KeepHealth(ctx context.Context, id call.JobID, h job.Health) error {
+	return k.DB.Update(ctx, func(tx *store.Tx) error { return store.MetaHealth.At(id.String()).Set(ctx, tx, h) })
 }
 
 // SteerRollout stores and audits who paused a rollout (empty: nobody) and which stage is confirmed.

@@ -48,6 +48,7 @@ const (
 	WouldNotRestart = "the agent would not come back after a restart: " // after 0.3.0: the start of a warning
 
 	Undecided = "its sub-overlord did not say whether the target includes it" // after 0.5.0: a whole detail
+	RanBut    = "ran, but "                                                   // after 0.5.0: the start for bad health
 )
 
 // Since 0.3.0, an overlord knows these two refusals of its parent by their whole text.

@@ -25,6 +25,9 @@ func Stage(now *rollout.Progress, until string) string {
 		}
 		return over + next
 	case rollout.Await:
+		if !now.Until.IsZero() {
+			return fmt.Sprintf("stage %d of %d has run; its health is checked at %s", now.Stage, now.Stages, until)
+		}
 		return fmt.Sprintf("stage %d of %d", now.Stage, now.Stages)
 	case rollout.Rest:
 		return over + next + " and begins at " + until

@@ -221,6 +221,9 @@ func (r *Run) reason(dropped int64) string {
 	if why := r.stoppedLocked(); why != "" {
 		parts = append(parts, why)
 	}
+	if lost := r.describeLostLocked(); lost != "" {
+		parts = append(parts, lost)
+	}
 	if dropped > 0 {
 		parts = append(parts, fmt.Sprintf("%d bytes of output were not kept: the overlord's disk had no room", dropped))
 	}

@@ -149,6 +149,9 @@ func (r *Run) Busy(connected func(machine string) bool) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.rolling != nil {
+		finished -= r.rolling.heldCount // Their machines keep these results.
+	}
 	return r.stored.counts.Done() < finished || finished == r.counts.Targeted && !r.stored.stopped
 }
 

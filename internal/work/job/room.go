@@ -29,6 +29,12 @@ func (a *outputAccount) reserve(n int) bool {
 	return true
 }
 
+// unreserve undoes reserve.
+func (a *outputAccount) unreserve(n int) {
+	a.release(int64(n))
+	a.kept -= int64(n)
+}
+
 // release gives n bytes that have left the memory back to the budget.
 func (a *outputAccount) release(n int64) {
 	a.inMemory -= n
@@ -37,8 +43,7 @@ func (a *outputAccount) release(n int64) {
 
 // drop records that the disk had no room for n reserved bytes.
 func (a *outputAccount) drop(n int64) {
-	a.release(n)
-	a.kept -= n
+	a.unreserve(int(n))
 	a.dropped += n
 }
 

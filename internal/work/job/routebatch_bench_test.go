@@ -14,6 +14,7 @@ import (
 
 // hopsAtOnce answers for all machines of a hop in one group.
 type hopsAtOnce struct {
+	noProbes
 	noMachines
 	plan   *job.Plan
 	folded map[string]string

@@ -65,6 +65,7 @@ type wire interface {
 	// Stored tells machines that they may discard their results.
 	Stored(machines []string)
 	carrier
+	prober
 }
 
 // A keeper makes results durable.
@@ -75,6 +76,8 @@ type keeper interface {
 	CloseJob(ctx context.Context, job call.JobID, end End) error
 	// KeepStage durably stores a rollout's current stage, and when it or the pause after it began.
 	KeepStage(ctx context.Context, job call.JobID, s rollout.State) error
+	// KeepHealth durably stores what a rollout knows of the health of its machines.
+	KeepHealth(ctx context.Context, job call.JobID, h Health) error
 }
 
 // End is how a job ended.
@@ -146,6 +149,7 @@ func NewRun(p *Plan, shared *Shared, log *slog.Logger) *Run {
 	r.Routes.init(r)
 	if p.Rollout != nil {
 		r.rolling = newRolling(p)
+		r.countLostLocked(p.Rollout.Health.Lost)
 	}
 	return r
 }
@@ -232,6 +236,18 @@ func (r *Run) addLocked(place int, res call.Result) {
 
 // addAllLocked records one result for the machines at several places. The caller has set their times.
 func (r *Run) addAllLocked(at []int32, res call.Result) {
+	switch {
+	case !r.Plan.checksHealth():
+		r.addFinalLocked(at, res)
+	case res.Code == call.OK:
+		r.holdSuccessLocked(at, res)
+	default:
+		r.addFinalLocked(at, r.recallSuccessLocked(at[0], res))
+	}
+}
+
+// addFinalLocked is addAllLocked for a result that is ready to be stored.
+func (r *Run) addFinalLocked(at []int32, res call.Result) {
 	if res.Detail != "" && r.Plan.MaskError != nil && res.Code != call.NoSession && res.Code != call.Cancelled {
 		res.Detail = r.Plan.MaskError(res.Detail)
 	}

@@ -77,6 +77,7 @@ type shelf struct {
 	closed []call.Counts
 	reason string
 	stages []rollout.State
+	health job.Health
 }
 
 func (s *shelf) KeepStage(_ context.Context, _ call.JobID, at rollout.State) error {

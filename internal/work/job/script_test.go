@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/machine/probe"
 	"dominion/internal/work/job"
 )
 
@@ -31,6 +32,10 @@ type script struct {
 	sends, asks map[string][]error
 	hops        map[string][]attempt
 	up          map[string]time.Duration // A peer has a session from then on; if it has no entry, from the start.
+
+	health map[string]func(time.Duration) probe.Report // A machine without an entry is well.
+	probed time.Time
+	onSend func(machine string) // It may be nil.
 
 	mu     sync.Mutex
 	events []scriptEvent
@@ -61,6 +66,7 @@ func newScript(t *testing.T, req job.Request) *script {
 	return &script{
 		run: newRun(t, req), shelf: new(shelf), began: time.Now(), sends: map[string][]error{},
 		asks: map[string][]error{}, hops: map[string][]attempt{}, up: map[string]time.Duration{},
+		health: map[string]func(time.Duration) probe.Report{},
 	}
 }
 
@@ -75,9 +81,15 @@ func record[T any](s *script, lists map[string][]T, peer, what string) (next T) 
 	return next
 }
 
-func (s *script) Send(m string, _ bool, _, _ []byte) error { return record(s, s.sends, m, "send "+m) }
-func (s *script) Ask(m string, _ uint64, _ bool) error     { return record(s, s.asks, m, "ask "+m) }
-func (s *script) Cancel(m string)                          { record[error](s, nil, m, "cancel "+m) }
+func (s *script) Send(m string, _ bool, _, _ []byte) error {
+	if s.onSend != nil {
+		s.onSend(m)
+	}
+	return record(s, s.sends, m, "send "+m)
+}
+
+func (s *script) Ask(m string, _ uint64, _ bool) error { return record(s, s.asks, m, "ask "+m) }
+func (s *script) Cancel(m string)                      { record[error](s, nil, m, "cancel "+m) }
 
 func (s *script) Stored(machines []string) {
 	s.mu.Lock()

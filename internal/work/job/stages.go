@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"dominion/call"
@@ -17,6 +18,16 @@ type Rollout struct {
 	Rules  rollout.Rules
 	Stages []rollout.Stage // each of Plan.Machines is in exactly one
 	State  rollout.State   // the stored state
+	Health Health          // as stored
+}
+
+// IsFailure reports whether a result counts against the tolerated failures. With HealthyFor, so does each machine that
+// went silent during its call, because the order may be the cause.
+func (ro *Rollout) IsFailure(code call.Code, detail string, status call.Status) bool {
+	if ro.Rules.HealthyFor > 0 && code.Unheard() {
+		return true
+	}
+	return ro.Rules.Fails(status) && !IsRefused(code, detail)
 }
 
 // divide maps the stages' machines to their positions in the plan.
@@ -54,17 +65,25 @@ type rolling struct {
 	awaited  []int           // by stage, machines without a stored result
 	over     []chan struct{} // by stage, closed when awaited reaches 0
 	failed   []int32         // places of the failed machines, as in folder
-	refused  int             // stored results that fail without counting as failures; see IsRefused
+	failures int             // failures counts the stored results that are failures.
 	leftWhy  string          // leftWhy is the detail of the machines that were left out, if there are any.
 	exceeded chan struct{}   // closed when the failures exceed the tolerance
 	steered  chan struct{}   // capacity 1: an operator changed state, or a rollout ahead has left the queue
 	waitsFor string          // waitsFor names the rollout whose turn it is, while the next stage waits.
+
+	health    Health
+	held      *folder          // held has the successes of the running stage that await the check of their health.
+	heldCount int              // heldCount is the number of their machines.
+	reported  chan struct{}    // reported holds a token after a result was held or stored.
+	restarted map[int][]string // restarted has the machines that each stage has restarted; see pingsRestarted.
 }
 
 func newRolling(p *Plan) *rolling {
 	ro := &rolling{
 		state: p.Rollout.State, awaited: make([]int, len(p.stages)), over: make([]chan struct{}, len(p.stages)),
 		exceeded: make(chan struct{}), steered: make(chan struct{}, 1),
+		health: p.Rollout.Health, held: newFolder(p), reported: make(chan struct{}, 1),
+		restarted: make(map[int][]string),
 	}
 	for k, at := range p.stages {
 		ro.awaited[k], ro.over[k] = len(at), make(chan struct{})
@@ -89,12 +108,15 @@ func (r *Run) countFailuresLocked(at []int32, code call.Code, detail string, sta
 	if code == call.Stopped {
 		ro.leftWhy = detail
 	}
-	rules := &r.Plan.Rollout.Rules
-	if !rules.Fails(status) || IsRefused(code, detail) {
-		return
+	if r.Plan.Rollout.IsFailure(code, detail, status) {
+		r.addFailuresLocked(at)
 	}
+}
+
+func (r *Run) addFailuresLocked(at []int32) {
+	ro := r.rolling
 	ro.failed = append(ro.failed, at...)
-	if len(ro.failed) > rules.Tolerated(len(r.Plan.Machines())) && !await.Closed(ro.exceeded) {
+	if len(ro.failed) > r.Plan.Rollout.Rules.Tolerated(len(r.Plan.Machines())) && !await.Closed(ro.exceeded) {
 		close(ro.exceeded)
 	}
 }
@@ -105,15 +127,21 @@ func (r *Run) countStoredLocked(g Group) {
 	if ro == nil {
 		return
 	}
-	if IsRefused(g.Code, g.Detail) {
-		ro.refused += len(g.Names)
+	if r.Plan.Rollout.IsFailure(g.Code, g.Detail, g.Status) {
+		ro.failures += len(g.Names)
 	}
+	await.Notify(ro.reported)
+
+	isRestarted := r.Plan.pingsRestarted() && r.Plan.hasRestarted(g)
 	for _, name := range g.Names {
 		i, ok := r.Plan.index(name)
 		if !ok {
 			continue
 		}
-		k := r.Plan.stageOf[i]
+		k := int(r.Plan.stageOf[i])
+		if isRestarted {
+			ro.restarted[k] = append(ro.restarted[k], name)
+		}
 		if ro.awaited[k]--; ro.awaited[k] == 0 {
 			close(ro.over[k])
 		}
@@ -146,7 +174,7 @@ func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 	}
 	rules, begun := &r.Plan.Rollout.Rules, ro.state.Begun
 	at := rollout.Position{Stages: len(ro.over), Machines: len(r.Plan.Machines()), Over: begun}
-	at.Failures = rules.Failures(r.stored.counts) - ro.refused
+	at.Failures = ro.failures + len(ro.health.Lost)
 	if begun > 0 && ro.awaited[begun-1] > 0 {
 		at.Over--
 	}
@@ -156,6 +184,9 @@ func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 	progress := rules.Progress(at, ro.state, now)
 	if progress.Step == rollout.Begin {
 		progress.WaitsFor = ro.waitsFor
+	}
+	if progress.Step == rollout.Await {
+		progress.Until = ro.health.CheckAt
 	}
 	return &progress
 }
@@ -187,11 +218,11 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case now.Step == rollout.Stopped || await.Closed(r.rolling.exceeded):
 			r.leaveOut(r.leftOut())
 			if running { // the stage began before the restart
-				r.stage(ctx, w)
+				r.stage(ctx, w, k)
 			}
 			return
 		case running:
-			r.stage(ctx, w)
+			r.stage(ctx, w, k)
 			if ctx.Err() == nil { // Otherwise its calls may still run.
 				r.shared.turns.leave(r)
 			}
@@ -217,11 +248,31 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			if time.Now().Before(until) && !r.awaitStageSessions(ctx, w, until) {
 				continue
 			}
-			if r.begin(ctx, k) != nil {
+			if r.probeBeforeStage(ctx, w, k, now.Stage) && r.begin(ctx, k) != nil {
 				return
 			}
 		}
 	}
+}
+
+// probeBeforeStage makes the probes that a stage needs, and reports whether it may still begin after them.
+func (r *Run) probeBeforeStage(ctx context.Context, p prober, k keeper, stage int) bool {
+	ctx, stop := r.untilCancelled(ctx)
+	defer stop()
+
+	var err error
+	switch {
+	case r.Plan.checksHealth():
+		err = r.recordBefore(ctx, p, k, stage)
+	case r.Plan.pingsRestarted() && stage > 0:
+		err = r.pingRestarted(ctx, p, k, stage-1)
+	default:
+		return true
+	}
+
+	now, _ := r.readStage()
+	isDue := now.Step == rollout.Begin && time.Now().Before(r.expiry)
+	return err == nil && isDue && !r.Cancelled()
 }
 
 // A stageWatcher is a wire that may refuse machines when their stage is about to begin.
@@ -328,12 +379,22 @@ func (r *Run) keepStage(ctx context.Context, k keeper, s rollout.State) error {
 }
 
 // stage sends or queries the calls of the current stage, and returns when all its results are stored.
-func (r *Run) stage(ctx context.Context, w wire) {
+func (r *Run) stage(ctx context.Context, w wire, k keeper) {
 	r.mu.Lock()
 	s := r.rolling.state
 	r.mu.Unlock()
 	life, end := context.WithCancel(ctx)
 	defer end()
+
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	if !r.readHealth().CheckAt.IsZero() {
+		watching.Go(func() { r.giveUpOnHeld(life, s.Begun-1) })
+	}
+	if r.Plan.checksHealth() {
+		watching.Go(func() { r.watchStage(life, w, k, s.Begun-1) })
+	}
+
 	d := r.newDriver(w, r.Plan.stages[s.Begun-1], s.Since)
 	r.Routes.carry(life, w, d.of, d.deadline)
 	d.drive(life, r.rolling.over[s.Begun-1])

@@ -24,6 +24,7 @@ const (
 // level is an overlord's view: its machines, and sub-overlords that carry out
 // what they are sent with a run of their own.
 type level struct {
+	noProbes
 	*machines
 	names []string // of the whole order
 	hops  map[string]*subOverlord

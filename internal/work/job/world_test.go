@@ -164,7 +164,7 @@ type ordered struct {
 }
 
 // noHops is a wire without sub-overlords.
-type noHops struct{}
+type noHops struct{ noProbes }
 
 func (noHops) Arrival(string) <-chan struct{} { return nil }
 

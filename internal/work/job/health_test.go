@@ -1,0 +1,246 @@
+package job_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/machine/probe"
+	"dominion/internal/work/job"
+	"dominion/internal/work/steps"
+	"dominion/module"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+// noProbes is a wire whose machines never answer a probe.
+type noProbes struct{}
+
+func (noProbes) Probe(context.Context, *fleetpb.Branch, bool) map[string]probe.Report { return nil }
+
+// Probe records the first probe of a series, and answers as s.health says.
+func (s *script) Probe(_ context.Context, reach *fleetpb.Branch, withServices bool) map[string]probe.Report {
+	if now := time.Now(); now.Sub(s.probed) > 2*time.Second {
+		record[error](s, nil, "", map[bool]string{true: "probe ", false: "ping "}[withServices]+reach.Machines)
+	}
+	s.probed = time.Now()
+
+	names, _ := target.Unfold(reach.Machines)
+	reports := make(map[string]probe.Report)
+	for _, name := range names {
+		reports[name] = probe.Report{Outcome: probe.Checked}
+		if health := s.health[name]; health != nil {
+			reports[name] = health(time.Since(s.began))
+		}
+	}
+	return reports
+}
+
+func (s *shelf) KeepHealth(_ context.Context, _ call.JobID, h job.Health) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.health = h
+	return nil
+}
+
+// during returns a machine that gives a report for some time, and is well otherwise.
+func during(from, to time.Duration, report probe.Report) func(time.Duration) probe.Report {
+	return func(now time.Duration) probe.Report {
+		if now < from || now >= to {
+			return probe.Report{Outcome: probe.Checked}
+		}
+		return report
+	}
+}
+
+var (
+	silence = probe.NewReport(probe.Silent, "off")
+	looping = probe.Report{Outcome: probe.Checked, Services: []probe.Service{{Name: "x.service", Restarts: 1}}}
+)
+
+func withHealthCheck(t *testing.T, begun int, stages ...string) job.Request {
+	t.Helper()
+	req := inStages(request(t, 0, nil, strings.Fields(strings.Join(stages, " "))...), begun, stages...)
+	req.Rollout.Rules = rollout.Rules{HealthyFor: time.Minute, IgnoreUnreachable: true}
+	return req
+}
+
+func (s *script) deliverAfter(d time.Duration, res call.Result) {
+	time.AfterFunc(d, func() { s.run.Deliver(res) })
+}
+
+func TestSuccessIsFinalOnlyAfterTheCheckAlsoInTheLastStage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, withHealthCheck(t, 0, "a", "b c"))
+		s.health["c"] = during(100*time.Second, time.Hour, silence)
+		s.answer(time.Second, "a")
+		s.deliverAfter(65*time.Second, call.Result{Machine: "b", Output: []byte(`1`)})
+		s.deliverAfter(70*time.Second, call.Result{Machine: "c", Output: []byte(`1`), Detail: "a warning"})
+		time.AfterFunc(time.Minute, func() {
+			snap := s.run.Watch(0)
+			isBusy := s.run.Busy(func(string) bool { return true })
+			if snap.Counts.Done() > 0 || s.run.Kept("a") || isBusy || time.Until(snap.Rolling.Until) != time.Second {
+				t.Errorf("during the wait: %+v, %+v, busy: %t", snap.Counts, snap.Rolling, isBusy)
+			}
+		})
+
+		got := s.play(t, "0s probe a, 0s send a, 1m1s probe a, 1m1s send b, 1m1s send c, 2m10s probe b,c, 2m56s end")
+		wantCode(t, got, call.OK, "", "a", "b")
+		wantCode(t, got, call.Failed, "ran, but then it did not answer: off; a warning", "c")
+		if string(got["c"].Output) != "1" {
+			t.Errorf("the output of c is %q; want 1", got["c"].Output)
+		}
+	})
+}
+
+func TestRestartedServiceIsWatchedOnceMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, withHealthCheck(t, 0, "a b c", "d"))
+		s.health["b"] = during(time.Second, 70*time.Second, looping)
+		s.health["c"] = during(time.Second, time.Hour, looping)
+		s.answer(time.Second, "a", "b", "c")
+		got := s.play(t, "0s probe a,b,c, 0s send a, 0s send b, 0s send c, 1m1s probe a,b,c, 2m1s probe b,c, 2m1s end")
+		wantCode(t, got, call.OK, "", "a", "b")
+		wantCode(t, got, call.Failed, "ran, but then x.service kept being restarted", "c")
+		wantCode(t, got, call.Stopped, "", "d")
+	})
+}
+
+func TestCancellationEndsTheWaitWithoutASuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, withHealthCheck(t, 0, "a", "b"))
+		s.answer(time.Second, "a")
+		s.cancelAfter(5 * time.Second)
+		got := s.play(t, "0s probe a, 0s send a, 5s end")
+		wantCode(t, got, call.Failed, "ran, but the job was cancelled before the check", "a")
+		wantCode(t, got, call.Cancelled, "", "b")
+	})
+}
+
+func TestMachineThatGoesSilentDuringItsCallStopsACheckedRollout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript(t, withHealthCheck(t, 0, "a", "b", "c"))
+		s.sends["a"] = []error{errAway}
+		s.deliverAfter(time.Second, call.Result{Machine: "b", Code: call.SessionLost})
+		got := s.play(t, "0s probe a, 0s send a, 0s send b, 1s end")
+		wantCode(t, got, call.SessionLost, "", "b")
+		wantCode(t, got, call.Stopped, "stopped in stage 2 of 3", "c")
+	})
+}
+
+func TestRestartKeepsTheTimeOfTheCheckAndTheOldFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := probe.Report{Outcome: probe.Checked, Services: []probe.Service{{Name: "x.service", IsFailed: true}}}
+		req := withHealthCheck(t, 1, "a")
+		req.Rollout.Health.Before = map[string]probe.Report{"a": old}
+		req.Rollout.Health.CheckAt = time.Now().Add(9 * time.Second)
+		s := newScript(t, req)
+		s.health["a"] = during(0, time.Hour, old)
+		s.run.Resume(false)
+		s.answer(time.Second, "a")
+		wantCode(t, s.play(t, "0s ask a, 9s probe a, 9s end"), call.OK, "", "a")
+	})
+}
+
+func TestMachinesOfARestartedSubOverlordGetTimeToReturn(t *testing.T) {
+	for name, tt := range map[string]struct {
+		started time.Duration
+		end     string
+		want    call.Code
+	}{
+		"it has restarted":        {50 * time.Second, "2m11s", call.OK},
+		"it ran before the order": {-time.Second, "1m47s", call.Failed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newScript(t, withHealthCheck(t, 0, "a"))
+				s.health["a"] = func(now time.Duration) probe.Report {
+					report := during(time.Second, 130*time.Second, silence)(now)
+					report.SiteUptime = now - tt.started
+					return report
+				}
+				s.answer(time.Second, "a")
+				wantCode(t, s.play(t, "0s probe a, 0s send a, 1m1s probe a, "+tt.end+" end"), tt.want, "", "a")
+			})
+		})
+	}
+}
+
+// newReboots returns a rollout of a reboot over a, b and c, with a pause. Each call takes a second.
+func newReboots(t *testing.T, output string, change func(*job.Plan)) *script {
+	t.Helper()
+	req := inStages(request(t, 0, nil, "a", "b", "c"), 0, "a", "b", "c")
+	req.Rollout.Rules.Pause = time.Minute
+	s := newScript(t, req)
+	s.run.Plan.Order.Method = steps.MethodReboot
+	change(s.run.Plan)
+
+	s.health["a"] = during(10*time.Second, time.Hour, silence)
+	s.onSend = func(m string) { s.deliverAfter(time.Second, call.Result{Machine: m, Output: []byte(output)}) }
+	return s
+}
+
+func TestNextStagePingsTheMachinesThatWereRestarted(t *testing.T) {
+	const (
+		back      = `{"changed": true, "back": true}`
+		stopped   = "0s send a, 1m1s ping a, 1m47s end"
+		unchanged = "0s send a, 1m1s send b, 2m2s send c, 2m3s end"
+	)
+	asStep := func(p *job.Plan) {
+		list := &steps.List{Steps: []steps.Step{{Call: "test.ping"}, {Call: steps.MethodReboot}}}
+		p.Order.Method = steps.Method
+		p.Steps = steps.NewPlan(list, func(string) []module.Schema { return nil })
+	}
+	for name, tt := range map[string]struct {
+		output string
+		change func(*job.Plan)
+		want   string
+	}{
+		"alone":          {back, func(*job.Plan) {}, stopped},
+		"as a step":      {`{"steps": [{}, {"result": ` + back + `}]}`, asStep, stopped},
+		"not wanted":     {`{"changed": false}`, func(*job.Plan) {}, unchanged},
+		"another step":   {`{"steps": [{"result": ` + back + `}, {}]}`, asStep, unchanged},
+		"another method": {back, func(p *job.Plan) { p.Order.Method = "site.do" }, unchanged},
+		"ignored":        {back, func(p *job.Plan) { p.Rollout.Rules.IgnoreUnreachable = true }, unchanged},
+		"tolerated": {
+			back, func(p *job.Plan) { p.Rollout.Rules.MaxFailures.Count = 1 },
+			"0s send a, 1m1s ping a, 1m47s send b, 2m48s ping b, 2m48s send c, 2m49s end",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newReboots(t, tt.output, tt.change)
+				s.play(t, tt.want)
+				isNamed := strings.HasSuffix(s.shelf.reason, "a came back from the restart, but then did not answer for 45s")
+				if isNamed != (tt.want != unchanged) || isNamed != (len(s.shelf.health.Lost) == 1) {
+					t.Errorf("the reason is %q, with %+v", s.shelf.reason, s.shelf.health)
+				}
+			})
+		})
+	}
+}
+
+func TestPauseDuringThePingHoldsTheStage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newReboots(t, `{"back": true}`, func(*job.Plan) {})
+		s.health["a"] = during(10*time.Second, 70*time.Second, silence)
+		time.AfterFunc(65*time.Second, func() { s.run.Hold("alice") })
+		time.AfterFunc(5*time.Minute, func() { s.run.GoOn(2) })
+		s.play(t, "0s send a, 1m1s ping a, 5m0s ping a, 5m0s send b, 6m1s ping b, 6m1s send c, 6m2s end")
+	})
+}
+
+func TestLostMachineStillCountsAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		req := inStages(request(t, 0, nil, "a", "b"), 1, "a", "b")
+		req.Rollout.Health.Lost = []string{"a"}
+		s := newScript(t, req)
+		s.restore(call.OK, "", "a")
+		s.run.Resume(false)
+		wantCode(t, s.play(t, "0s end"), call.Stopped, "stopped in stage 1 of 2", "b")
+	})
+}
