@@ -17,7 +17,7 @@ var flagGroups = []struct{ title, flags string }{
 	{"Which machines (see: dominion help targets):", "exclude where connected as-of hosts-from rerun sample seed max-machines delegate map"},
 	{
 		"Stages (see: dominion help rollouts):",
-		"canary batch order-by pause confirm max-failures ignore-unreachable no-turn",
+		"canary batch order-by healthy-for pause confirm max-failures ignore-unreachable no-turn",
 	},
 	{"Output:", "quiet diff sort fold follow raw live output"},
 	{"Waiting:", "timeout wait-for at async"},

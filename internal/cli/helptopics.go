@@ -65,6 +65,9 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
   --order-by KEY       takes one group of machines at a time. KEY is the word
                        group, a glob of groups such as group=rack*, a label
                        such as labels.rack, or a fact such as facts.os
+  --healthy-for 1m     waits that long after each stage, and then fails each of
+                       its machines that does not answer, or on which a service
+                       has newly failed or keeps being restarted
   --pause 30s          waits between stages
   --confirm            asks before each stage after the first. Without a
                        terminal, the job waits for "dominion job resume"

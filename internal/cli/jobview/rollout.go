@@ -36,6 +36,8 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	fl.StringVar(&f.most, "max-failures", "", "stop when more than `N` machines have failed, or a share such as 5% (default 0)")
 	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "do not count unreachable machines as failures")
 	fl.DurationVar(&f.rules.Pause, "pause", 0, "wait `DURATION` between stages (default: no pause)")
+	fl.DurationVar(&f.rules.HealthyFor, "healthy-for", 0,
+		"fail a machine that is silent, or has a newly failed service, `DURATION` after its stage (default: no check)")
 	fl.BoolVar(&f.rules.Confirm, "confirm", false,
 		"ask before each stage after the first; without a terminal, the job waits until you resume it (dominion job "+
 			"resume)")
@@ -43,6 +45,7 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
 	for flag, words := range map[string][]string{
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts.", "labels."},
+		"healthy-for": {"30s", "5m"},
 	} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)); err != nil {
 			panic(err) // a bug: the flag does not exist
@@ -63,6 +66,7 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		{"order-by", func() error { f.rules.OrderBy = f.orderBy; return nil }},
 		{"ignore-unreachable", nil},
 		{"pause", nil},
+		{"healthy-for", nil},
 		{"confirm", nil},
 		{"no-turn", nil},
 	} {
@@ -103,7 +107,8 @@ func (v *View) stage(ctx context.Context, job *client.Job, now *rollout.Progress
 	}
 	old := v.rolling
 	v.rolling = now
-	if now.Step == rollout.Await && old != nil && old.Step == now.Step && old.Stage == now.Stage {
+	isSameStep := old != nil && old.Step == now.Step && old.Stage == now.Stage && old.Until.Equal(now.Until)
+	if now.Step == rollout.Await && isSameStep {
 		return // another failure; the final message lists them
 	}
 	isBeginning := now.Step == rollout.Begin && now.WaitsFor == ""

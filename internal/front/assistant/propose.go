@@ -59,6 +59,7 @@ type stages struct {
 	Batch       string `json:"batch,omitempty" jsonschema:"the size of each further stage, such as 5 or 10%"`
 	MaxFailures string `json:"max_failures,omitempty" jsonschema:"stop after more failures than this, such as 2 or 5%; default: 0"`
 	Pause       string `json:"pause,omitempty" jsonschema:"the time between two stages, such as 5m"`
+	HealthyFor  string `json:"healthy_for,omitempty" jsonschema:"check machines and their services so long after a stage"`
 }
 
 type proposeAnswer struct {
@@ -171,7 +172,7 @@ func (c *session) findProposable(method string) (module.Schema, error) {
 }
 
 func (s stages) parse() (rules rollout.Rules, _ error) {
-	var badCanary, badBatch, badFailures, badPause error
+	var badCanary, badBatch, badFailures, badPause, badHealth error
 	if s.Canary != "" {
 		rules.Canary, badCanary = rollout.ParseStages(s.Canary)
 	}
@@ -182,8 +183,9 @@ func (s stages) parse() (rules rollout.Rules, _ error) {
 		rules.MaxFailures, badFailures = rollout.ParseFailures(s.MaxFailures)
 	}
 	rules.Pause, badPause = parseDuration("pause", s.Pause)
+	rules.HealthyFor, badHealth = parseDuration("healthy_for", s.HealthyFor)
 
-	if err := cmp.Or(badCanary, badBatch, badFailures, badPause); err != nil || s == (stages{}) {
+	if err := cmp.Or(badCanary, badBatch, badFailures, badPause, badHealth); err != nil || s == (stages{}) {
 		return rules, err
 	}
 	return rules, rules.Check()

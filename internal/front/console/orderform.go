@@ -183,6 +183,7 @@ func readStages(form url.Values) (r rollout.Rules, err error) {
 		{"batch", func(s string) { r.Batch, err = rollout.ParseBatch(s) }},
 		{"max-failures", func(s string) { r.MaxFailures, err = rollout.ParseFailures(s) }},
 		{"pause", func(s string) { r.Pause, err = input.Duration(s) }},
+		{"healthy-for", func(s string) { r.HealthyFor, err = input.Duration(s) }},
 		{"order-by", func(s string) { r.OrderBy = s }},
 	} {
 		if text := strings.TrimSpace(form.Get(f.key)); text != "" {

@@ -21,6 +21,15 @@ func TestStagesOfAJobFillOnlyTheirOwnFields(t *testing.T) {
 	}
 }
 
+func TestRerunFormKeepsTheCheckOfHealth(t *testing.T) {
+	const flags = "--batch 1 --healthy-for 30s"
+	form := url.Values{}
+	fillInStages(flags, form)
+	if rules, err := readStages(form); err != nil || rules.String() != flags {
+		t.Errorf("the form %s gives %s, %v; want %s", form.Encode(), rules.String(), err, flags)
+	}
+}
+
 func TestRememberedArgumentsKeepTheirMethod(t *testing.T) {
 	var sent sentOrders
 	job := call.NewJobID(time.Now())

@@ -10,7 +10,7 @@ import (
 // RolloutProgress is the JSON form of a rollout's progress.
 type RolloutProgress struct {
 	State     string     `json:"state"`
-	Until     *time.Time `json:"until,omitempty"` // when a pause between two stages is over
+	Until     *time.Time `json:"until,omitempty"` // when a pause is over, or health is checked
 	Stage     int        `json:"stage"`           // the last stage that has begun, or 0
 	Stages    int        `json:"stages"`
 	Next      int        `json:"next_machines"`

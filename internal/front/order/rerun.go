@@ -76,7 +76,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	if err := compare(ctx, &r); err != nil {
 		return Outcome{}, err
 	}
-	if len(names) > 1 && info.Rollout != nil && !opt.NoStages {
+	if needsStages(&info, len(names)) && !opt.NoStages {
 		if err := again.keepStages(ctx, &r.Options); err != nil {
 			return Outcome{}, err
 		}
@@ -90,6 +90,17 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, err
 	}
 	return s.Send(ctx, r)
+}
+
+// needsStages reports whether the stages of a job still matter on some of its machines. A check of health matters even
+// on one.
+func needsStages(job *client.JobInfo, machines int) bool {
+	if job.Rollout == nil {
+		return false
+	}
+
+	rules, _ := rollout.Parse(job.Rollout.Rules) // keepStages reports the error.
+	return machines > 1 || rules.HealthyFor > 0
 }
 
 var excludesGroup = lazyregexp.New(`(!|\^| -x ).*@`)

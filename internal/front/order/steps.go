@@ -10,6 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/steps"
 )
@@ -54,8 +55,9 @@ func (s *Sender) findProgress(
 	isForgotten, unreached := info.Dropped || !strings.HasPrefix(line, steps.Method+" "), make(map[string]bool)
 	for _, g := range groups {
 		mayHaveRun := g.Code.Unheard() || g.Code == call.Unknown || g.Code == call.Timeout || g.Cut > 0 || isForgotten
+		hasRun := strings.HasPrefix(g.Detail, errtext.RanBut)
 		switch {
-		case len(g.Output) == 0 && mayHaveRun:
+		case len(g.Output) == 0 && (mayHaveRun || hasRun):
 			return nil, call.Errorf(call.Invalid,
 				"the job does not record which step %s reached; leave out --from-failed",
 				phrase.ReadableNames(g.Names))
