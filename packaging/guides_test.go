@@ -16,7 +16,10 @@ const (
 	// auditCounts matches the numbers of the audit log, which also has records that nobody ordered.
 	auditCounts = `\d+ (audit )?records?|records? \d+|had \d+|lost: \d+|\d+ jobs`
 	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
-	stages = `dominion \w+: (stopped in )?stage \d of \d(: 1 failed, 0 tolerated)?`
+	stages = `dominion \w+: (stopped in )?stage \d of \d(: 1 failed, 0 tolerated| has run; .*)?`
+	// maskFailed keeps the units that have failed from starting again.
+	maskFailed = `systemctl --failed --plain --no-legend | while read -r unit _; do systemctl mask "$unit"; done; ` +
+		`systemctl reset-failed`
 	// isStrict checks that setup has made the manual's fleet refuse likely mistakes.
 	isStrict = "grep -x 'strict_orders: true' /etc/dominion/overlord.yaml"
 )
@@ -42,7 +45,8 @@ func guides() []page {
 			web2$ sudo sh "$WORK"/updates.sh intel-microcode 3.1-1 3.1-2 reboot
 			db1$ sudo sh "$WORK"/updates.sh pgbouncer 1.18-1 1.18-2`,
 		notes: map[string]note{
-			"service.list": {before: "dc1$ sudo dominion run '*' -- systemctl reset-failed"}, // These hosts have no BMC.
+			// These hosts have no BMC, so its service would newly fail at their next boot.
+			"service.list": {before: `dc1$ sudo dominion run '*' --shell -- '` + maskFailed + `'`},
 			"id: up":       {after: `cp "$WORK"/block patch.yaml`},
 			"dominion steps": {
 				before:  `web1$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh amd64-microcode 3.2-1 3.2-2 reboot`,

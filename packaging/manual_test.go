@@ -230,6 +230,9 @@ func (r *reader) follow(t *testing.T, p page) {
 	r.script(t, home, p.after)
 }
 
+// healthWait matches a wait that would only make the reading minutes longer. The simulated fleets wait in full.
+var healthWait = regexp.MustCompile(`--healthy-for \d+[sm]`)
+
 // take does one step, and returns its output.
 func (r *reader) take(t *testing.T, host string, s step, n note) (out string) {
 	t.Helper()
@@ -240,7 +243,8 @@ func (r *reader) take(t *testing.T, host string, s step, n note) (out string) {
 		}
 		out = r.script(t, host, n.after)
 	} else {
-		out = r.shells[host].enter(t, s.text, n.status, n.dialogue, func() { r.bootIfDown(n.reboots) })
+		line := healthWait.ReplaceAllString(s.text, "--healthy-for 1s")
+		out = r.shells[host].enter(t, line, n.status, n.dialogue, func() { r.bootIfDown(n.reboots) })
 		r.script(t, host, n.after)
 	}
 	if !strings.Contains(out, n.says) {
