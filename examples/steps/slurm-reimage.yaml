@@ -1,5 +1,6 @@
-# dominion steps slurm-reimage.yaml 'c[001-100]' --canary 1 --batch 10 --async
+# dominion steps slurm-reimage.yaml 'c[001-100]' --canary 1 --batch 10 --healthy-for 3m --async
 # For diskless nodes: the node script 70-slurm-resume resumes each after its boot.
+# If a node does not resume, --healthy-for stops the rollout.
 # A node that is drained already keeps its reason, and so stays drained.
 - run: |
     reasons=$(sinfo -hN -n "$(hostname -s)" -o %E) && [ -n "$reasons" ] || exit 1

@@ -51,7 +51,7 @@ func (l *lab) makeSlurmImage(name string) string {
 // readSlurmLine returns the command in the first line of the example, for all nodes. It waits for the result.
 func (l *lab) readSlurmLine(count int) string {
 	l.t.Helper()
-	line := strings.TrimPrefix(l.run("head", "-n", "1", examples+"steps/slurm-reimage.yaml"), "# dominion ")
+	line := strings.TrimSpace(l.run("sed", "-n", "1s/^# dominion //p", examples+"steps/slurm-reimage.yaml"))
 	return strings.NewReplacer("slurm-", examples+"steps/slurm-", "'c[001-100]'", "c*", "--async", "").Replace(line) +
 		fmt.Sprint(" --yes-count ", count)
 }
@@ -109,7 +109,7 @@ func TestBootExamplesMakeNodesDiffer(t *testing.T) {
 	l.says(0, "run c001 -- stat -c %a:%u:%g /etc/munge/munge.key", "400:101:102")
 
 	const resume = `echo "$0" >/reason; echo "$1" >/broken
-		$(sed -n s/^ExecStart=//p /etc/systemd/system/multi-user.target.wants/slurm-resume.service)
+		$(sed -n s/^ExecStart=//p /etc/systemd/system/multi-user.target.wants/slurm-resume@*)
 		echo $? "$(sinfo %T)"`
 	for _, c := range []struct{ node, reason, broken, want string }{
 		{node: "c001", reason: "re-image", broken: "systemctl", want: "1 drained"},
