@@ -173,7 +173,8 @@ func TestBootRollsImagesOverNamespaces(t *testing.T) {
 	l.says(0, "node set c001 vnfs=v1")
 	listStale := strings.Replace(l.readGuideLine("node list -o"), ">stale", ">"+l.dir+"/stale", 1)
 	l.run("sh", "-c", `"$0" --state "$1" `+listStale, l.binary, l.state)
-	l.says(0, "call c* reboot.now wait=true --yes-count 1 --hosts-from "+l.dir+"/stale", "c001", "vnfs: v1")
+	restart := strings.NewReplacer("'n*'", "c*", "-for 2m", "-for 1s").Replace(l.readGuideLine("reboot.now"))
+	l.says(0, restart+" --yes-count 1 --hosts-from "+l.dir+"/stale", "c001", "vnfs: v1")
 	l.says(0, "run c001 -- cat /proc/sys/kernel/osrelease", "6.1.0-v1")
 
 	// This system starts no agent.
