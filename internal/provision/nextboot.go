@@ -27,8 +27,8 @@ func (s *Service) FindBootProblem(ctx context.Context, status Status) string {
 	for _, what := range []string{"kernel", "initramfs"} {
 		file, err := s.findBootFile(ctx, capsule, what)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && file.Size == 0 {
-			return fmt.Sprintf("the %s for its capsule %q is missing or empty; see: dominion boot build-initramfs --help",
-				what, capsule)
+			return fmt.Sprintf("the %s for its capsule %q is missing or empty; "+
+				"see: dominion boot build-initramfs --help", what, capsule)
 		}
 	}
 	if _, err := s.readKernelArgs(ctx, capsule); errors.Is(err, boot.ErrText) {

@@ -85,8 +85,9 @@ func TestBootExamplesMakeNodesDiffer(t *testing.T) {
 	image := l.makeSlurmImage("v1")
 	l.write(image+"/etc/hosts", "10.77.0.9 nfs", 0o644)
 	l.dominion("vnfs", "import", image, "no-networkd")
-	l.run("mkdir", "-p", image+"/etc/systemd/system/multi-user.target.wants")
-	l.run("ln", "-s", "/lib/systemd/system/systemd-networkd.service", image+"/etc/systemd/system/multi-user.target.wants")
+	enabled := image + "/etc/systemd/system/multi-user.target.wants"
+	l.run("mkdir", "-p", enabled)
+	l.run("ln", "-s", "/lib/systemd/system/systemd-networkd.service", enabled)
 	l.dominion("vnfs", "import", image)
 	l.addExamples("optional")
 	key := l.write(l.dir+"/munge.key", "\x00\xff'\nEND_OF_KEY\n", 0o600)
@@ -103,7 +104,8 @@ func TestBootExamplesMakeNodesDiffer(t *testing.T) {
 		t.Error("the list must drain c001, and keep the reason of c002")
 	}
 	l.says(0, "run c001 -- cat /seen /etc/hosts /etc/systemd/network/10-ib.network",
-		"10.77.0.101 unlisted", "10.77.0.9 nfs\n", "::1 localhost", "10.77.0.102 c002", "Name=ib0", "Address=10.2.0.1/16")
+		"10.77.0.101 unlisted", "10.77.0.9 nfs\n", "::1 localhost", "10.77.0.102 c002",
+		"Name=ib0", "Address=10.2.0.1/16")
 	l.says(0, "run c002 -- test ! -e /etc/systemd/network/10-ib.network")
 	l.says(0, "run c001 -- sha256sum /etc/munge/munge.key", l.run("sha256sum", key)[:64])
 	l.says(0, "run c001 -- stat -c %a:%u:%g /etc/munge/munge.key", "400:101:102")
