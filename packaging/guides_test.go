@@ -16,7 +16,8 @@ const (
 	// auditCounts matches the numbers of the audit log, which also has records that nobody ordered.
 	auditCounts = `\d+ (audit )?records?|records? \d+|had \d+|lost: \d+|\d+ jobs`
 	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
-	stages = `dominion \w+: (stopped in )?stage \d of \d(: 1 failed, 0 tolerated| has run; .*)?`
+	stages = `dominion \w+: (stopped in )?stage \d of \d` +
+		`(: 1 failed, 0 tolerated| has run; its health is checked at [\d:]+)?`
 	// maskFailed keeps the units that have failed from starting again.
 	maskFailed = `systemctl --failed --plain --no-legend | while read -r unit _; do systemctl mask "$unit"; done; ` +
 		`systemctl reset-failed`

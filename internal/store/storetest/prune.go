@@ -40,7 +40,9 @@ func (s *site) order(groups int) *store.Job {
 		for i := range rows {
 			rows[i] = job.Group{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: make([]byte, 100)}
 		}
-		return errors.Join(tx.AddResults(s.t.Context(), j.ID, rows), tx.AddRollout(s.t.Context(), store.Rollout{Job: j.ID, Since: s.now}))
+		ctx := s.t.Context()
+		return errors.Join(tx.AddResults(ctx, j.ID, rows), tx.AddRollout(ctx, store.Rollout{Job: j.ID, Since: s.now}),
+			store.MetaHealth.At(j.ID.String()).Set(ctx, tx, job.Health{}))
 	})
 	s.jobs = append(s.jobs, j)
 	return &s.jobs[len(s.jobs)-1]
@@ -82,6 +84,9 @@ func (s *site) there(j store.Job) bool {
 	_, rerr := s.db.Rollout(s.t.Context(), j.ID)
 	if errors.Is(err, store.ErrNotFound) != errors.Is(rerr, store.ErrNotFound) {
 		s.t.Errorf("job %s: %v; its stages: %v", j.ID, err, rerr)
+	}
+	if _, found, _ := store.MetaHealth.At(j.ID.String()).Get(s.t.Context(), s.db); found != (err == nil) {
+		s.t.Errorf("job %s: %v; its health is stored: %t", j.ID, err, found)
 	}
 	return err == nil
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing/synctest"
 
+	"dominion/internal/machine/probe"
+	"dominion/internal/minion/prober"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/process"
 	"dominion/internal/sys/sockets"
@@ -22,8 +24,9 @@ type Host struct {
 	bubble *Bubble
 	dir    string
 
-	mu  sync.Mutex
-	log strings.Builder
+	mu       sync.Mutex
+	log      strings.Builder
+	services func() probe.Report // services is nil while all are well.
 }
 
 // Host returns the host that has a directory, such as the state of a daemon. The first call adds it.
@@ -42,6 +45,22 @@ func (h *Host) Log() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.log.String()
+}
+
+// SetServices sets what the host's agent learns from systemd when it is probed.
+func (h *Host) SetServices(read func() probe.Report) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.services = read
+}
+
+func (h *Host) readServices(context.Context) probe.Report {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.services == nil {
+		return probe.Report{Outcome: probe.Checked}
+	}
+	return h.services()
 }
 
 // showLog shows the end of the log after a failure, or all of it if DOMINION_TEST_LOG is set.
@@ -83,10 +102,11 @@ type hostedDaemon struct {
 	killed  chan struct{}
 }
 
-// startDaemon calls run in a goroutine, with the host's network, scripts and log.
+// startDaemon calls run in a goroutine, with the host's network, scripts, services and log.
 func (h *Host) startDaemon(ctx context.Context, run func(context.Context, *slog.Logger)) *hostedDaemon {
 	d := &hostedDaemon{host: h, sockets: h.NewProcess(), killed: make(chan struct{})}
 	ctx = process.WithSimulator(sockets.WithNetwork(ctx, sockets.Simulate(d.sockets)), d)
+	ctx = prober.WithSimulator(ctx, h.readServices)
 	level := slog.LevelInfo
 	if wantsDebugLog() {
 		level = slog.LevelDebug

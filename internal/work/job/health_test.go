@@ -215,7 +215,7 @@ func TestNextStagePingsTheMachinesThatWereRestarted(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newReboots(t, tt.output, tt.change)
 				s.play(t, tt.want)
-				isNamed := strings.HasSuffix(s.shelf.reason, "a came back from the restart, but then did not answer for 45s")
+				isNamed := strings.Contains(s.shelf.reason, "a came back from the restart, but then did not answer")
 				if isNamed != (tt.want != unchanged) || isNamed != (len(s.shelf.health.Lost) == 1) {
 					t.Errorf("the reason is %q, with %+v", s.shelf.reason, s.shelf.health)
 				}

@@ -101,10 +101,25 @@ func (n *Network) Plug(ctx context.Context, tap string, argv ...string) *exec.Cm
 	return exec.CommandContext(ctx, "nsenter", append([]string{"-t", strconv.Itoa(first.cmd.Process.Pid), "--net"}, argv...)...)
 }
 
-// ip runs the host's ip in the machine's network.
+// DropPackets gives a machine of a Network a firewall that silently drops all that arrives.
+func (b *Box) DropPackets() {
+	b.t.Helper()
+	b.runInNetwork("nft", "table inet test { chain input { type filter hook input priority 0; policy drop; }; }")
+}
+
 func (b *Box) ip(format string, args ...any) {
 	b.t.Helper()
-	words := append([]string{"-t", strconv.Itoa(b.cmd.Process.Pid), "--net", "ip"}, strings.Fields(fmt.Sprintf(format, args...))...)
+	b.runInNetwork(strings.Fields("ip " + fmt.Sprintf(format, args...))...)
+}
+
+// runInNetwork runs a program of the host in the machine's network.
+func (b *Box) runInNetwork(argv ...string) {
+	b.t.Helper()
+	if b.ownNet == "" {
+		b.t.Fatal("the machine has no network of its own")
+	}
+
+	words := append([]string{"-t", strconv.Itoa(b.cmd.Process.Pid), "--net"}, argv...)
 	if out, err := exec.Command("nsenter", words...).CombinedOutput(); err != nil {
 		b.t.Fatalf("nsenter %q: %v\n%s", words, err, out)
 	}

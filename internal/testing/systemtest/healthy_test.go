@@ -1,0 +1,90 @@
+//go:build system
+
+package systemtest_test
+
+import (
+	"strings"
+	"testing"
+
+	"dominion/internal/testing/fleettest"
+	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/testing/fleettest/wait"
+)
+
+// The simulated fleets have the guides' own flags and 20 machines. Here systemd, the firewall and the reboot are real.
+// All bad changes run at once, each on a canary of its own and then on m6.
+func TestFleetRolloutWatchesRealMachines(t *testing.T) {
+	t.Parallel()
+	f := newDebianFleet(t, "bookworm", 6)
+	start := func(machines, script string, flags ...string) func() string {
+		words := append([]string{"run", machines, "--canary", "1,100%"}, flags...)
+		return f.startCommand(append(words, "--shell", "--", "echo ran | tee -a /srv/changed; "+script)...)
+	}
+	readJob := func(output func() string) string { return strings.Fields(output())[0] }
+	watch := func(job string) string { return f.startCommand("job", "watch", job)() }
+	awaitStep := func(job, text string) {
+		wait.Until(t, text, func() bool { return strings.Contains(f.startCommand("job", "show", job)(), text) })
+	}
+	hasChanged := func(machine int) bool { return fleettest.Exists(f.machines[machine].Files + "/changed") }
+
+	inBox(f.machines[0], "systemd-run --wait --unit old false || systemctl is-failed old")
+	good := start("m1,m2", "systemd-run --unit good sleep 1000", "--healthy-for", "3s")
+	wait.Until(t, "the canary runs the change", func() bool { return hasChanged(0) })
+	f.server.Do("systemctl", "kill", "--signal=KILL", "overlord")
+	wait.Until(t, "systemd has forgotten the overlord", func() bool {
+		return inBox(f.server, "systemctl show -P LoadState overlord") == "not-found\n"
+	})
+	f.startOverlord()
+	out := good()
+	if f.says(out, "exit status 0"); strings.Contains(out, "warning") {
+		t.Errorf("the good change warns:\n%s", out)
+	}
+	f.awaitAll()
+
+	check := []string{"--healthy-for", "13s", "--ignore-unreachable"}
+	dying := start("m1,m6", "systemd-run sh -c 'sleep 10; systemctl stop dominion-minion'", check...)
+	failing := start("m2,m6", "systemd-run --unit web sh -c 'sleep 10; exit 1'", check...)
+	looping := start("m3,m6", "systemd-run --unit web -p Restart=always sh -c 'sleep 10; exit 1'", check...)
+	dropping := readJob(start("m4,m6", "true", append(check, "--async", "--quiet")...))
+	awaitStep(dropping, "its health is checked")
+	f.machines[3].DropPackets()
+
+	rebooting := readJob(f.start(strings.Fields("m5,m6 reboot.now wait=true --batch 1 --confirm --yes-count 2 " +
+		"--async --quiet")...))
+	f.bootAgain(f.machines[4])
+	awaitStep(rebooting, "waits for confirmation")
+	f.machines[4].Do("systemctl", "stop", "dominion-minion")
+	f.says(f.startCommand("job", "resume", rebooting)(), "exit status 0")
+
+	const stopped = "1 failed and 1 skipped"
+	f.says(failing(), "m2: ran, but then web.service failed", stopped, "exit status 3")
+	f.says(looping(), "m3: ran, but then web.service kept being restarted", stopped, "exit status 3")
+	f.says(dying(), "m1: ran, but then it did not answer", stopped, "exit status 3")
+	f.says(watch(dropping), "m4: ran, but then it did not answer", stopped, "exit status 3")
+	f.says(watch(rebooting), "back: true", "m5 came back from the restart, but then did not answer", "exit status 3")
+	f.says(f.startCommand("job", "show", rebooting)(), "1 failed, 0 tolerated", "unreachable: m5")
+	if hasChanged(5) {
+		t.Error("a bad change has reached m6")
+	}
+	f.says(f.startCommand("ping", "m6")(), "exit status 0")
+}
+
+func TestFleetReleasedPeersAreOnlyPingedOrRefuseTheCheck(t *testing.T) {
+	t.Parallel()
+	released := program.Release(t, program.Release050)
+	top := startSite(t, program.Today(t), 0, "--autosign", "m*")
+	low := top.subWith(top, "low", released, "")
+	low.minion("low-1")
+	top.install(released)
+	top.minion("m01")
+	top.install(program.Today(t))
+	top.await(2)
+	low.await(1)
+	top.root.do("map build")
+
+	const flags = " test.ping --batch 1 --healthy-for 1s"
+	top.root.do("call --delegate m01,low-1"+flags).tells("its agent is too old", "overlord/low, or one above it")
+
+	low.root.binary = program.Today(t)
+	low.root.try("call low-1" + flags).exits(1).tells("too old for --healthy-for")
+}
