@@ -59,7 +59,7 @@ type stages struct {
 	Batch       string `json:"batch,omitempty" jsonschema:"the size of each further stage, such as 5 or 10%"`
 	MaxFailures string `json:"max_failures,omitempty" jsonschema:"stop after more failures than this, such as 2 or 5%; default: 0"`
 	Pause       string `json:"pause,omitempty" jsonschema:"the time between two stages, such as 5m"`
-	HealthyFor  string `json:"healthy_for,omitempty" jsonschema:"check machines and their services so long after a stage"`
+	HealthyFor  string `json:"healthy_for,omitempty" jsonschema:"check the machines so long after a stage, such as 1m"`
 }
 
 type proposeAnswer struct {

@@ -17,6 +17,7 @@ import (
 	"dominion/client"
 	"dominion/internal/deploy/upgrade"
 	"dominion/internal/modules/command"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/callargs"
 )
@@ -133,7 +134,8 @@ func unwrapCommand(g *client.Group) {
 	if g.Output = nil; r.Stdout != nil && json.Valid([]byte(*r.Stdout)) {
 		g.Output = []byte(strings.TrimSpace(*r.Stdout))
 	}
-	if g.Code == call.Failed && r.Stderr != nil && *r.Stderr != "" {
+	hasCommandFailed := g.Code == call.Failed && !strings.HasPrefix(g.Detail, errtext.RanBut)
+	if hasCommandFailed && r.Stderr != nil && *r.Stderr != "" {
 		g.Detail = strings.TrimPrefix(strings.TrimSpace(*r.Stderr), "dominion "+upgrade.StepCommand+" replace: ")
 	}
 }
