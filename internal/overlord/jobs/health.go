@@ -23,7 +23,7 @@ func (r *Running) Probe(ctx context.Context, reach *fleetpb.Branch, withServices
 // inventory of all its machines.
 func hideServices(ctx context.Context, g *apipb.ResultGroup) *apipb.ResultGroup {
 	isOfHealth := g.Code == uint32(call.Failed) && strings.HasPrefix(g.Detail, errtext.RanBut)
-	if !isOfHealth || !strings.Contains(g.Detail, ".service") {
+	if !isOfHealth || !strings.Contains(g.Detail, errtext.OfService) {
 		return g
 	}
 

@@ -49,6 +49,7 @@ const (
 
 	Undecided = "its sub-overlord did not say whether the target includes it" // after 0.5.0: a whole detail
 	RanBut    = "ran, but "                                                   // after 0.5.0: the start for bad health
+	OfService = ".service"                                                    // after 0.5.0: such a detail names one
 )
 
 // Since 0.3.0, an overlord knows these two refusals of its parent by their whole text.
