@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/internal/provision/boot"
 	"dominion/internal/provision/vnfs/rootfs"
 )
 
@@ -26,7 +27,7 @@ type Import struct {
 	Image string
 	// Kernel and Initramfs, if set, name files that replace the source's own for the provisioning boot.
 	Kernel, Initramfs string
-	// KernelArgs, if set, replace the source's own.
+	// KernelArgs, if set, replace the source's own. Unless those are kept, boot.PanicLine is added.
 	KernelArgs string
 	// BuildPair, if not nil, is called for a root file system that has kernel modules. The directory root has its
 	// kernels, modules and firmware. BuildPair may write a kernel and an initramfs into the directory capsule.
@@ -86,10 +87,11 @@ func (s *Store) build(ctx context.Context, at string, in Import) (err error) {
 			return err
 		}
 	}
-	if in.KernelArgs == "" {
+	args := path.Join(at, ArgsName)
+	if _, err := s.root.Lstat(args); err == nil && in.KernelArgs == "" {
 		return nil
 	}
-	return s.replaceFile(path.Join(at, ArgsName), strings.NewReader(in.KernelArgs+"\n"))
+	return s.replaceFile(args, strings.NewReader(in.KernelArgs+boot.PanicLine))
 }
 
 // takeFile copies an outside file into STATEDIR, replacing any of that name.
@@ -194,9 +196,7 @@ func isRoot(top *node) bool {
 	return top.children["etc"] != nil && (top.children["usr"] != nil || top.children["bin"] != nil)
 }
 
-func isCapsule(top *node) bool {
-	return !isRoot(top) && (hasAny(top, kernelName, initramfsName, scripts, perceusKernel) || hasAny(top, imageNames...))
-}
+func isCapsule(top *node) bool { return !isRoot(top) && hasAny(top, ListParts()...) }
 
 func hasAny(dir *node, names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return dir.children[name] != nil })
@@ -247,8 +247,16 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 			delete(top.children, name)
 		}
 	}
-	root := top.children[rootFolder]
-	pack := root != nil && isRoot(root) && !hasAny(top, imageNames...)
+	root, lacksImage := top.children[rootFolder], lacksPerceusImage(top)
+	if lacksImage {
+		delete(top.children, perceusImage)
+	}
+	hasRoot, hasImage := root != nil && isRoot(root), hasAny(top, imageNames...)
+	if lacksImage && !hasRoot && !hasImage {
+		return fmt.Errorf("the capsule's %s is empty or missing, and it has no root file system in %s/ to build it "+
+			"from; import the root file system instead: dominion vnfs import DIR NAME", perceusImage, rootFolder)
+	}
+	pack := hasRoot && !hasImage
 	if pack {
 		delete(top.children, rootfs.ManifestName)
 	}
@@ -256,6 +264,9 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 		e.Mode = e.Mode&0o755 | 0o400
 		return rootfs.Cancelable(ctx, im.counted(content))
 	})
+	if err == nil && lacksImage && hasRoot {
+		err = im.packPerceusImage(ctx, root)
+	}
 	switch {
 	case err != nil:
 		return err
