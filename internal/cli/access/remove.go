@@ -46,6 +46,9 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 		}
 		skipped := listSkippedCleanup(ctx, conn, req.Role, name)
 		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
+		if call.CodeOf(err) == call.NoMatch { // It ends with a line for a site, which no hint may follow.
+			return cli.ExitWith(cli.ExitNoMatch, call.DetailOf(err))
+		}
 		if err != nil {
 			return err
 		}

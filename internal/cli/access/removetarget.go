@@ -133,8 +133,8 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 	found, err := c.Resolve(ctx)
 	below := t.matchInTree(ctx, expr, o).Without(nameset.Of(found.Names...).With(found.Unknown...))
 	if call.CodeOf(err) == call.NoMatch && below.Len() > 0 { // The usual hint names --delegate.
-		return nil, call.Errorf(call.NoMatch, "no machine of this overlord matches %q\n%s",
-			expr, strings.Join(t.remover.ExplainBelow(ctx, below.List()), "\n"))
+		lines := strings.Join(t.remover.ExplainBelow(ctx, below.List()), "\n")
+		return nil, cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no machine of this overlord matches %q\n%s", expr, lines))
 	}
 	if err != nil {
 		return nil, err

@@ -280,9 +280,9 @@ func TestTopNamesTheSiteThatCanRevokeAMachine(t *testing.T) {
 		top.root.ends(1, "cert revoke web3 --reason stolen").tells(
 			"the site deep", "there: dominion cert revoke web3 --reason stolen\n", "dominion cert revoke overlord/deep")
 		top.root.ends(1, "cert revoke deep").tells("dominion cert revoke overlord/deep")
-		top.root.ends(4, "machines remove web2").tells("the site east", "there: dominion machines remove web2")
+		top.root.ends(4, "machines remove web2").tells("the site east", "there: dominion machines remove web2\n")
 		top.root.ends(4, "machines remove web[2-9]* --offline-for 1h").tells(
-			"there: dominion machines remove web2 --offline-for 1h", "there: dominion machines remove web4 --offline-for 1h")
+			"there: dominion machines remove web2 --offline-for 1h", "there: dominion machines remove web4 --offline-for 1h\n")
 		f.wantSchedule("web1 web2 web3 web4")
 	})
 }
