@@ -31,17 +31,18 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 		return nil
 	}
 	defer conn.Close()
-	return a.RunOwnPart(ctx, conn, describeNodeCommand(cmd, words), func(string) error {
+	err = a.RunOwnPart(ctx, conn, describeNodeCommand(cmd, words), func(string) error {
 		return f.fetchNode(ctx, a, cmd, conn, name)
 	})
+	if call.CodeOf(err) == call.Unavailable {
+		return nil
+	}
+	return err
 }
 
 // fetchNode is askOverlord for a name that no site has.
 func (f *nodeFlags) fetchNode(ctx context.Context, a *app, cmd *cobra.Command, conn *client.Conn, name string) error {
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name}))
-	if call.CodeOf(err) == call.Unavailable {
-		return nil
-	}
 	if err != nil {
 		return err
 	}

@@ -18,10 +18,11 @@ func TestIssuersInTheStoreAreAdopted(t *testing.T) {
 	if !slices.ContainsFunc(h.Keys.Issuers(), before.Equal) {
 		t.Error("the machines of the stored issuing CA are locked out")
 	}
-	h.faults.FailOnce("StoreIssuers", 1)
+	h.faults.FailAll("store.(*DB).Update")
 	if err := h.StoreIssuers(t.Context()); err != nil {
 		t.Errorf("unchanged issuing CAs are written again: %v", err)
 	}
+	h.faults.Mend()
 	write := func(tx *store.Tx) error { return metatest.Set(t.Context(), tx, "issuers", "x") }
 	must(t, h.Storage.DB.Update(t.Context(), write))
 	wantError(t, h.OpenIssuers(t.Context()), "read the issuing CAs in the store")

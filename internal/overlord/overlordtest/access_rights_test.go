@@ -137,7 +137,8 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster
 	RosterService/RosterStates RosterService/AskApproval RosterService/ListRequests RosterService/AnswerRequest
 	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster PreviewService/PreviewSetSchedule
-	ScheduleControlService/ResumeSchedule ScheduleControlService/PreviewRename CleanupService/ListRunningSteps`
+	ScheduleControlService/ResumeSchedule ScheduleControlService/PreviewRename CleanupService/ListRunningSteps
+	OwnerService/FindOwners`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

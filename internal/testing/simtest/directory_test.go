@@ -28,8 +28,8 @@ func TestMachineBelowIsNotRemovedAtTheTop(t *testing.T) {
 		east, _ := startLiveTree(top)
 		east.enrol("far1")
 		top.root.do("group set web far1")
-		top.root.ends(4, "machines remove far1").tells("below a sub-overlord").lacks("removed")
-		top.root.ends(4, "machines remove far1 --offline --yes").prints("below a sub-overlord")
+		top.root.ends(4, "machines remove far1").tells("the site east").lacks("removed")
+		top.root.ends(4, "machines remove far1 --offline --yes").prints("the site east")
 		top.root.do("call @web test.ping -o json").account("far1")
 	})
 }
