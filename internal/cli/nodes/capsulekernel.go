@@ -39,7 +39,7 @@ func (a *app) buildForCapsule(ctx context.Context, f initramfsFlags, statedir, c
 	reason := hideCopy(err.Error())
 	if !mayDoWithoutKernel(ctx, boot.Root(f.root), f.version, filepath.Join(statedir, "boot", "kernel")) {
 		return fmt.Errorf("nodes could not boot the image's kernel %s, and no shared kernel has that version: %s; "+
-			"fix that, or let them boot another kernel with --shared-kernel", f.version, reason)
+			"fix that, or choose another kernel with --kernel-version or --shared-kernel", f.version, reason)
 	}
 	a.Note("warning: the capsule gets no kernel of its own, because dominion boot build-initramfs fails for it: %s",
 		reason)
