@@ -47,9 +47,9 @@ or redacted job, whose arguments are unknown. For such a job you must give
 
 The new order inherits the job's stages, its timeout, and its --dry-run and
 --private flags. If you give any flag for stages, it replaces all of the job's
-settings for stages. To repeat a dry run as a real run, give --dry-run=false. If
-the job used --delegate, so does the new order; if it used --map FILE, give that
-flag again.
+settings for stages, except --healthy-for. To repeat a dry run as a real run,
+give --dry-run=false. If the job used --delegate, so does the new order; if it
+used --map FILE, give that flag again.
 
 If the fleet has a roster (the signed list of people that machines obey), the
 command does not rely on what the overlord says about the job. A command then
