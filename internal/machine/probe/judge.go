@@ -14,9 +14,16 @@ type Verdict struct {
 	// Restarted has the services that systemd has restarted during the wait. Only JudgeAgain can tell whether that
 	// goes on.
 	Restarted []string
+	// HasBooted reports whether the machine has booted during the wait. Only JudgeAgain can tell whether that goes on.
+	HasBooted bool
+	// Blamed has the services behind Failure.
+	Blamed []string
 	// Warning says what could not be checked on a machine that counts as healthy.
 	Warning string
 }
+
+// IsFinal reports whether a verdict needs no second wait.
+func (v Verdict) IsFinal() bool { return len(v.Restarted) == 0 && !v.HasBooted }
 
 // Judge compares a machine's report from before a change with one from a wait after the change.
 func Judge(before, after Report, wait time.Duration) Verdict {
@@ -42,27 +49,31 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 		}
 	}
 
+	hasBooted := after.UpSeconds > 0 && isWithin(after.UpSeconds, wait)
 	switch {
 	case len(failed)+len(restarted) == 0:
-		return Verdict{}
+		return Verdict{HasBooted: hasBooted}
 	case before.Outcome == Pinged: // An upgrade of the agent must not stop at each old failure.
 		return Verdict{Warning: "a service has failed or was restarted, but perhaps before the change"}
 	case len(failed) == 0:
-		return Verdict{Restarted: restarted}
+		return Verdict{Restarted: restarted, HasBooted: hasBooted}
 	case before.Outcome != Checked:
-		return Verdict{Failure: listNames(failed) + " failed, and the earlier state is not known"}
+		return Verdict{Failure: listNames(failed) + " failed, and the earlier state is not known", Blamed: failed}
 	}
-	return Verdict{Failure: "then " + listNames(failed) + " failed"}
+	return Verdict{Failure: "then " + listNames(failed) + " failed", Blamed: failed}
 }
 
-// JudgeAgain is Judge for a report from one more wait after a verdict with Restarted. Its own verdict is final.
+// JudgeAgain is Judge for a report from one more wait after a verdict that is not final. Its own verdict is.
 func JudgeAgain(before, after Report, wait time.Duration, restarted []string) Verdict {
 	isSuspect := func(s Service) bool { return slices.Contains(restarted, s.Name) }
 	before.Services = slices.DeleteFunc(slices.Clone(before.Services), isSuspect)
 
 	v := Judge(before, after, wait)
-	if len(v.Restarted) > 0 {
-		return Verdict{Failure: "then " + listNames(v.Restarted) + " kept being restarted"}
+	switch {
+	case v.HasBooted:
+		return Verdict{Failure: "then the machine kept rebooting"}
+	case len(v.Restarted) > 0:
+		return Verdict{Failure: "then " + listNames(v.Restarted) + " kept being restarted", Blamed: v.Restarted}
 	}
 	return v
 }
@@ -86,7 +97,11 @@ func (r Report) excuses(now Service, boot uint64, wait time.Duration) bool {
 }
 
 func (s Service) wasRestartedWithin(d time.Duration) bool {
-	return s.Restarts > 0 && time.Duration(s.UpSeconds)*time.Second < d.Truncate(time.Second)
+	return s.Restarts > 0 && isWithin(s.UpSeconds, d)
+}
+
+func isWithin(seconds uint32, d time.Duration) bool {
+	return time.Duration(seconds)*time.Second < d.Truncate(time.Second)
 }
 
 const maxNamed = 3

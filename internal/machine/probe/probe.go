@@ -37,6 +37,8 @@ type Report struct {
 	Why string `json:"why,omitempty"`
 	// Boot changes when the machine boots.
 	Boot uint64 `json:"boot,omitempty"`
+	// UpSeconds is the time since that boot, or zero if it is not known.
+	UpSeconds uint32 `json:"up_s,omitempty"`
 	// Services has those that have failed, and those that systemd has restarted.
 	Services []Service `json:"services,omitempty"`
 
@@ -50,7 +52,7 @@ type Service struct {
 	IsFailed bool   `json:"failed,omitempty"`
 	// Started changes with each start of a failed service. It is zero if a timer, socket or path starts the service.
 	Started uint64 `json:"started,omitempty"`
-	// Restarts counts the automatic restarts since somebody started the service.
+	// Restarts counts the automatic restarts since somebody started the service, with one that is due.
 	Restarts uint32 `json:"restarts,omitempty"`
 	// UpSeconds is the time since the last of those. It is zero while systemd is restarting the service.
 	UpSeconds uint32 `json:"up_s,omitempty"`
@@ -84,5 +86,5 @@ func Parse(answer []byte) Report {
 	if r.Outcome != Checked || len(r.Services) > MaxServices || slices.ContainsFunc(r.Services, hasBadName) {
 		return malformed
 	}
-	return Report{Outcome: Checked, Boot: r.Boot, Services: r.Services}
+	return Report{Outcome: Checked, Boot: r.Boot, UpSeconds: r.UpSeconds, Services: r.Services}
 }

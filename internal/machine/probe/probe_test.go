@@ -22,6 +22,10 @@ func rebooted(services ...probe.Service) probe.Report {
 	return probe.Report{Outcome: probe.Checked, Boot: 2, Services: services}
 }
 
+func upFor(seconds uint32) probe.Report {
+	return probe.Report{Outcome: probe.Checked, Boot: 2, UpSeconds: seconds}
+}
+
 func failed(name string, started uint64) probe.Service {
 	return probe.Service{Name: name + ".service", IsFailed: true, Started: started}
 }
@@ -38,7 +42,7 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		unreadable = probe.NewReport(probe.Unreadable, "why")
 
 		healthy    probe.Verdict
-		aFailed    = probe.Verdict{Failure: "then a.service failed"}
+		aFailed    = probe.Verdict{Failure: "then a.service failed", Blamed: []string{"a.service"}}
 		suspect    = probe.Verdict{Restarted: []string{"a.service"}}
 		onlyPinged = probe.Verdict{Warning: "only pinged, its services are not checked: why"}
 	)
@@ -56,7 +60,10 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		"fails at this boot":  {checked(), rebooted(failed("a", 2)), aFailed},
 		"many failures": {
 			checked(), checked(failed("e", 1), failed("d", 1), failed("c", 1), failed("b", 1), failed("a", 1)),
-			probe.Verdict{Failure: "then a.service, b.service, c.service and 2 more failed"},
+			probe.Verdict{
+				Failure: "then a.service, b.service, c.service and 2 more failed",
+				Blamed:  strings.Fields("a.service b.service c.service d.service e.service"),
+			},
 		},
 
 		"restarted during the wait": {checked(), checked(restarted(1, 59)), suspect},
@@ -67,6 +74,9 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		"a loop of long ago":        {checked(restarted(9, 120)), checked(restarted(15, 5)), suspect},
 		"one restart is no loop":    {checked(restarted(1, 5)), checked(failed("a", 1)), aFailed},
 		"a failure became a loop":   {checked(failed("a", 0)), checked(restarted(6, 5)), suspect},
+
+		"booted during the wait": {checked(), upFor(59), probe.Verdict{HasBooted: true}},
+		"booted before the wait": {checked(), upFor(60), healthy},
 
 		"silent":          {checked(), silent, probe.Verdict{Failure: "then it did not answer: why"}},
 		"always silent":   {silent, silent, probe.Verdict{Failure: "then it did not answer: why"}},
@@ -81,7 +91,7 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		},
 		"silent before a failure": {
 			silent, checked(failed("a", 1)),
-			probe.Verdict{Failure: "a.service failed, and the earlier state is not known"},
+			probe.Verdict{Failure: "a.service failed, and the earlier state is not known", Blamed: []string{"a.service"}},
 		},
 	} {
 		if got := probe.Judge(tt.before, tt.after, wait); !reflect.DeepEqual(got, tt.want) {
@@ -98,11 +108,12 @@ func TestSecondWaitTellsALoopFromOneRestart(t *testing.T) {
 	}{
 		"it stays up":                  {checked(), checked(restarted(1, 70)), ""},
 		"it is restarted again":        {checked(), checked(restarted(2, 59)), looping},
+		"the machine boots again":      {checked(), upFor(59), "then the machine kept rebooting"},
 		"it fails":                     {checked(), checked(failed("a", 1)), "then a.service failed"},
 		"its count passes the old one": {checked(restarted(9, 5)), checked(restarted(12, 5)), looping},
 	} {
 		got := probe.JudgeAgain(tt.before, tt.after, wait, []string{"a.service"})
-		if !reflect.DeepEqual(got, probe.Verdict{Failure: tt.want}) {
+		if got.Failure != tt.want || !got.IsFinal() {
 			t.Errorf("%s: JudgeAgain = %+v; want the failure %q", name, got, tt.want)
 		}
 	}

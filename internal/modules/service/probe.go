@@ -39,6 +39,12 @@ func (m machine) readTroubles(ctx context.Context) (probe.Report, error) {
 	if report.Boot, err = readProperty[uint64](ctx, s, s.root, "Manager", "UserspaceTimestamp"); err != nil {
 		return report, err
 	}
+	up, err := s.readSecondsSince(ctx, s.root, "Manager", "UserspaceTimestampMonotonic")
+	if err != nil {
+		return report, err
+	}
+	report.UpSeconds = up + 1 // Zero would mean unknown.
+
 	var loaded []loadedUnit
 	states, patterns := []string{"failed", "active", "activating", "deactivating", "reloading"}, []string{"*.service"}
 	if err := s.ask(ctx, s.root, manager+"ListUnitsByPatterns", []any{&loaded}, states, patterns); err != nil {
@@ -71,8 +77,10 @@ func (s *systemd) readTrouble(ctx context.Context, u loadedUnit) (found probe.Se
 	switch {
 	case found.IsFailed:
 		found.Started, err = s.readStart(ctx, object)
+	case u.Sub == "auto-restart": // It is down, and systemd counts the restart only when its pause is over.
+		found.Restarts++
 	case found.Restarts > 0 && u.Active != "activating":
-		found.UpSeconds, err = s.readUpSeconds(ctx, object)
+		found.UpSeconds, err = s.readSecondsSince(ctx, object, "Unit", "ActiveEnterTimestampMonotonic")
 	}
 	return found, err
 }
@@ -86,9 +94,9 @@ func (s *systemd) readStart(ctx context.Context, unit dbus.BusObject) (uint64, e
 	return readProperty[uint64](ctx, s, unit, "Unit", "InactiveExitTimestampMonotonic")
 }
 
-// readUpSeconds uses the monotonic clock, because the other one often jumps soon after a boot.
-func (s *systemd) readUpSeconds(ctx context.Context, unit dbus.BusObject) (uint32, error) {
-	entered, err := readProperty[uint64](ctx, s, unit, "Unit", "ActiveEnterTimestampMonotonic")
+// readSecondsSince uses the monotonic clock, because the other one often jumps soon after a boot.
+func (s *systemd) readSecondsSince(ctx context.Context, o dbus.BusObject, kind, timestamp string) (uint32, error) {
+	entered, err := readProperty[uint64](ctx, s, o, kind, timestamp)
 	if err != nil {
 		return 0, err
 	}

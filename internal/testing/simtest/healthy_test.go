@@ -135,12 +135,12 @@ func TestHealthIsCheckedBelowSubOverlordsAndInARerun(t *testing.T) {
 		c.wait().exits(3).tells("low-1: ran, but then nginx.service failed")
 		change.once(1)
 
-		// The service has failed before, but the rerun starts it, and it fails again.
-		c, change = s.root.startChange("job rerun --as-given " + s.findNewestJob())
-		canary.failService("nginx.service")
+		// The damage of the first attempt is no old failure, and other stages keep the check.
+		c, change = s.root.startChange("job rerun --as-given --canary 1 " + s.findNewestJob())
 		c.wait().exits(3).tells("low-1: ran, but then nginx.service failed")
 		change.once(1)
 
+		canary.Host.SetServices(nil)
 		c, change = s.root.startChange("job rerun --as-given " + s.findNewestJob())
 		low.Kill()
 		low.Up()
@@ -215,5 +215,40 @@ func TestMachineWithoutSystemdIsOnlyPinged(t *testing.T) {
 		s.startAgents(2)[1].Host.SetServices(func() probe.Report { return probe.NewReport(probe.Pinged, "no systemd") })
 		s.root.do("call m* test.ping --batch 1 --healthy-for 5s").tells("m02", "only pinged").neverTells("m01")
 		s.root.ends(2, "call m* test.ping --batch 1 --healthy-for 13h").tells("2 stages would wait for 26h")
+	})
+}
+
+func TestUnreachableCanaryProvesNothing(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.startAgents(4)[0].stop()
+		s.Await(3)
+		const flags = " --healthy-for 5s --ignore-unreachable --shell --"
+		change := s.ledger("change")
+		s.root.try("run m* --canary 1"+flags, change.Line).exits(3).tells("no canary was reachable", "--connected")
+		change.once(0)
+
+		s.root.try("run m* --canary 2"+flags, change.Line).exits(3).neverTells("skipped")
+		change.once(3)
+	})
+}
+
+func TestMachineThatKeepsRebootingIsUnhealthy(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		canary := s.startAgents(2)[0]
+		bootEvery := func(period time.Duration) {
+			first := time.Now()
+			canary.Host.SetServices(func() probe.Report {
+				return probe.Report{Outcome: probe.Checked, UpSeconds: uint32(time.Since(first)%period/time.Second) + 1}
+			})
+		}
+
+		c, change := s.root.startChange("run m* --batch 1 --healthy-for 30s")
+		bootEvery(25 * time.Second)
+		c.wait().exits(3).tells("m01: ran, but then the machine kept rebooting")
+		change.once(1)
+
+		c, _ = s.root.startChange("run m* --batch 1 --healthy-for 30s")
+		bootEvery(time.Hour)
+		c.wait().exits(0)
 	})
 }

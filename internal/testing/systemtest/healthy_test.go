@@ -44,7 +44,8 @@ func TestFleetRolloutWatchesRealMachines(t *testing.T) {
 	check := []string{"--healthy-for", "13s", "--ignore-unreachable"}
 	dying := start("m1,m6", "systemd-run sh -c 'sleep 10; systemctl stop dominion-minion'", check...)
 	failing := start("m2,m6", "systemd-run --unit web sh -c 'sleep 10; exit 1'", check...)
-	looping := start("m3,m6", "systemd-run --unit web -p Restart=always sh -c 'sleep 10; exit 1'", check...)
+	looping := start("m3,m6", "systemd-run --unit web -p Restart=always sh -c 'sleep 10; exit 1'; "+
+		"systemd-run --unit idle -p Restart=always -p RestartSec=1h sh -c 'sleep 1; exit 1'", check...)
 	dropping := readJob(start("m4,m6", "true", append(check, "--async", "--quiet")...))
 	awaitStep(dropping, "its health is checked")
 	f.machines[3].DropPackets()
@@ -58,7 +59,7 @@ func TestFleetRolloutWatchesRealMachines(t *testing.T) {
 
 	const stopped = "1 failed and 1 skipped"
 	f.says(failing(), "m2: ran, but then web.service failed", stopped, "exit status 3")
-	f.says(looping(), "m3: ran, but then web.service kept being restarted", stopped, "exit status 3")
+	f.says(looping(), "m3: ran, but then idle.service, web.service kept being restarted", stopped, "exit status 3")
 	f.says(dying(), "m1: ran, but then it did not answer", stopped, "exit status 3")
 	f.says(watch(dropping), "m4: ran, but then it did not answer", stopped, "exit status 3")
 	f.says(watch(rebooting), "back: true", "m5 came back from the restart, but then did not answer", "exit status 3")

@@ -33,6 +33,16 @@ func (h Health) findBefore(machine string) probe.Report {
 
 func (p *Plan) checksHealth() bool { return p.Rollout != nil && p.Rollout.Rules.HealthyFor > 0 }
 
+const detailNoCanary = "stopped after stage 1, because no canary was reachable; " +
+	"to choose among the connected machines, give --connected"
+
+// lacksCanary reports whether a check of health has had nothing to check in the stage of the canaries.
+func (r *Run) lacksCanary() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Plan.checksHealth() && len(r.Plan.Rollout.Rules.Canary) > 0 && !r.rolling.hasTested
+}
+
 // keepHealth changes the stored Health. Only one goroutine at a time may call it.
 func (r *Run) keepHealth(ctx context.Context, k keeper, change func(*Health)) error {
 	h := r.readHealth()
@@ -65,8 +75,9 @@ func (r *Run) recordBefore(ctx context.Context, p prober, k keeper, stage int) e
 		return ctx.Err()
 	}
 
+	r.shared.blames.dropExcuses(before)
 	maps.DeleteFunc(before, func(_ string, report probe.Report) bool { return report.IsFlawless() })
-	return r.keepHealth(ctx, k, func(h *Health) { *h = Health{Before: before} })
+	return r.keepHealth(ctx, k, func(h *Health) { *h = Health{Before: before, Lost: h.Lost} })
 }
 
 // holdSuccessLocked keeps a success back until its machines are known to be healthy.
@@ -176,6 +187,7 @@ func (r *Run) listHeld() (machines []string) {
 
 // releaseHeld gives each held machine that has a final verdict its result.
 func (r *Run) releaseHeld(verdicts map[string]probe.Verdict) {
+	r.shared.blames.note(verdicts)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ro := r.rolling
@@ -188,7 +200,7 @@ func (r *Run) releaseHeld(verdicts map[string]probe.Verdict) {
 		byOutcome := make(map[[2]string][]int32)
 		var undecided []int32
 		for _, i := range g.at {
-			if v, ok := verdicts[r.name(int(i))]; ok && len(v.Restarted) == 0 {
+			if v, ok := verdicts[r.name(int(i))]; ok && v.IsFinal() {
 				key := [2]string{v.Failure, v.Warning}
 				byOutcome[key] = append(byOutcome[key], i)
 			} else {

@@ -16,7 +16,7 @@ import (
 // pingsRestarted reports whether each stage of a rollout first pings the machines that the one before has restarted.
 func (p *Plan) pingsRestarted() bool {
 	reboots := p.Order.Method == steps.MethodReboot || p.Steps != nil && p.Steps.Restarts
-	return reboots && !p.checksHealth() && !p.Rollout.Rules.IgnoreUnreachable
+	return reboots && !p.Rollout.Rules.IgnoreUnreachable
 }
 
 // hasRestarted reports whether a result says that its machines are back from a restart.

@@ -48,7 +48,8 @@ type Shared struct {
 	Budget Budget
 	Stalls Stalls
 
-	turns turnQueue
+	turns  turnQueue
+	blames blameTable
 }
 
 // A wire puts calls on machines' sessions. Its methods return at once.

@@ -71,6 +71,7 @@ type rolling struct {
 	steered  chan struct{}   // capacity 1: an operator changed state, or a rollout ahead has left the queue
 	waitsFor string          // waitsFor names the rollout whose turn it is, while the next stage waits.
 
+	hasTested bool // hasTested reports whether a machine of the first stage was not merely unreachable.
 	health    Health
 	held      *folder          // held has the successes of the running stage that await the check of their health.
 	heldCount int              // heldCount is the number of their machines.
@@ -139,6 +140,9 @@ func (r *Run) countStoredLocked(g Group) {
 			continue
 		}
 		k := int(r.Plan.stageOf[i])
+		if k == 0 && g.Status != call.Unreachable {
+			ro.hasTested = true
+		}
 		if isRestarted {
 			ro.restarted[k] = append(ro.restarted[k], name)
 		}
@@ -231,6 +235,9 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case await.Closed(r.cancelled):
 			r.leaveOut(call.Result{Code: call.Cancelled, Detail: detailNeverSent})
 			return
+		case now.Stage == 1 && r.lacksCanary():
+			r.leaveOut(call.Result{Code: call.Stopped, Detail: detailNoCanary})
+			return
 		case !time.Now().Before(expiry):
 			r.leaveOut(call.Result{Code: call.Expired, Detail: fmt.Sprintf("the order expired at %s, before stage %d of %d", expiry.UTC().Format(time.RFC3339), now.Stage+1, now.Stages)})
 			return
@@ -260,14 +267,17 @@ func (r *Run) probeBeforeStage(ctx context.Context, p prober, k keeper, stage in
 	ctx, stop := r.untilCancelled(ctx)
 	defer stop()
 
-	var err error
-	switch {
-	case r.Plan.checksHealth():
-		err = r.recordBefore(ctx, p, k, stage)
-	case r.Plan.pingsRestarted() && stage > 0:
-		err = r.pingRestarted(ctx, p, k, stage-1)
-	default:
+	pings := r.Plan.pingsRestarted() && stage > 0
+	if !pings && !r.Plan.checksHealth() {
 		return true
+	}
+
+	var err error
+	if pings {
+		err = r.pingRestarted(ctx, p, k, stage-1)
+	}
+	if err == nil && r.Plan.checksHealth() {
+		err = r.recordBefore(ctx, p, k, stage)
 	}
 
 	now, _ := r.readStage()
