@@ -447,7 +447,7 @@ func largerFleets() []page {
 		before: "site1$ PIN=$(cat pin)",
 		after:  "dominion group delete prod",
 		notes: map[string]note{
-			"dominion machines": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
+			"machines --fields": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
 			"-- uptime":         {says: "site1"},
 		},
 	}, {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -88,6 +89,7 @@ func TestOwnScriptsUnderPerceus(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		s.Text = regexp.MustCompile(`overlord_time=\d+`).ReplaceAll(s.Text, nil) // A second may pass.
 		texts = append(texts, string(bytes.TrimSuffix(bytes.TrimPrefix(s.Text, []byte("# NODESCRIPT START\n")), []byte("# NODESCRIPT END\n"))))
 	}
 	if d := cmp.Diff(texts[0], texts[1]); d != "" {

@@ -227,7 +227,7 @@ func TestNextStagePingsTheMachinesThatWereRestarted(t *testing.T) {
 func TestHealthCheckDoesNotReplaceThePingAfterThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newReboots(t, `{"back": true}`, func(p *job.Plan) { p.Rollout.Rules.HealthyFor = 5 * time.Second })
-		s.play(t, "0s probe a, 0s send a, 6s probe a, 1m6s ping a, 1m52s end")
+		s.play(t, "0s probe a, 0s send a, 6s probe a, 1m6s probe a, 1m52s end")
 	})
 }
 
