@@ -4,6 +4,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"dominion/call"
 	"dominion/internal/text/nameset"
@@ -44,6 +45,39 @@ func (s *sources) keepAwaited(site Site, revoked *pki.RevocationList) Site {
 	return site
 }
 
+// followSites moves the last word of each awaited sub-overlord that now answers below another parent. s.sites must be
+// a copy.
+func (s *sources) followSites(revoked *pki.RevocationList) {
+	paths := slices.Sorted(maps.Keys(s.sites))
+	for _, from := range paths {
+		parent, name := path.Split(from)
+		if !s.sites[strings.TrimSuffix(parent, "/")].Awaited.Has(name) {
+			continue
+		}
+		i := slices.IndexFunc(paths, func(other string) bool {
+			return other != from && path.Base(other) == name && s.sites[other].Via == other
+		})
+		if i < 0 || s.sites[from].Via != from {
+			continue
+		}
+
+		to := paths[i]
+		answer := s.sites[to]
+		for _, via := range paths {
+			site, isThere := s.sites[via]
+			if !isThere || !strings.HasPrefix(via+"/", from+"/") {
+				continue
+			}
+			delete(s.sites, via)
+			site.Via = to + strings.TrimPrefix(via, from)
+			if _, hasAnswered := s.sites[site.Via]; !hasAnswered || via == from {
+				s.sites[site.Via] = site
+			}
+		}
+		s.sites[to] = s.keepAwaited(answer, revoked)
+	}
+}
+
 // dropAwaited stops waiting for the machines that fit, and reports whether there were any. s.sites must be a copy.
 func (s *sources) dropAwaited(fits func(name string) bool) (hasChanged bool) {
 	for via, site := range s.sites {
@@ -63,8 +97,14 @@ func (s *sources) dropAwaited(fits func(name string) bool) (hasChanged bool) {
 	return hasChanged
 }
 
-// isEnrolled reports whether any overlord says that it has a permanent machine of a name.
-func (s *sources) isEnrolled(name string) bool {
+// hasReturned reports whether any overlord says that it has a permanent machine of a name. A sub-overlord must also
+// have answered there, so that followSites keeps its machines.
+func (s *sources) hasReturned(name string) bool {
+	for via, site := range s.sites {
+		if site.Subs.Has(name) && site.Awaited.Has(name) && s.sites[path.Join(via, name)].Via != "" {
+			return false
+		}
+	}
 	for _, site := range s.sites {
 		if site.Machines.Has(name) && !site.Awaited.Has(name) {
 			return true

@@ -50,7 +50,7 @@ func TestMachineThatEnrolsElsewhereIsNotAwaited(t *testing.T) {
 		"a": {Via: "a", Machines: nameset.Of("x", "y", "z"), Awaited: nameset.Of("x", "y", "z")},
 		"b": {Via: "b", Machines: nameset.Of("y")},
 	}
-	src.dropAwaited(src.isEnrolled)
+	src.dropAwaited(src.hasReturned)
 	if a := src.sites["a"]; a.Awaited.String() != "z" || a.Machines.String() != "z" {
 		t.Errorf("the rebuilt site is %+v; want only z", a)
 	}

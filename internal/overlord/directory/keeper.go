@@ -175,7 +175,8 @@ func (k *Keeper) SetSites(sites []Site, asked time.Time, revoked *pki.Revocation
 				k.asked[site.Via] = asked
 			}
 		}
-		src.dropAwaited(src.isEnrolled)
+		src.followSites(revoked)
+		src.dropAwaited(src.hasReturned)
 		return !maps.EqualFunc(last.sites, src.sites, Site.equal)
 	})
 }
