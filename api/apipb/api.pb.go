@@ -4303,6 +4303,7 @@ type Unreached struct {
 	Machines      string                 `protobuf:"bytes,5,opt,name=machines,proto3" json:"machines,omitempty"`                  // machine names (folded, as in web[1-3])
 	StartsMs      int64                  `protobuf:"varint,6,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"` // the start time of a timed order; 0 if the call may start at any time
 	UntilMs       int64                  `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`    // when the order expires; no call starts after this time
+	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`                      // human-readable text: why the machines were not reached; may be empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4384,6 +4385,13 @@ func (x *Unreached) GetUntilMs() int64 {
 		return x.UntilMs
 	}
 	return 0
+}
+
+func (x *Unreached) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 type GroupsRequest struct {
@@ -7571,11 +7579,14 @@ func (x *RevokeCertResponse) GetUntold() string {
 
 // MovedMachine is offline at this overlord, and another overlord of the tree has certified its name and key.
 type MovedMachine struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Overlord      string                 `protobuf:"bytes,2,opt,name=overlord,proto3" json:"overlord,omitempty"`                                                                       // the other overlord
-	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the labels of this overlord that the machine loses
-	Groups        []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                                                           // the groups of this overlord that it leaves
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Overlord     string                 `protobuf:"bytes,2,opt,name=overlord,proto3" json:"overlord,omitempty"`                                                                       // the other overlord
+	Labels       map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the labels of this overlord that the machine loses
+	Groups       []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                                                           // the groups of this overlord that it leaves
+	Maintenances []string               `protobuf:"bytes,5,rep,name=maintenances,proto3" json:"maintenances,omitempty"`                                                               // human-readable text: the maintenances at this overlord that end
+	// the sub-overlords above this one whose labels, groups or maintenances no longer apply to the machine
+	Sites         []string `protobuf:"bytes,6,rep,name=sites,proto3" json:"sites,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7634,6 +7645,20 @@ func (x *MovedMachine) GetLabels() map[string]string {
 func (x *MovedMachine) GetGroups() []string {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *MovedMachine) GetMaintenances() []string {
+	if x != nil {
+		return x.Maintenances
+	}
+	return nil
+}
+
+func (x *MovedMachine) GetSites() []string {
+	if x != nil {
+		return x.Sites
 	}
 	return nil
 }
@@ -9717,7 +9742,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\askipped\x18\x02 \x01(\tR\askipped\x124\n" +
 	"\tunreached\x18\x03 \x03(\v2\x16.dominion.v1.UnreachedR\tunreached\x12\x1d\n" +
 	"\n" +
-	"stays_open\x18\x04 \x01(\bR\tstaysOpen\"\xb9\x01\n" +
+	"stays_open\x18\x04 \x01(\bR\tstaysOpen\"\xd1\x01\n" +
 	"\tUnreached\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1a\n" +
@@ -9725,7 +9750,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06method\x18\x04 \x01(\tR\x06method\x12\x1a\n" +
 	"\bmachines\x18\x05 \x01(\tR\bmachines\x12\x1b\n" +
 	"\tstarts_ms\x18\x06 \x01(\x03R\bstartsMs\x12\x19\n" +
-	"\buntil_ms\x18\a \x01(\x03R\auntilMs\"Y\n" +
+	"\buntil_ms\x18\a \x01(\x03R\auntilMs\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\"Y\n" +
 	"\rGroupsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\asources\x18\x02 \x01(\bR\asources\x12\x1a\n" +
@@ -9988,12 +10014,14 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
 	"\x14SchedulesMayRunEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x02\n" +
 	"\fMovedMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boverlord\x18\x02 \x01(\tR\boverlord\x12=\n" +
 	"\x06labels\x18\x03 \x03(\v2%.dominion.v1.MovedMachine.LabelsEntryR\x06labels\x12\x16\n" +
-	"\x06groups\x18\x04 \x03(\tR\x06groups\x1a9\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\x12\"\n" +
+	"\fmaintenances\x18\x05 \x03(\tR\fmaintenances\x12\x14\n" +
+	"\x05sites\x18\x06 \x03(\tR\x05sites\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x02\n" +

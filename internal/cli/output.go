@@ -173,6 +173,9 @@ func (a *App) Refold(text string, names []string) string {
 
 // UnreachedLine says which machines may still run what.
 func UnreachedLine(u *apipb.Unreached) string {
+	if u.GetReason() != "" {
+		return "any schedule on " + u.GetMachines() + ": " + u.GetReason()
+	}
 	if u.GetJob() == "" {
 		return "any schedule on " + u.GetMachines() + ", until the hold ends: the agent or its sub-overlord is too old"
 	}

@@ -154,6 +154,7 @@ func describeRevocation(dry bool, m *apipb.RevokeCertResponse, skipped []documen
 		moved = append(moved, document.Moved{
 			Name: machine.GetName(), Overlord: machine.GetOverlord(),
 			LostLabels: machine.GetLabels(), LostGroups: machine.GetGroups(),
+			LostMaintenances: machine.GetMaintenances(), LostAtSites: machine.GetSites(),
 		})
 	}
 	return document.Revocation{
@@ -269,6 +270,12 @@ func describeMoves(m *apipb.RevokeCertResponse) (t ui.Table) {
 		}
 		if groups := machine.GetGroups(); len(groups) > 0 {
 			t = append(t, []string{"LOST", "the groups of " + name + " at this overlord: @" + strings.Join(groups, ", @")})
+		}
+		for _, period := range machine.GetMaintenances() {
+			t = append(t, []string{"LOST", "the maintenance of " + name + " " + period})
+		}
+		for _, site := range machine.GetSites() {
+			t = append(t, []string{"LOST", "the labels, groups and maintenances that " + site + " gave " + name})
 		}
 	}
 	if names := m.GetMayHaveMoved(); names != "" {

@@ -141,11 +141,13 @@ func (r Remover) ask(ctx context.Context, names []string, dryRun bool, sum *Remo
 func addEffects(sum, more *apipb.RevokeCertResponse) {
 	nodes := joinFolded(sum.GetNodes(), more.GetNodes())
 	mayHaveMoved := joinFolded(sum.GetMayHaveMoved(), more.GetMayHaveMoved())
+	untold := joinFolded(sum.GetUntold(), more.GetUntold())
 	streams := sum.GetStreams() + more.GetStreams()
 	proto.Merge(sum, more)
 
 	sum.Nodes = nodes
 	sum.MayHaveMoved = mayHaveMoved
+	sum.Untold = untold
 	sum.Streams = streams
 	sum.Jobs, sum.Groups, sum.SameKey = nameset.Sort(sum.Jobs), nameset.Sort(sum.Groups), nameset.Sort(sum.SameKey)
 	seen := make(map[string]bool)

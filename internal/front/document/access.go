@@ -119,4 +119,8 @@ type Moved struct {
 	Overlord   string            `json:"overlord"`
 	LostLabels map[string]string `json:"lost_labels,omitempty"`
 	LostGroups []string          `json:"lost_groups,omitempty"`
+
+	LostMaintenances []string `json:"lost_maintenances,omitempty"`
+	// LostAtSites has the sub-overlords above this one whose entries for the machine no longer apply.
+	LostAtSites []string `json:"lost_at_sites,omitempty"`
 }

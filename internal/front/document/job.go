@@ -146,6 +146,7 @@ type Unreached struct {
 	Machines []string `json:"machines"`
 	Starts   string   `json:"starts,omitempty"` // Only a timed order has it.
 	Until    string   `json:"until"`            // No call starts after it.
+	Reason   string   `json:"reason,omitempty"`
 }
 
 // UnreachedOf converts the machines that a stop did not reach. The list is never nil.
@@ -158,7 +159,7 @@ func UnreachedOf(all []*apipb.Unreached) []Unreached {
 		}
 		doc := Unreached{
 			Job: u.GetJob(), Kind: u.GetKind(), Operator: u.GetOperator(), Method: u.GetMethod(), Machines: machines,
-			Until: time.UnixMilli(u.GetUntilMs()).UTC().Format(time.RFC3339),
+			Until: time.UnixMilli(u.GetUntilMs()).UTC().Format(time.RFC3339), Reason: u.GetReason(),
 		}
 		if u.GetStartsMs() != 0 {
 			doc.Starts = time.UnixMilli(u.GetStartsMs()).UTC().Format(time.RFC3339)

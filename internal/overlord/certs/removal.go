@@ -29,7 +29,8 @@ type removal struct {
 	// certs has the names of the request, and then the overlords in the branch of a sub-overlord.
 	certs *enrol.Removals
 	plans map[string]*namePlan
-	// untold has the machines of such a branch, with its overlords, that cannot hear of the revocation now.
+	// untold has the machines of such a branch, with its overlords, that cannot hear of the revocation now. It also
+	// has those that a rebuilt sub-overlord has lost.
 	untold nameset.Set
 	// isUnrecorded reports whether a restored store refuses the name, although it knows no certificate of it.
 	isUnrecorded bool
@@ -76,6 +77,7 @@ func (cm *Manager) prepareRemoval(ctx context.Context, r removalRequest) (*remov
 		w.untold = cm.findUntold(ctx, certs)
 	}
 
+	var dropped []string
 	cm.Directory.Now() // Each name then reads it at no cost.
 	for i := range certs.All {
 		m := &certs.All[i]
@@ -89,19 +91,25 @@ func (cm *Manager) prepareRemoval(ctx context.Context, r removalRequest) (*remov
 		if p.refusal != notRefused && m.Err == nil { // Its tokens stay too.
 			m.Err = call.Errorf(call.NotFound, "%s has no valid certificate", m.Identity)
 		}
+		if p.refusal == notRefused && state.isAwaited && len(m.Certs) == 0 {
+			dropped = append(dropped, m.Identity.Name)
+		}
 	}
+	w.untold = w.untold.With(dropped...)
 	return w, nil
 }
 
 // findUntold returns the machines that depend on the overlords of a removal, and that a list cannot reach now.
 func (cm *Manager) findUntold(ctx context.Context, certs *enrol.Removals) (untold nameset.Set) {
-	connected := cm.Routes.ListConnected(ctx, certs.All[0].Identity.Name)
+	inBranch, elsewhere := cm.Routes.ListConnected(ctx, certs.All[0].Identity.Name)
 	for _, m := range certs.All {
 		if m.Err == nil && len(m.Certs) > 0 {
 			untold = untold.With(m.Identity.Name).With(cm.Directory.Last().ListBelow(m.Identity.Name).List()...)
 		}
 	}
-	return untold.Without(connected)
+
+	hasMoved := func(name string) bool { return elsewhere.Has(name) && cm.Directory.Last().HasSecondPlace(name) }
+	return nameset.Of(slices.DeleteFunc(slices.Clone(untold.Without(inBranch).List()), hasMoved)...)
 }
 
 // applyRemoval revokes the certificates, and then takes away the rest. After an error nothing has changed.

@@ -28,6 +28,7 @@ type nameState struct {
 	work   *apipb.RevokeCertResponse
 	groups []string
 	labels label.Set
+	rests  []string     // rests describes its maintenances.
 	move   session.Move // move is zero unless the machine is known to have moved.
 
 	hasOtherRole bool // hasOtherRole reports whether the name belongs to a machine in place of an overlord, or the reverse.
@@ -79,9 +80,14 @@ func planRemoval(r removalRequest, s nameState) namePlan {
 		p.effects.Labels = s.labels
 	}
 	if s.move.Overlord != "" {
-		p.effects.Moved = []*apipb.MovedMachine{{
-			Name: s.certs.Identity.Name, Overlord: s.move.Overlord, Groups: p.effects.Groups, Labels: p.effects.Labels,
-		}}
+		moved := &apipb.MovedMachine{
+			Name: s.certs.Identity.Name, Overlord: s.move.Overlord, Sites: s.move.Sites,
+			Groups: p.effects.Groups, Labels: p.effects.Labels,
+		}
+		if p.freesName {
+			moved.Maintenances = s.rests
+		}
+		p.effects.Moved = []*apipb.MovedMachine{moved}
 	}
 	return p
 }

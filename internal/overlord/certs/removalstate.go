@@ -60,6 +60,9 @@ func (cm *Manager) readNameState(ctx context.Context, r removalRequest, m enrol.
 		s.isRetired = cm.Directory.ReadClaims(d).IsRetired(name)
 		s.groups = cm.groupsToLeave(ctx, name)
 		s.labels = cm.Storage.Labels.Of(name)
+		for _, period := range cm.Storage.Maintenance().ListPeriods([]string{name}) {
+			s.rests = append(s.rests, period.String())
+		}
 	}
 	if m.Err == nil && len(m.Certs) > 0 {
 		return s, nil

@@ -39,7 +39,7 @@ const (
 	isBelow     = "below a sub-overlord; remove it there"
 	isUnread    = "not a member of the fleet, and the store does not answer"
 	isUnknown   = "no machine of that name is enrolled at this overlord"
-	isResting   = "in maintenance, so it may be offline on purpose; give its name alone"
+	isResting   = "in maintenance, so it may be offline on purpose; give its name alone, without --offline"
 	isGone      = "already removed"
 )
 

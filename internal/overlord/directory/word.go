@@ -201,3 +201,15 @@ func (k *Keeper) SetRecords(via string, r *Records) {
 	}
 	k.last.Store(&next)
 }
+
+// HasSecondPlace reports whether two overlords have a machine's name and key, as during a move.
+func (d *Directory) HasSecondPlace(name string) bool {
+	var keys []string
+	for _, m := range slices.Concat(d.accepted.find(name), d.refused.find(name)) {
+		if m.Key != "" && slices.Contains(keys, m.Key) {
+			return true
+		}
+		keys = append(keys, m.Key)
+	}
+	return false
+}

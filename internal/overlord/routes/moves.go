@@ -37,8 +37,10 @@ func (rt *Router) FindMoves(ctx context.Context, keys map[string]string) (map[st
 			if !hasMoved {
 				continue
 			}
-			if _, err := call.ParseName(move.Overlord); err != nil {
-				return nil, call.Errorf(call.Invalid, "the parent's answer to %s: %v", session.MethodMoves, err)
+			for _, overlord := range append([]string{move.Overlord}, move.Sites...) {
+				if _, err := call.ParseName(overlord); err != nil {
+					return nil, call.Errorf(call.Invalid, "the parent's answer to %s: %v", session.MethodMoves, err)
+				}
 			}
 			moves[name] = move
 		}
@@ -89,24 +91,45 @@ func listMoves(d *directory.Directory, self string, in session.MovesArgs) map[st
 				continue
 			}
 			isBelow := in.Path == "" || strings.HasPrefix(m.Via, in.Path+"/")
-			moves[name] = session.Move{Overlord: path.Base(path.Join(self, m.Via)), IsBelow: isBelow}
+			moves[name] = session.Move{
+				Overlord: path.Base(path.Join(self, m.Via)), IsBelow: isBelow, Sites: listLeftSites(d, in.Path, m),
+			}
 		}
 	}
 	return moves
 }
 
-// ListConnected returns a sub-overlord and the machines at all levels below it, as far as they can be reached now.
-func (rt *Router) ListConnected(ctx context.Context, site string) nameset.Set {
-	s, err := rt.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal})
-	if err != nil {
-		return nameset.Set{}
-	}
-
-	var connected []string
-	for at, n := range s.tree.All() {
-		if slices.Contains(at, site) && n.Life == delegation.Alive && n.Problem == "" {
-			connected = append(connected, n.Name)
+// listLeftSites returns the sub-overlords above the one at from that have given a machine something, and that are not
+// on its new route.
+func listLeftSites(d *directory.Directory, from string, m directory.Machine) (sites []string) {
+	for _, w := range d.ListWords(from) {
+		record, _ := w.FindRecord(m.Name)
+		hasEntries := len(record.Labels())+len(record.Groups)+len(record.Maintenance) > 0
+		staysOnRoute := strings.HasPrefix(m.Via+"/", w.Path+"/")
+		if hasEntries && !staysOnRoute && w.Path != from {
+			sites = append(sites, w.Site)
 		}
 	}
-	return nameset.Of(connected...)
+	return sites
+}
+
+// ListConnected returns what can be reached now: a sub-overlord with the machines at all levels below it, and the
+// machines outside its branch.
+func (rt *Router) ListConnected(ctx context.Context, site string) (inBranch, elsewhere nameset.Set) {
+	s, err := rt.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal})
+	if err != nil {
+		return inBranch, elsewhere
+	}
+
+	var inside, outside []string
+	for at, n := range s.tree.All() {
+		switch {
+		case n.Life != delegation.Alive || n.Problem != "":
+		case slices.Contains(at, site):
+			inside = append(inside, n.Name)
+		default:
+			outside = append(outside, n.Name)
+		}
+	}
+	return nameset.Of(inside...), nameset.Of(outside...)
 }

@@ -9,6 +9,9 @@ import (
 	"dominion/internal/work/steps"
 )
 
+const whyMoving = "not connected to the overlord that brings the schedules; " +
+	"if it has moved, remove it at the old one: dominion machines remove"
+
 // TellOfMaintenance waits until some sorted machines have heard of their maintenance, so that not even a short one
 // passes a run by. It returns what may run nevertheless.
 func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayRun []*apipb.Unreached) {
@@ -21,6 +24,9 @@ func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayR
 	}
 	if outdated := intersect(machines, p.findOutdated()); outdated != nil && k.Storage.Held() { // They get no offer.
 		mayRun = append(mayRun, &apipb.Unreached{Kind: "schedule", Machines: fold(outdated)})
+	}
+	if moving := k.findMoving(ctx, p, machines); moving != nil {
+		mayRun = append(mayRun, &apipb.Unreached{Kind: "schedule", Machines: fold(moving), Reason: whyMoving})
 	}
 
 	for _, run := range k.ListRunningSteps() {
@@ -37,4 +43,27 @@ func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayR
 		}
 	}
 	return mayRun
+}
+
+// findMoving returns those of some sorted machines that look online at a second overlord, although the peer that
+// brings their schedules cannot reach them.
+func (k *Keeper) findMoving(ctx context.Context, p *plan, machines []string) (moving []string) {
+	byPeer := make(map[string][]string)
+	for _, name := range filter(machines, k.Directory.Last().HasSecondPlace) {
+		isAllowed := func(e *entry) bool { return nameset.Contains(e.allowed, name) }
+		if slices.ContainsFunc(p.entries, isAllowed) {
+			byPeer[p.via[name]] = append(byPeer[p.via[name]], name)
+		}
+	}
+
+	for peer, names := range byPeer {
+		switch {
+		case k.Fleet.Session(peer) == nil:
+			moving = append(moving, names...)
+		case !nameset.Contains(names, peer):
+			connected, _ := k.Routes.ListConnected(ctx, peer)
+			moving = append(moving, nameset.Subtract(names, connected.List())...)
+		}
+	}
+	return moving
 }

@@ -145,6 +145,37 @@ func TestMovedMachineKeepsItsMaintenanceAtTheTop(t *testing.T) {
 	})
 }
 
+func TestMaintenanceDuringAMoveSaysThatSchedulesMayRun(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		top.root.do("label set web2 role=shop")
+		f.wantSchedule("web1 web2 web3 web4")
+		f.restartAt("web3", f.deep, f.west) // It can still be told.
+		f.move("web1", top, f.west)
+		f.move("web2", f.east, f.west)
+		top.root.do("maintenance set web[1-4] --for 1h").prints("any schedule on web[1,2]: not connected")
+
+		top.root.do("machines remove web1")
+		f.east.root.do("machines remove web2")
+		if got := f.listRunning(); got != "" {
+			f.t.Errorf("the schedule runs on %q during the maintenance", got)
+		}
+	})
+}
+
+func TestMoveNamesAllThatTheOldRouteHasGiven(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.east.root.do("group set middle web3")
+		f.deep.root.do("maintenance set web3 --for 2h --reason disk")
+		f.move("web3", f.deep, f.west)
+		f.deep.root.do("machines remove web3").prints("the maintenance of web3 until", "(disk)", "that east gave web3")
+
+		f.move("web2", f.east, f.west)
+		top.root.do("machines remove east").lacks("MAY RUN")
+	})
+}
+
 func TestOnlyTheRemovalOfAnOfflineMachineSparesItsKey(t *testing.T) {
 	for name, step := range map[string]func(f *siteLife){
 		"revoked": func(f *siteLife) {
@@ -237,6 +268,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.east.enrolWith("web7", "", "").stop()
 		time.Sleep(newsTime)
 		top.silence(f.east)
+		top.root.try("label list").prints("web2", "prod") // The manual saves them in this way.
 		f.rebuild(f.east)
 		top.restart()
 		f.bubble.Pass(5 * time.Minute)
@@ -249,8 +281,8 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.wantSchedule("web1 web3 web4")
 
 		f.east.root.do("cert sign web2")
-		top.root.do("machines remove web5")
-		top.root.do("machines remove web6,web7 --yes")
+		top.root.do("machines remove web5").prints("MAY RUN", "on web5, not reached")
+		top.root.do("machines remove web6,web7 --yes").prints("MAY RUN", "on web[6,7], not reached")
 		top.restart()
 		f.bubble.Pass(time.Minute)
 		f.wantSchedule("web1 web2 web3 web4")
@@ -270,6 +302,23 @@ func TestRebuiltDeepSiteKeepsItsMachines(t *testing.T) {
 		f.deep.root.do("cert sign web3")
 		f.bubble.Pass(time.Minute)
 		f.wantSchedule("web1 web2 web3 web4")
+	})
+}
+
+func TestSiteThatIsRebuiltBelowAnotherParentKeepsItsMachines(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.east.silence(f.deep)
+		f.deep.Settings().Parent = f.east.Settings().Parent
+		f.rebuild(f.deep)
+		f.bubble.Pass(2 * time.Minute)
+		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web4", unreachable: "web3"})
+		top.root.do("machines web3").lacks("east")
+
+		f.deep.root.do("cert sign web3")
+		f.bubble.Pass(time.Minute)
+		f.wantSchedule("web1 web2 web3 web4")
+		top.root.wantReach(reach{target: "web*,deep", ran: "deep web1 web2 web3 web4"})
 	})
 }
 

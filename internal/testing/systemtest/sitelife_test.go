@@ -65,7 +65,7 @@ func (f *siteLife) moveWeb9(from, to *site) *command {
 	to.until("web9 has arrived", func() bool { return to.machine("web9").GetConnected() })
 
 	f.root.do("copy", f.writeAgentConfig(to), "web9:/srv/minion.yaml")
-	f.root.do("run web9 -- systemd-run --on-active=2 systemctl restart dominion-minion")
+	f.root.do("run web9 -- systemd-run --on-active=2 --timer-property=AccuracySec=1s systemctl restart dominion-minion")
 	from.until("web9 has left", func() bool { return !from.machine("web9").GetConnected() })
 	return from.root.do("machines remove web9").prints("MOVED")
 }

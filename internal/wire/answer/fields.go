@@ -193,6 +193,7 @@ func declareFields() map[string]fields {
 			"operator": actor,
 			"method":   method,
 			"machines": folded,
+			"reason":   text,
 		},
 		"Rolling": {
 			"paused_by": text,
@@ -384,6 +385,9 @@ func declareFields() map[string]fields {
 			"overlord": name,
 			"labels":   mapOf(labelKey, text),
 			"groups":   group,
+			"sites":    name,
+
+			"maintenances": text,
 		},
 		"RemoveMachinesResponse": {
 			"removed": folded,

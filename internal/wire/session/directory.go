@@ -83,4 +83,6 @@ type MovesResult struct {
 type Move struct {
 	Overlord string `json:"overlord"`
 	IsBelow  bool   `json:"below,omitempty"` // IsBelow reports whether that overlord is below the one that asks.
+	// Sites has the sub-overlords above the one that asks whose labels, groups or maintenances the machine loses.
+	Sites []string `json:"sites,omitempty"`
 }
