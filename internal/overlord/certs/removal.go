@@ -101,7 +101,7 @@ func (cm *Manager) prepareRemoval(ctx context.Context, r removalRequest) (*remov
 
 // findUntold returns the machines that depend on the overlords of a removal, and that a list cannot reach now.
 func (cm *Manager) findUntold(ctx context.Context, certs *enrol.Removals) (untold nameset.Set) {
-	inBranch, elsewhere := cm.Routes.ListConnected(ctx, certs.All[0].Identity.Name)
+	inBranch, elsewhere := cm.Routes.FindConnected(ctx).Split(certs.All[0].Identity.Name)
 	for _, m := range certs.All {
 		if m.Err == nil && len(m.Certs) > 0 {
 			untold = untold.With(m.Identity.Name).With(cm.Directory.Last().ListBelow(m.Identity.Name).List()...)

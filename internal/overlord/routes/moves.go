@@ -113,22 +113,37 @@ func listLeftSites(d *directory.Directory, from string, m directory.Machine) (si
 	return sites
 }
 
-// ListConnected returns what can be reached now: a sub-overlord with the machines at all levels below it, and the
-// machines outside its branch.
-func (rt *Router) ListConnected(ctx context.Context, site string) (inBranch, elsewhere nameset.Set) {
+// Connected has the machines that a survey has reached, by the path of their overlord.
+type Connected map[string][]string
+
+// FindConnected surveys the tree. After a failure, nothing counts as connected.
+func (rt *Router) FindConnected(ctx context.Context) Connected {
 	s, err := rt.surveyTree(ctx, surveyOptions{wait: summaryWait, total: summaryTotal})
 	if err != nil {
-		return inBranch, elsewhere
+		return nil
 	}
 
-	var inside, outside []string
+	connected := make(Connected)
 	for at, n := range s.tree.All() {
-		switch {
-		case n.Life != delegation.Alive || n.Problem != "":
-		case slices.Contains(at, site):
-			inside = append(inside, n.Name)
-		default:
-			outside = append(outside, n.Name)
+		if n.Life == delegation.Alive && n.Problem == "" {
+			via := path.Dir(path.Join(at...))
+			connected[via] = append(connected[via], n.Name)
+		}
+	}
+	return connected
+}
+
+// Split returns a sub-overlord with the machines at all levels below it, and the machines outside its branch.
+func (c Connected) Split(site string) (inBranch, elsewhere nameset.Set) {
+	var inside, outside []string
+	for via, names := range c {
+		isBelow := slices.Contains(strings.Split(via, "/"), site)
+		for _, name := range names {
+			if isBelow || name == site {
+				inside = append(inside, name)
+			} else {
+				outside = append(outside, name)
+			}
 		}
 	}
 	return nameset.Of(inside...), nameset.Of(outside...)

@@ -3,8 +3,10 @@ package scheduler
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/routes"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/steps"
 )
@@ -25,14 +27,21 @@ func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayR
 	if outdated := intersect(machines, p.findOutdated()); outdated != nil && k.Storage.Held() { // They get no offer.
 		mayRun = append(mayRun, &apipb.Unreached{Kind: "schedule", Machines: fold(outdated)})
 	}
-	if moving := k.findMoving(ctx, p, machines); moving != nil {
+
+	reaches := k.newReachTest(ctx)
+	isMoving := func(name string) bool {
+		isAllowed := func(e *entry) bool { return nameset.Contains(e.allowed, name) }
+		looksOnline := k.Directory.Last().HasSecondPlace(name)
+		return looksOnline && slices.ContainsFunc(p.entries, isAllowed) && !reaches(p.via[name], name)
+	}
+	if moving := filter(machines, isMoving); len(moving) > 0 {
 		mayRun = append(mayRun, &apipb.Unreached{Kind: "schedule", Machines: fold(moving), Reason: whyMoving})
 	}
 
 	for _, run := range k.ListRunningSteps() {
 		var offline []string
 		for machine, peer := range run.Peers {
-			if run.Yields && nameset.Contains(machines, machine) && k.Fleet.Session(peer) == nil {
+			if run.Yields && nameset.Contains(machines, machine) && !reaches(peer, machine) {
 				offline = append(offline, machine)
 			}
 		}
@@ -45,25 +54,18 @@ func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayR
 	return mayRun
 }
 
-// findMoving returns those of some sorted machines that look online at a second overlord, although the peer that
-// brings their schedules cannot reach them.
-func (k *Keeper) findMoving(ctx context.Context, p *plan, machines []string) (moving []string) {
-	byPeer := make(map[string][]string)
-	for _, name := range filter(machines, k.Directory.Last().HasSecondPlace) {
-		isAllowed := func(e *entry) bool { return nameset.Contains(e.allowed, name) }
-		if slices.ContainsFunc(p.entries, isAllowed) {
-			byPeer[p.via[name]] = append(byPeer[p.via[name]], name)
+// newReachTest returns a function that reports whether a peer has a connection to a machine. The first question about
+// a machine below a sub-overlord takes a survey.
+func (k *Keeper) newReachTest(ctx context.Context) func(peer, machine string) bool {
+	survey := sync.OnceValue(func() routes.Connected { return k.Routes.FindConnected(ctx) })
+	branches := make(map[string]nameset.Set)
+	return func(peer, machine string) bool {
+		if isOnline := k.Fleet.Session(peer) != nil; !isOnline || peer == machine {
+			return isOnline
 		}
-	}
-
-	for peer, names := range byPeer {
-		switch {
-		case k.Fleet.Session(peer) == nil:
-			moving = append(moving, names...)
-		case !nameset.Contains(names, peer):
-			connected, _ := k.Routes.ListConnected(ctx, peer)
-			moving = append(moving, nameset.Subtract(names, connected.List())...)
+		if _, isKnown := branches[peer]; !isKnown {
+			branches[peer], _ = survey().Split(peer)
 		}
+		return branches[peer].Has(machine)
 	}
-	return moving
 }

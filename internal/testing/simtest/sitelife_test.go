@@ -163,6 +163,16 @@ func TestMaintenanceDuringAMoveSaysThatSchedulesMayRun(t *testing.T) {
 	})
 }
 
+func TestMaintenanceNamesTheRunOfAMachineThatItsSiteCannotReach(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.wantSchedule("web1 web2 web3 web4")
+		f.agents["web3"].stop()
+		f.bubble.Pass(15 * time.Second) // The others have reported the next slot, so its run is open.
+		top.root.do("maintenance set web2,web3 --for 1h").prints("on web3, not reached")
+	})
+}
+
 func TestMoveNamesAllThatTheOldRouteHasGiven(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		f := startSiteLife(top)
@@ -276,6 +286,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		top.root.wantReach(reach{target: "web*", ran: "web1 web3 web4", unreachable: "web2 web5 web6 web7"})
 		top.root.ends(3, "ping web*").tells("it has not enrolled at east again")
 		top.root.do("machines web2").prints("unreachable")
+		top.root.do("maintenance set web7 --for 1h")
 		top.root.try("status").prints("4 machines have not enrolled again at their rebuilt sites: web[2,5-7]")
 		top.root.ends(1, "cert revoke web5").tells("dominion machines remove web5")
 		f.wantSchedule("web1 web3 web4")
