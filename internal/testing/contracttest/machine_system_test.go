@@ -42,7 +42,10 @@ func startMachine(t *testing.T, rows table) machine {
 	}
 
 	network := box.NewNetwork(t, "bookworm",
-		"acl", "attr", "createrepo-c", "dnf", "openssh-server", "procps", "rpm", "zypper")
+		"acl", "attr", "bindfs", "btrfs-progs", "createrepo-c", "cron", "dnf", "fuse3", "libnss-extrausers", "nginx",
+		"openssh-server", "postgresql", "procps", "rpm", "unattended-upgrades", "zypper")
+	// The rows that need these services start them.
+	network.Disabled = []string{"cron.service", "nginx.service", "postgresql.service", "unattended-upgrades.service"}
 	m := machine{box: network.Add("m1"), table: rows}
 	m.box.Copy(binary, "dominion")
 	m.box.Do("mkdir", "/opt/row")
