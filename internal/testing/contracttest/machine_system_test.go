@@ -42,7 +42,7 @@ func startMachine(t *testing.T, rows table) machine {
 	}
 
 	network := box.NewNetwork(t, "bookworm",
-		"acl", "attr", "bindfs", "btrfs-progs", "createrepo-c", "cron", "dnf", "fuse3", "libnss-extrausers", "nginx",
+		"acl", "attr", "bindfs", "btrfs-progs", "createrepo-c", "cron", "dnf", "libnss-extrausers", "nginx",
 		"openssh-server", "postgresql", "procps", "rpm", "unattended-upgrades", "zypper")
 	// The rows that need these services start them.
 	network.Disabled = []string{"cron.service", "nginx.service", "postgresql.service", "unattended-upgrades.service"}
