@@ -10,6 +10,7 @@ import (
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/stream"
+	"dominion/internal/work/job"
 	"dominion/internal/work/maintenance"
 	"dominion/internal/work/steps"
 	"dominion/module"
@@ -69,7 +70,7 @@ func (a *Agent) Dismiss(overlord, reason string) {
 	}
 }
 
-// Review ends the waiting calls, the streams and the parts' work that may no longer run.
+// Review ends the waiting calls, the streams, the reads and the parts' work that may no longer run.
 func (a *Agent) Review() {
 	for _, part := range a.parts {
 		if part.Review != nil {
@@ -85,11 +86,10 @@ func (a *Agent) Review() {
 	}
 }
 
-// refuse ends a call unless it is a command that has started. A stream ends even then, because it lets its operator
-// do new things. w may be nil.
+// refuse ends a call unless it is a command or a change that has started. w may be nil.
 func (a *Agent) refuse(w *Work, why error) {
 	if w != nil && !a.StopSteps(w, why, true) {
-		a.drop(w, why, stream.Opens(w.verdict.order.Method))
+		a.drop(w, why, w.explainInterruption(why))
 	}
 }
 
@@ -98,22 +98,35 @@ func (a *Agent) refuse(w *Work, why error) {
 // machine's own checks still come before each step. w may be nil.
 func (a *Agent) StopWithCleanup(w *Work, why error) {
 	if w != nil && !a.stopList(w, why, steps.Stop{Limited: true}) {
-		a.drop(w, why, call.CodeOf(why) == call.Cancelled || stream.Opens(w.verdict.order.Method))
+		a.drop(w, why, w.explainInterruption(why))
 	}
+}
+
+// explainInterruption returns the error with which a stop ends the call after its start, or nil if the call goes on.
+// A stream and a read never go on, because they let their operator do or see new things.
+func (w *Work) explainInterruption(why error) error {
+	code := call.CodeOf(why)
+	switch {
+	case code == call.Cancelled, stream.Opens(w.verdict.order.Method):
+		return why
+	case w.verdict.method.Effect() == module.Read:
+		return &call.Error{Code: code, Detail: job.ReasonOf(call.DetailOf(why))}
+	}
+	return nil
 }
 
 // cancel ends a waiting or running call. w may be nil.
 func (a *Agent) cancel(w *Work) {
 	if w != nil && !a.StopSteps(w, errWithdrawnCall, false) {
-		a.drop(w, errWithdrawnCall, true)
+		a.drop(w, errWithdrawnCall, errWithdrawnCall)
 	}
 }
 
 var errWithdrawnCall = call.Errorf(call.Cancelled, errtext.Withdrawn)
 
-// drop answers a waiting call before it returns. With started, it also tells a running one to end.
-func (a *Agent) drop(w *Work, why error, started bool) {
-	if a.schedule.withdraw(w) || a.workers.withdraw(w, why, started) {
+// drop answers a waiting call before it returns. It ends a running one with ifStarted, unless that is nil.
+func (a *Agent) drop(w *Work, why, ifStarted error) {
+	if a.schedule.withdraw(w) || a.workers.withdraw(w, why, ifStarted) {
 		a.logOrder("order dropped", w, "why", why.Error())
 		a.finish(w, Failure(why))
 	}

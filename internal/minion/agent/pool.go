@@ -211,16 +211,19 @@ func (c *workerPool) all() (queued, active []*Work) {
 	return slices.Clone(c.waiting), slices.Collect(maps.Keys(c.active))
 }
 
-// withdraw removes w from the queue, or else cancels it: only with started if its method has begun. It reports
-// whether w was still in the queue, and so never runs.
-func (c *workerPool) withdraw(w *Work, cause error, started bool) bool {
+// withdraw removes w from the queue, or else cancels it. Once its method has begun, the cause is ifStarted, and nil
+// lets it go on. It reports whether w was still in the queue, and so never runs.
+func (c *workerPool) withdraw(w *Work, cause, ifStarted error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dequeueLocked(w) {
 		c.dispatchLocked()
 		return true
 	}
-	if _, ok := c.active[w]; ok && (started || !w.started) {
+	if w.started {
+		cause = ifStarted
+	}
+	if _, ok := c.active[w]; ok && cause != nil {
 		w.cancel(cause)
 	}
 	return false

@@ -19,7 +19,7 @@ func occupy(t *testing.T, c *workerPool, method string) (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waiting = append(c.waiting, w)
-	return func() { c.withdraw(w, nil, false) }
+	return func() { c.withdraw(w, nil, nil) }
 }
 
 func TestUpgradeWaitsForOtherJobs(t *testing.T) {

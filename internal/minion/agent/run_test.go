@@ -131,6 +131,7 @@ func TestRefusedWhileItWaited(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, g := NewFleet(t), NewGate()
+			g.Effect = module.Change // A read would stop too.
 			a := newAgent(t, f, gated(t, g, func(opt *Options) { opt.MaxRunning = 1 }))
 			p := Attach(t, a, NewOverlord(t, f).Listen())
 			runs := p.Start(f.Call(t, Draft{Method: "gate.wait"}))
@@ -146,6 +147,17 @@ func TestRefusedWhileItWaited(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRunningReadStopsWhenTheMachinesPolicyTakesItsRight(t *testing.T) {
+	t.Parallel()
+	f, g := NewFleet(t), NewGate()
+	a := newAgent(t, f, gated(t, g, func(*Options) {}))
+	read := Attach(t, a, NewOverlord(t, f).Listen()).Start(f.Call(t, Draft{Method: "gate.wait"}))
+	<-g.Begun
+
+	a.SetPolicy(Must[*policy.Policy](t)(policy.Parse([]byte("- {operators: bob, methods: '*', targets: '*'}"))))
+	WantCode(t, read.Wait(), call.Denied)
 }
 
 func TestBigOutputComesAsAStream(t *testing.T) {

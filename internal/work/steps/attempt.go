@@ -28,7 +28,7 @@ func (r *Run) attempt(whole context.Context, i int, body func(context.Context) (
 	defer cancel(nil)
 	r.setInterrupt(func(s *Stop) {
 		switch {
-		case !s.interrupts(r.Steps[i]):
+		case !s.interrupts(r.Steps[i], r.calls[i].effect):
 		case s.Code == call.Cancelled && !s.Final: // Only the overlord knows whether its timeout is the cause.
 			cancel(call.Errorf(s.Code, "stopped with the job"))
 		default:

@@ -86,8 +86,11 @@ func (s *Stop) merge(next Stop) Stop {
 	return merged
 }
 
-// interrupts reports whether the stop also ends a step that runs. As with an order, a refusal does not.
-func (s *Stop) interrupts(step Step) bool {
+// interrupts reports whether the stop also ends a step that runs. As with an order, a refusal ends only a read.
+func (s *Stop) interrupts(step Step, effect module.Effect) bool {
+	if s.Final && effect == module.Read {
+		return true
+	}
 	return (s.Code == call.Cancelled || s.Code == call.Timeout) && (s.Final || !step.Always)
 }
 
