@@ -29,7 +29,7 @@ func TTLFlag(cmd *cobra.Command, to *time.Duration, usual time.Duration) {
 }
 
 // quietUsage also tells our --quiet from that of Perceus.
-const quietUsage = "print only the machines that failed or did not answer"
+const quietUsage = "print only warnings, and the machines that failed or did not answer"
 
 // QuietFlag adds -q, --quiet, unless cmd has it already.
 func QuietFlag(cmd *cobra.Command) {

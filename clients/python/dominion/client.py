@@ -39,6 +39,7 @@ class Answer:
     reason: str  # empty if the machine answered
     result: Any  # as "dominion modules METHOD" describes it; None if there is none
     cut: int = 0  # bytes of the result that the overlord did not keep
+    warning: str = ""  # what the machine warns of; it is also raised as a Python warning after the last answer
 
     @property
     def ok(self) -> bool:
@@ -267,7 +268,9 @@ def _follow(words: list[str], arguments: bytes) -> Generator[Answer, None, None]
             for line in child.stdout:
                 if line.endswith(b"\n"):
                     doc = json.loads(line)
-                    yield Answer(doc["machine"], doc["status"], doc["reason"], doc["result"], doc.get("cut", 0))
+                    cut = doc.get("cut", 0)
+                    warning = doc.get("warning", "")
+                    yield Answer(doc["machine"], doc["status"], doc["reason"], doc["result"], cut, warning)
             status = child.wait()
         finally:
             child.kill()  # a gentler signal would cancel the job

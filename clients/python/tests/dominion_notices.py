@@ -15,3 +15,8 @@ for ask in (
         warnings.simplefilter("always")
         ask()
     print(any("--delegate" in str(w.message) for w in caught) if caught else "no warning")
+
+with warnings.catch_warnings(record=True) as caught:
+    warnings.simplefilter("always")
+    answers = list(fleet.call("top-1", "track.check"))
+print([a.warning for a in answers], [str(w.message) for w in caught])

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dominion/client"
+	"dominion/internal/cli"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
@@ -57,7 +58,11 @@ func describeOffline(list []document.Offline) string {
 
 // keepWarning folds equal warnings, even if the outputs differ.
 func (v *View) keepWarning(g *client.Group) {
-	if text := phrase.Warning(g.Code, g.Detail); text != "" {
+	var unseen []byte // unseen is an output that no person may read.
+	if v.App.Quiet || v.App.Output == cli.OutJSONL {
+		unseen = g.Output
+	}
+	for _, text := range document.ListWarnings(g.Code, g.Detail, unseen) {
 		v.notes.warnings.Add(&client.Group{Names: g.Names, Detail: text})
 	}
 }

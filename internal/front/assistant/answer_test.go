@@ -68,6 +68,17 @@ func TestPagesOfCostlyResultsStaySmallAndHaveEveryMachine(t *testing.T) {
 	}
 }
 
+func TestRowKeepsTheWarningsOfAResultThatIsCut(t *testing.T) {
+	output := `{"packages":"` + strings.Repeat("a", 2*mostResult) + `","warning":"it removed nginx"}`
+	folder := make(resultFolder)
+	folder.add(&client.Group{Names: []string{"m1"}, Detail: "its services were not checked", Output: []byte(output)}, false)
+
+	row := folder.sort()[0].buildRow(leastResult)
+	if want := "its services were not checked; it removed nginx"; row.Warning != want || row.Start == "" {
+		t.Errorf("the row has the warning %q and starts with %.20q; want %q and a start", row.Warning, row.Start, want)
+	}
+}
+
 func TestLargeRowsErrorsAndPiecesStaySmall(t *testing.T) {
 	for _, unit := range costly {
 		text := strings.ToValidUTF8(strings.Repeat(unit, 50_000), "?")

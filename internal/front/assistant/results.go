@@ -23,7 +23,7 @@ import (
 // The bytes of a result that a row shows. The fewer rows there are, the more each gets.
 const (
 	leastResult = 1500
-	mostResult  = maxRow - maxNames - 4*maxNote
+	mostResult  = maxRow - maxNames - 5*maxNote
 )
 
 // resultKey is equal for equal results.
@@ -45,10 +45,11 @@ func computeResultKey(g *client.Group, isLate bool) resultKey {
 // foldedResult keeps only the beginning of a large output, so thousands of different ones fit into memory.
 type foldedResult struct {
 	resultKey
-	names  []string
-	reason string
-	start  string
-	size   int
+	names   []string
+	reason  string
+	warning string
+	start   string
+	size    int
 }
 
 type resultFolder map[resultKey]*foldedResult
@@ -57,9 +58,16 @@ func (f resultFolder) add(g *client.Group, isLate bool) {
 	key := computeResultKey(g, isLate)
 	if f[key] == nil {
 		start := strings.Clone(truncate.Bytes(string(g.Output), mostResult))
-		f[key] = &foldedResult{resultKey: key, reason: phrase.Reason(g.Code, g.Detail), start: start, size: len(g.Output)}
+		f[key] = &foldedResult{
+			resultKey: key, reason: phrase.Reason(g.Code, g.Detail), warning: joinWarnings(g), start: start,
+			size: len(g.Output),
+		}
 	}
 	f[key].names = append(f[key].names, g.Names...)
+}
+
+func joinWarnings(g *client.Group) string {
+	return strings.Join(document.ListWarnings(g.Code, g.Detail, g.Output), "; ")
 }
 
 // sort returns failures first, and among equal statuses the largest group first.
@@ -80,18 +88,19 @@ func (f resultFolder) sort() (all []*foldedResult) {
 type resultRow struct {
 	Status string `json:"status"`
 	nameList
-	Reason string          `json:"reason,omitempty"`
-	Result json.RawMessage `json:"result,omitempty"`
-	Start  string          `json:"result_start,omitempty"` // Start stands for a result that is too large.
-	IsLate bool            `json:"late,omitempty"`         // The result came after the job had given the machine up.
-	Lost   uint64          `json:"bytes_not_stored,omitempty"`
-	Cut    string          `json:"cut,omitempty"`
+	Reason  string          `json:"reason,omitempty"`
+	Warning string          `json:"warning,omitempty"`
+	Result  json.RawMessage `json:"result,omitempty"`
+	Start   string          `json:"result_start,omitempty"` // Start stands for a result that is too large.
+	IsLate  bool            `json:"late,omitempty"`         // The result came after the job had given the machine up.
+	Lost    uint64          `json:"bytes_not_stored,omitempty"`
+	Cut     string          `json:"cut,omitempty"`
 }
 
 func (r *foldedResult) buildRow(room int) resultRow {
 	row := resultRow{
 		Status: r.status.String(), nameList: foldNames(r.names), Reason: cutText(r.reason, 2*maxNote),
-		IsLate: r.isLate, Lost: r.cut,
+		Warning: cutText(r.warning, maxNote), IsLate: r.isLate, Lost: r.cut,
 	}
 	if whole := document.Raw([]byte(r.start)); len(r.start) < r.size || measure(whole) > room {
 		row.Start = takePrefix(r.start, room)
@@ -99,7 +108,8 @@ func (r *foldedResult) buildRow(room int) resultRow {
 		row.Result = whole
 	}
 
-	if row.Start != "" || row.Unlisted > 0 || row.Reason != r.reason {
+	isTextCut := row.Reason != r.reason || row.Warning != r.warning
+	if row.Start != "" || row.Unlisted > 0 || isTextCut {
 		row.Cut = fmt.Sprintf("for all machines of this row and all %d bytes of its result, call the tool job with "+
 			"machine %s", r.size, r.names[0])
 	}
@@ -221,7 +231,8 @@ func (c *session) showWholeResult(ctx context.Context, info *client.JobInfo, mac
 
 	whole, _ := document.Marshal(resultRow{ // All answers encode.
 		Status: own.Status.String(), nameList: nameList{Count: len(names), Names: target.Fold(names)},
-		Reason: phrase.Reason(own.Code, own.Detail), Result: document.Raw(own.Output), IsLate: key.isLate, Lost: own.Cut,
+		Reason: phrase.Reason(own.Code, own.Detail), Warning: joinWarnings(own), Result: document.Raw(own.Output),
+		IsLate: key.isLate, Lost: own.Cut,
 	})
 	return cutPiece(strings.ToValidUTF8(string(whole), "?"), offset)
 }

@@ -3,11 +3,15 @@ package document
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/steps"
 )
 
 // Result is one machine's result in json and jsonl. The first four keys are always present. If the
@@ -23,15 +27,37 @@ type Result struct {
 
 	Recent *Recent `json:"recent,omitempty"` // the last output of a command that is awaited
 
-	Warning string `json:"warning,omitempty"` // what a machine that answered has to add
+	Warning string `json:"warning,omitempty"` // all that ListWarnings returns
 }
 
 // ResultOf converts one machine's result.
 func ResultOf(r call.Result, status call.Status) Result {
 	return Result{
 		Machine: r.Machine, Status: status.String(), Reason: phrase.Reason(r.Code, r.Detail), Result: Raw(r.Output),
-		Cut: r.Cut, Warning: phrase.Warning(r.Code, r.Detail),
+		Cut: r.Cut, Warning: strings.Join(ListWarnings(r.Code, r.Detail, r.Output), "; "),
 	}
+}
+
+// ListWarnings returns the warnings of a result: that of the agent, and those of the method or of each step.
+func ListWarnings(code call.Code, detail string, output []byte) []string {
+	warnings := []string{phrase.Warning(code, detail)}
+	if bytes.Contains(output, []byte(`"warning"`)) { // Most outputs need no parsing.
+		warnings = append(warnings, phrase.Warning(code, readWarning(output)))
+		for i, step := range steps.ParseResult(output).Steps {
+			if text := readWarning(step.Result); text != "" && step.Status == steps.OK {
+				warnings = append(warnings, fmt.Sprintf("step %d: %s", i+1, text))
+			}
+		}
+	}
+	return slices.DeleteFunc(warnings, func(text string) bool { return text == "" })
+}
+
+func readWarning(output []byte) string {
+	var answer struct {
+		Warning string `json:"warning"`
+	}
+	_ = json.Unmarshal(output, &answer) // An output of another form has no warning.
+	return answer.Warning
 }
 
 // Counts is the JSON form of a job's counts. Targeted is the sum of the others.
