@@ -73,6 +73,16 @@ func (r *Records) HasLabel(key, value string) bool {
 	return false
 }
 
+// HasLabelsOrGroups reports whether the sub-overlord has any label or group.
+func (r *Records) HasLabelsOrGroups() bool {
+	for _, record := range r.machines {
+		if record.labels != "" {
+			return true
+		}
+	}
+	return len(r.Catalogue.Groups) > 0
+}
+
 // Equal reports whether other records, which may be nil, have the same version and content.
 func (r *Records) Equal(other *Records) bool {
 	return other != nil && r.Version == other.Version &&

@@ -3,6 +3,7 @@ package records
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"path"
 	"slices"
@@ -291,20 +292,28 @@ func (k *Keeper) noteOutcome(via string, s *site, began time.Time, err error) {
 }
 
 // listNotices names the sub-overlords whose records were refused.
-func (k *Keeper) listNotices() []*apipb.Notice {
+func (k *Keeper) listNotices() (notices []*apipb.Notice) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	var refused []string
+	refused := make(map[string][]string) // The key is the reason.
 	for via, s := range k.sites {
-		if call.CodeOf(s.err) == call.TooMany {
-			refused = append(refused, path.Base(via))
+		var reason string
+		switch {
+		case call.CodeOf(s.err) == call.TooMany:
+			reason = call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
+		case errors.Is(s.err, errLost):
+			reason = "all of them have vanished there, as after a rebuild; save the output of dominion label list and " +
+				"dominion group list here, and set them again there"
+		default:
+			continue
 		}
-	}
-	if len(refused) == 0 {
-		return nil
+		refused[reason] = append(refused[reason], path.Base(via))
 	}
 
-	text := "the labels and groups of " + phrase.ReadableNames(nameset.Sort(refused)) + " are unknown here, because " +
-		call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
-	return []*apipb.Notice{{Subject: "directory", Level: apipb.NoticeWarning, Text: text}}
+	for _, reason := range slices.Sorted(maps.Keys(refused)) {
+		sites := phrase.ReadableNames(nameset.Sort(refused[reason]))
+		text := "the labels and groups of " + sites + " are unknown here, because " + reason
+		notices = append(notices, &apipb.Notice{Subject: "directory", Level: apipb.NoticeWarning, Text: text})
+	}
+	return notices
 }

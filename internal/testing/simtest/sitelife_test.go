@@ -278,7 +278,6 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.east.enrolWith("web7", "", "").stop()
 		time.Sleep(newsTime)
 		top.silence(f.east)
-		top.root.try("label list").prints("web2", "prod") // The manual saves them in this way.
 		f.rebuild(f.east)
 		top.restart()
 		f.bubble.Pass(5 * time.Minute)
@@ -292,6 +291,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.wantSchedule("web1 web3 web4")
 
 		f.east.root.do("cert sign web2")
+		f.east.root.do("label set web2 env=prod")
 		top.root.do("machines remove web5").prints("MAY RUN", "on web5, not reached")
 		top.root.do("machines remove web6,web7 --yes").prints("MAY RUN", "on web[6,7], not reached")
 		top.restart()
@@ -299,6 +299,34 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.wantSchedule("web1 web2 web3 web4")
 		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4"})
 		top.root.try("status").lacks("rebuilt")
+	})
+}
+
+func TestMachinesOfARebuiltSiteEscapeNoExclusion(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		f := startSiteLife(top)
+		f.west.root.do("label set web4 env=prod")
+		top.root.do("group set prod * --dynamic --where", `"env" in labels`)
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3"})
+
+		top.silence(f.west)
+		f.rebuild(f.west)
+		f.west.root.sees("cert pending", "web4")
+		f.west.root.do("cert sign web4")
+		top.restart()
+		f.bubble.Pass(2 * time.Minute)
+		top.root.try("call web*!@prod test.ping -o json").tells("west did not report").account("web1", "web3")
+		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4"})
+		f.wantSchedule("web1 web2 web3 web4")
+		top.root.try("status").prints("the labels and groups of west are unknown here", "vanished")
+		top.root.try("label list").prints("web4", "prod")
+
+		f.west.root.do("label set web4 env=prod")
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3"})
+		top.root.do("status").lacks("vanished")
+
+		f.west.root.do("label remove web4 env") // The site reports this removal.
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web4"})
 	})
 }
 
