@@ -168,3 +168,132 @@ func TestPackageRestartsAnAgentOnlyAfterItsJobs(t *testing.T) {
 		m.run("sudo rm /run/whole")
 	}
 }
+
+// A service is a unit of the package on one machine.
+type service struct {
+	machine
+	unit string
+}
+
+func (s service) readPID() string {
+	s.t.Helper()
+	return strings.TrimSpace(s.run("systemctl show -P MainPID " + s.unit))
+}
+
+// awaitRestart waits until the service runs the installed program.
+func (s service) awaitRestart() {
+	s.t.Helper()
+	s.await("sudo test /usr/bin/dominion -ef /proc/$(systemctl show -P MainPID " + s.unit + ")/exe")
+	s.await("sudo dominion run dc1 -- true")
+}
+
+// wantOldProcess waits for all that the package has started. The service must then still answer, and say why.
+func (s service) wantOldProcess(pid, reason string) {
+	s.t.Helper()
+	s.await("! systemctl list-units --state=running | grep 'after its jobs' && ! systemctl list-jobs | grep dominion")
+	if now := s.readPID(); now != pid {
+		s.t.Fatalf("%s was restarted: its process was %s, and is %s", s.unit, pid, now)
+	}
+	s.await("sudo dominion ping dc1")
+	s.await("sudo systemctl status -l " + s.unit + " | grep 'keeps running the old program.*" + reason + "'")
+}
+
+func TestPackageRestartsOnlyWhatWouldStart(t *testing.T) {
+	t.Parallel()
+	const install = "sudo dpkg -i " + deb
+	for _, role := range []string{"minion", "overlord"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			s := service{add(t, box.NewNetwork(t, "bookworm"), "dc1", deb), "dominion-" + role}
+			s.run(s.line(install + "; sudo dominion setup overlord"))
+			config := "/etc/dominion/" + role + ".yaml"
+			policy := "/var/lib/dominion/" + role + "/policy.yaml"
+			s.run("sudo cp " + config + " good.yaml")
+			pid := s.readPID()
+
+			s.run("echo 'max_runing: 4' | sudo tee -a " + config)
+			told := s.run(install)
+			s.wantOldProcess(pid, "max_runing")
+			if !regexp.MustCompile("warning: " + s.unit + ".*max_runing.*systemctl restart").MatchString(told) {
+				t.Errorf("dpkg does not warn:\n%s", told)
+			}
+
+			s.run("sudo cp good.yaml " + config + "; echo '- {metods: x}' | sudo tee " + policy + "; " + install)
+			s.wantOldProcess(pid, "metods")
+
+			// The unit's new command avoids the broken file.
+			s.run("sudo rm " + policy + "; echo 'max_runing: 4' | sudo tee -a " + config)
+			s.addDropIn("ExecStart=\nExecStart=/usr/bin/dominion " + role + " --config /srv/good.yaml")
+			if told := s.run(install); strings.Contains(told, "warning") {
+				t.Fatalf("dpkg warns of a service that would start:\n%s", told)
+			}
+			s.awaitRestart()
+		})
+	}
+}
+
+func (s service) addDropIn(settings string) {
+	s.t.Helper()
+	path := "/etc/systemd/system/" + s.unit + ".service.d/test.conf"
+	s.run("sudo install -D -m 644 /dev/stdin " + path + " <<'END'\n[Service]\n" + settings + "\nEND")
+}
+
+// Root would refuse the policy of another user.
+func TestPackageChecksAsTheUserOfTheService(t *testing.T) {
+	t.Parallel()
+	const install = "sudo dpkg -i " + deb
+	s := service{add(t, box.NewNetwork(t, "bookworm"), "dc1", deb), "dominion-minion"}
+	s.run(s.line(install + "; sudo dominion setup overlord"))
+	s.addDropIn("User=daemon\nSupplementaryGroups=tape\nEnvironment=FLAGS=--log-level=info\n" +
+		"ExecStart=\nExecStart=/usr/bin/dominion minion $FLAGS")
+	s.run(`sudo systemctl stop dominion-minion; sudo chown -R daemon /var/lib/dominion/minion
+		sudo chmod 755 /var/lib/dominion; cd /etc/dominion; sudo chgrp tape minion.yaml; sudo chmod 640 minion.yaml
+		echo '- {operators: "*", methods: "*", targets: "*"}' | sudo install -o daemon -m 600 /dev/stdin own.yaml
+		echo 'policy: /etc/dominion/own.yaml' | sudo tee -a minion.yaml
+		sudo systemctl daemon-reload; sudo systemctl start dominion-minion`)
+	s.awaitRestart()
+
+	if told := s.run(install); strings.Contains(told, "warning") {
+		t.Fatalf("dpkg warns of a service that would start:\n%s", told)
+	}
+	s.awaitRestart()
+
+	pid := s.readPID()
+	s.run("sudo chown root /etc/dominion/own.yaml; " + install)
+	s.wantOldProcess(pid, "permission denied")
+}
+
+func TestPostponedRestartChecksWhatTheJobsHaveLeft(t *testing.T) {
+	t.Parallel()
+	const (
+		install = "sudo dpkg -i " + deb
+		config  = " /etc/dominion/minion.yaml"
+		work    = "sudo dominion run dc1 --async --timeout 1h --shell -- " +
+			"'touch /run/began; until rm /run/end; do sleep 0.2; done'"
+	)
+	s := service{add(t, box.NewNetwork(t, "bookworm"), "dc1", deb), "dominion-minion"}
+	s.run(s.line(install + "; sudo dominion setup overlord"))
+	pid := s.readPID()
+
+	s.run(work)
+	s.await("sudo rm /run/began")
+	s.run(install, "restarts when its jobs have ended")
+	s.run("echo 'max_runing: 4' | sudo tee -a" + config + "; sudo touch /run/end")
+	s.wantOldProcess(pid, "max_runing")
+	s.await("sudo dominion events | grep max_runing") // Whoever upgrades a fleet reads no machine's journal.
+
+	s.run(work)
+	s.await("sudo rm /run/began")
+	s.run(install, "restarts when its jobs have ended", "max_runing", "only if that is fixed")
+	s.run("sudo sed -i /max_runing/d" + config + "; sudo touch /run/end")
+	s.awaitRestart()
+
+	// A downgrade brings a program that lacks the check.
+	const older = `printf '#!/bin/sh\n[ "$2" != check ] || exit 2\nexec /srv/older "$@"\n'`
+	s.run(work)
+	s.await("sudo rm /run/began")
+	s.run(install, "restarts when its jobs have ended")
+	s.run("cp /usr/bin/dominion older; " + older + " | sudo install /dev/stdin /usr/bin/dominion.new")
+	s.run("sudo mv /usr/bin/dominion.new /usr/bin/dominion; sudo touch /run/end")
+	s.await("sudo test older -ef /proc/$(systemctl show -P MainPID dominion-minion)/exe")
+}

@@ -9,7 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
+	"dominion/internal/deploy/upgrade"
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/sys/tuning"
 	"dominion/internal/text/config"
@@ -77,6 +79,10 @@ stops the overlord at once.`,
 		}
 		if err := cfg.Check(); err != nil {
 			return cli.Usagef("%v", err)
+		}
+		if a.Getenv(upgrade.Variable) == upgrade.ModeCheck {
+			_, err := access.ReadPolicy(cfg.Policy, cmp.Or(cfg.State, settings.DefaultState))
+			return err
 		}
 		if cfg.File = path; path != "" {
 			cfg.Reread = func() (settings.Config, error) { return cfg.Load(path) }

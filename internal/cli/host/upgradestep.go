@@ -34,11 +34,16 @@ func (a *app) upgradeStepCmd() *cobra.Command {
 		Args:    cli.Args(1, 1, "an agent's state directory"),
 		Example: "  dominion " + upgrade.StepCommand + " jobs /var/lib/dominion/minion", RunE: a.Action(a.listWork),
 	}
+	check := &cobra.Command{
+		Use: "check UNIT", Short: "Fail if a service would not start with this program", Hidden: true,
+		Args:    cli.Args(1, 1, "the unit of an agent or overlord"),
+		Example: "  dominion " + upgrade.StepCommand + " check dominion-minion.service", RunE: a.Action(checkRestart),
+	}
 	cmd := cli.ParentCommand(upgrade.StepCommand, "Run a step of dominion upgrade", "An upgrade runs these commands on each machine.", example,
 		&cobra.Command{
 			Use: "version", Short: "Print the version alone", Example: example, Hidden: true, Args: cli.Args(0, 0, "nothing"),
 			RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.Text("%s\n", a.Program.Version) }),
-		}, replace, jobs)
+		}, replace, jobs, check)
 	cmd.Hidden = true
 	return cmd
 }
@@ -49,6 +54,13 @@ func (a *app) listWork(_ context.Context, _ *cobra.Command, words []string) erro
 		return err
 	}
 	return a.Text("%s\n", jobs)
+}
+
+func checkRestart(ctx context.Context, _ *cobra.Command, words []string) error {
+	if err := upgrade.CheckRestart(ctx, words[0]); err != nil {
+		return cli.ExitWith(cli.ExitFailed, "warning: "+err.Error())
+	}
+	return nil
 }
 
 func (a *app) replaceAgent(ctx context.Context, cmd *cobra.Command, words []string) error {

@@ -114,6 +114,7 @@ func output(ctx context.Context, c *exec.Cmd) ([]byte, error) {
 		out, said := &module.Limit{Max: 1 << 20}, new(lastWords)
 		cmd := exec.CommandContext(ctx, c.Path) //nolint:gosec // the agent's program, or one that an operator signed for
 		cmd.Args, cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = c.Args, c.Dir, c.Env, out, said, time.Second
+		cmd.SysProcAttr = c.SysProcAttr
 		err := cmd.Run()
 		switch {
 		case errors.Is(err, syscall.ETXTBSY) && await.Sleep(ctx, 10*time.Millisecond) == nil:

@@ -155,7 +155,8 @@ const takeNoTarget = `alert list, alert remove, alert set, alert test, approve, 
 	setup minion, setup overlord, status, store copy, token list, token revoke, version,
 	vnfs clone, vnfs export, vnfs import, vnfs list, vnfs remove, vnfs unpack, whoami,
 	alert send, completion bash, completion fish, completion zsh, upgrade-step jobs, upgrade-step replace,
-	upgrade-step version, perceus configure, perceus contact, perceus info, perceus init, perceus module, perceus vnfs`
+	upgrade-step check, upgrade-step version,
+	perceus configure, perceus contact, perceus info, perceus init, perceus module, perceus vnfs`
 
 func splitCommands(list string) (commands []string) {
 	for command := range strings.SplitSeq(list, ",") {
