@@ -13,8 +13,8 @@
 // ErrKind. An open never blocks, even on a FIFO that was swapped in after the check.
 //
 // A file is written as a Draft in the same directory, with mode 0600 until it is complete, and then
-// renamed. Readers see either the old file or the new one. On a machine with SELinux, new directories and links
-// begin as drafts too, and each draft gets the label for its final name.
+// renamed. Readers see either the old file or the new one, except where Draft.Commit must overwrite. On a machine with
+// SELinux, new directories and links begin as drafts too, and each draft gets the label for its final name.
 //
 // A method calls Lock before it reads a file that it may change, and unlocks after the rename.
 package place

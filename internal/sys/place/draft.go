@@ -25,6 +25,8 @@ type Draft struct {
 	Name string   // in the destination's directory; empty until Link if CreateUnnamed made the draft
 
 	place *Place
+	// hasDefaultMode reports whether the draft may keep the mode that it was created with.
+	hasDefaultMode bool
 }
 
 // As sets the metadata of a committed draft. A nil field keeps the value of the replaced file, whose
@@ -36,14 +38,20 @@ type As struct {
 	ModTime  *time.Time // nil: now
 	New      bool       // fail with fs.ErrExist if the name is taken
 	Fresh    bool       // keep nothing of the replaced file
+
+	// IsModeDefault reports whether nobody has asked for Mode. A new file may then lack it, as SetMode describes.
+	IsModeDefault bool
 }
 
 // Create begins a draft. The destination must be missing or a regular file; otherwise the error wraps
 // ErrKind. The draft must not outlive the place.
-func (p *Place) Create() (*Draft, error) {
+func (p *Place) Create() (*Draft, error) { return p.createWithMode(0o600) }
+
+func (p *Place) createWithMode(perm fs.FileMode) (*Draft, error) {
+	const flags = unix.O_CREAT | unix.O_EXCL | unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	name := newDraftName()
 	return p.begin(name, func(dir int) (int, error) {
-		return unix.Openat(dir, name, unix.O_CREAT|unix.O_EXCL|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+		return unix.Openat(dir, name, flags, uint32(perm))
 	})
 }
 
@@ -117,11 +125,21 @@ func (d *Draft) at(name string, file fs.FileInfo) bool {
 // Commit atomically and durably replaces the destination with the draft. After an error the destination is
 // unchanged and the draft is gone, with two exceptions. If another process replaced the draft, or replaced
 // the destination right after the rename, the error has the code call.Conflict. If only the directory's
-// sync failed, the new file is in place. A mount point cannot be replaced, so Commit overwrites it.
+// sync failed, the new file is in place. A mount point cannot be replaced, so Commit overwrites it. It also
+// overwrites a file whose mode or owner the file system refuses to the draft.
 func (d *Draft) Commit(as As) error {
 	defer d.Discard()
 	p := d.place
-	if err := d.setMetadata(as); err != nil {
+	err := d.setMetadata(as)
+	if isRefusal(err) {
+		_, missing := p.Lstat()
+		keepsOldAccess := missing == nil && !as.New && !as.Fresh
+		if keepsOldAccess {
+			return d.overwrite(as)
+		}
+		err = d.recreate(as)
+	}
+	if err != nil {
 		return err
 	}
 	if err := d.File.Sync(); err != nil {
@@ -136,7 +154,7 @@ func (d *Draft) Commit(as As) error {
 	}
 	if err := d.rename(as.New); err != nil {
 		if isMounted, _ := p.IsMountPoint(); isMounted && errors.Is(err, unix.EBUSY) {
-			return d.overwrite(as, info.Size())
+			return d.overwrite(as)
 		}
 		return err
 	}
@@ -200,10 +218,7 @@ func (d *Draft) setMetadata(as As) error {
 	if err != nil {
 		return err
 	}
-	if as.Mode != nil {
-		mode = *as.Mode
-	}
-	if err := d.File.Chmod(mode); err != nil {
+	if err := SetMode(d.File, mode, d.hasDefaultMode); err != nil {
 		return p.fault("set mode of", err)
 	}
 	if as.ModTime != nil {
@@ -214,7 +229,7 @@ func (d *Draft) setMetadata(as As) error {
 	return nil
 }
 
-// inheritAccess sets the draft's owner and attributes, and returns the mode that it gets unless as names one.
+// inheritAccess sets the draft's owner and attributes, and returns the mode that it must get.
 func (d *Draft) inheritAccess(as As) (fs.FileMode, error) {
 	if as.Fresh || as.New {
 		return d.inheritFromDirectory(as)
@@ -236,6 +251,9 @@ func (d *Draft) inheritAccess(as As) (fs.FileMode, error) {
 	if err := CopyACL(old, d.File); err != nil {
 		return 0, d.place.fault("keep the ACL of", err)
 	}
+	if as.Mode != nil {
+		return *as.Mode, nil
+	}
 	return info.Mode() & (fs.ModePerm | fs.ModeSticky), nil
 }
 
@@ -244,8 +262,11 @@ func (d *Draft) inheritFromDirectory(as As) (fs.FileMode, error) {
 	if err := selinux.LabelNew(d.File, d.place.Base); err != nil {
 		return 0, d.place.fault("label", err)
 	}
-	if err := d.own(as, -1, -1); err != nil || as.Mode != nil {
+	if err := d.own(as, -1, -1); err != nil {
 		return 0, err
+	}
+	if as.Mode != nil {
+		return *as.Mode, nil
 	}
 	inherited, err := ReadInheritance(d.place.Dir)
 	if err != nil {
@@ -264,7 +285,7 @@ func (d *Draft) own(as As, uid, gid int) error {
 	if uid < 0 && gid < 0 {
 		return nil
 	}
-	if err := d.File.Chown(uid, gid); err != nil {
+	if err := setOwner(d.File, uid, gid); err != nil {
 		return d.place.fault("set owner of", err)
 	}
 	return nil

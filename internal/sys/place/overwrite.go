@@ -6,15 +6,24 @@ import (
 	"os"
 )
 
-// overwrite copies a draft into its destination, for a mounted file such as a container's /etc/hosts. It is not atomic.
-func (d *Draft) overwrite(as As, size int64) error {
+// overwrite copies a draft into its destination, if that cannot be replaced. It is not atomic.
+func (d *Draft) overwrite(as As) error {
+	size, err := d.File.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
 	f, old, err := d.place.File(os.O_WRONLY)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	mounted := Draft{File: f, place: d.place}
-	if err := mounted.setMetadata(as); err != nil { // The old mode may be too wide for the new content.
+	if isMounted, _ := d.place.IsMountPoint(); !isMounted && Links(old) > 1 {
+		return d.place.fault("write", errors.New("a new file cannot get its mode or owner, and it has other "+
+			"hard links, which would change too; remove it first"))
+	}
+
+	kept := Draft{File: f, place: d.place}
+	if err := kept.setMetadata(as); err != nil { // The old mode may be too wide for the new content.
 		return err
 	}
 	copyRange := func(from, to int64) error {
@@ -34,7 +43,7 @@ func (d *Draft) overwrite(as As, size int64) error {
 	if err := f.Truncate(size); err != nil {
 		return err
 	}
-	if err := mounted.setMetadata(as); err != nil { // Writing has changed the time.
+	if err := kept.setMetadata(as); err != nil { // Writing has changed the time.
 		return err
 	}
 	return f.Sync()
