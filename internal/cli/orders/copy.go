@@ -40,7 +40,8 @@ Modification times, holes in sparse files and symbolic links are preserved.
 An existing file or directory keeps its mode and owner. A new one gets the
 source's mode, without setuid and setgid, and belongs to the agent's user.
 --mode and --owner override both rules. They do not change the destination
-directory itself if it already exists.
+directory itself if it already exists. Whoever --mode lets read the files can
+also enter new directories; copy warns if that opens a private one to all users.
 
 --exclude-files takes patterns as rsync does: *.log matches a name at any depth,
 /tmp matches only at the top of the source, and cache/ matches only directories.

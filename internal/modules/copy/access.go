@@ -21,6 +21,8 @@ const ModeOfSource = "source"
 const (
 	setID  = 0o6000 // setID masks the setuid and setgid bits.
 	setGID = 0o2000
+
+	othersEnter = 0o001 // othersEnter lets all users enter a directory.
 )
 
 // access is the mode and the owner of a file.
@@ -54,15 +56,23 @@ func (a access) firstDirMode() fs.FileMode {
 }
 
 // draftAs returns the metadata for the draft of an entry.
-func (a access) draftAs(e *blob.Entry) place.As {
-	return place.As{Mode: new(a.fileMode()), UID: &a.uid, GID: &a.gid, ModTime: new(time.Unix(0, e.Mtime))}
+func (p *putter) draftAs(e *blob.Entry, a access) place.As {
+	return place.As{
+		Mode: new(a.fileMode()), IsModeDefault: p.hasDefaultAccess(e),
+		UID: &a.uid, GID: &a.gid, ModTime: new(time.Unix(0, e.Mtime)),
+	}
+}
+
+// hasDefaultAccess reports whether the order asks for no mode and no owner for an entry.
+func (p *putter) hasDefaultAccess(e *blob.Entry) bool {
+	return p.in.Mode+p.in.Owner+p.in.Group == "" && e.Owner == nil
 }
 
 func (a access) sameOwner(b access) bool { return a.uid == b.uid && a.gid == b.gid }
 
 // apply sets the owner, mode and mtime of an open file or directory. It skips chown and chmod if old
-// already matches.
-func (a access) apply(f *os.File, old access, mtime int64) error {
+// already matches. isDefault is as for place.SetMode.
+func (a access) apply(f *os.File, old access, mtime int64, isDefault bool) error {
 	if a.uid < 0 && a.gid < 0 { // A needless chmod would clear setgid, unless we are root or in the group.
 		a.uid, a.gid = old.uid, old.gid
 	}
@@ -72,7 +82,7 @@ func (a access) apply(f *os.File, old access, mtime int64) error {
 		}
 	}
 	if a != old {
-		if err := f.Chmod(a.fileMode()); err != nil {
+		if err := place.SetMode(f, a.fileMode(), isDefault); err != nil {
 			return err
 		}
 	}

@@ -127,3 +127,42 @@ func TestAgentWithoutRootFillsANewReadOnlyDirectory(t *testing.T) {
 		t.Error("the modes are not those of the source")
 	}
 }
+
+func TestModeWarnsOnlyIfItOpensAPrivateDirectory(t *testing.T) {
+	for name, tt := range map[string]struct {
+		source, old uint32 // old is 0 for a new directory.
+		mode        string
+		warns       bool
+	}{
+		"a private source":          {source: 0o700, mode: "0644", warns: true},
+		"a source for one group":    {source: 0o750, mode: "0755", warns: true},
+		"a mode for one group":      {source: 0o700, mode: "0640"},
+		"a public source":           {source: 0o755, mode: "0644"},
+		"a private one stays":       {source: 0o700, old: 0o700, mode: "0644"},
+		"a public one stays":        {source: 0o700, old: 0o755, mode: "0644"},
+		"the source's private mode": {source: 0o700, mode: "source"},
+		"the source's public mode":  {source: 0o755, old: 0o700, mode: "source", warns: true},
+		"no mode":                   {source: 0o755, old: 0o700},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top := t.TempDir()
+			if tt.old != 0 {
+				must(t, os.Mkdir(top+"/d", 0o700))
+				must(t, syscall.Chmod(top+"/d", tt.old))
+			}
+			o := new(overlordOf)
+			dir := dirOf("d")
+			dir.Mode = tt.source
+			in := o.order(t, top, dirOf("."), dir, o.file("d/f", "text", 0o600))
+			in.Mode = tt.mode
+
+			for _, in.DryRun = range []bool{true, false} {
+				out, err := o.put(t, in)
+				must(t, err)
+				if tt.warns != (out.Warning != "") || tt.warns && !strings.Contains(out.Warning, top+"/d ") {
+					t.Errorf("dry run %t: the warning is %q; want one: %t", in.DryRun, out.Warning, tt.warns)
+				}
+			}
+		})
+	}
+}

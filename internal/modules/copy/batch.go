@@ -77,7 +77,7 @@ func (p *putter) commitTogether() (written []bool, err error) {
 			return nil, context.Cause(p.ctx)
 		}
 		write := func(draft *os.File) error { return download.WriteAt(draft, f.verified, 0, f.entry.Sparse) }
-		if drafts.Add(f.at, p.wantedNow(f.at, f.change).draftAs(f.entry), write) == nil {
+		if drafts.Add(f.at, p.draftAs(f.entry, p.wantedNow(f.at, f.change)), write) == nil {
 			added = append(added, i)
 		}
 	}

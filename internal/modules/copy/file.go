@@ -54,7 +54,7 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 
 // noteFile tells the guard of the agent's own files about an entry. old is nil for a new file.
 func (p *putter) noteFile(e *blob.Entry, old fs.FileInfo) {
-	as := p.wanted(e, old, true).draftAs(e)
+	as := p.draftAs(e, p.wanted(e, old, true))
 	nextstart.NoteEdit(p.ctx, path.Join(p.top, e.Path), as, func([]byte) ([]byte, error) {
 		if e.Size > nextstart.MaxFile {
 			return []byte{0}, nil // This is no valid configuration, and of a program only the mode is checked.
@@ -157,7 +157,7 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 		return false, nil
 	}
 	if !p.in.DryRun {
-		if err := c.to.apply(f, accessOf(info), c.entry.Mtime); err != nil {
+		if err := c.to.apply(f, accessOf(info), c.entry.Mtime, false); err != nil {
 			return true, fmt.Errorf("change %s: %w", at.Path(), err)
 		}
 	}
@@ -172,7 +172,7 @@ func (p *putter) write(at *place.Place, c change) error {
 		return describeFailure("write", at.Path(), err)
 	}
 	defer lockCommit(at.Path())()
-	return draft.Commit(p.wantedNow(at, c).draftAs(c.entry))
+	return draft.Commit(p.draftAs(c.entry, p.wantedNow(at, c)))
 }
 
 // committing has a channel for each path to which a copy of this process commits a file now.

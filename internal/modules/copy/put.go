@@ -46,6 +46,9 @@ type putter struct {
 	compared int64 // bytes that were pulled for diffs
 	owners   map[blob.Owner]access
 
+	lackOfRoom string   // lackOfRoom says why the copy fits only if it is compressed, or is empty.
+	opened     []string // opened has the private directories that the order's mode opens to all users.
+
 	have   int64 // bytes of the finished files and of the current one
 	walked int   // It counts the regular files that the walk has passed.
 	told   time.Time
@@ -66,6 +69,7 @@ func put(ctx context.Context, env *module.Env, in callargs.PutIn) (PutOut, error
 	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10), owners: make(map[blob.Owner]access)}
 	err := p.putAndDelete()
 	p.out.Failed = p.failed.named
+	p.out.Warning = p.describeWarnings()
 	return p.out, err
 }
 
@@ -300,7 +304,7 @@ func (p *putter) setDirMetadata(l *level) error {
 	defer f.Close()
 	info, err := f.Stat()
 	if err == nil {
-		err = l.set.apply(f, accessOf(info), l.entry.Mtime)
+		err = l.set.apply(f, accessOf(info), l.entry.Mtime, p.hasDefaultAccess(l.entry))
 	}
 	if err != nil {
 		return fmt.Errorf("change %s: %w", p.pathOf(l.entry), err)

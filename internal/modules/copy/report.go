@@ -39,6 +39,33 @@ func (c change) settled() bool {
 	return c.to == accessOf(c.old) && c.old.ModTime().UnixNano() == c.entry.Mtime
 }
 
+// opensPrivateDirectory reports whether all users can enter a directory that was closed to them: on this machine or,
+// if it is new, in the source.
+func (c change) opensPrivateDirectory() bool {
+	before := c.entry.Mode
+	if c.old != nil {
+		before = accessOf(c.old).mode
+	}
+	return c.entry.Type == blob.Dir && before&othersEnter == 0 && c.to.mode&othersEnter != 0
+}
+
+// describeWarnings returns "" for an ordinary copy.
+func (p *putter) describeWarnings() string {
+	var warnings []string
+	if len(p.opened) > 0 {
+		which := "the private directory " + p.opened[0]
+		if len(p.opened) > 1 {
+			which += fmt.Sprintf(" and %d more", len(p.opened)-1)
+		}
+		warnings = append(warnings, fmt.Sprintf("mode %s opens %s to all users; if that is not meant, "+
+			"give a mode such as 0640, and close what is open already with chmod o-rx", p.in.Mode, which))
+	}
+	if p.lackOfRoom != "" {
+		warnings = append(warnings, p.lackOfRoom)
+	}
+	return strings.Join(warnings, ". ")
+}
+
 func (p *putter) reports() bool { return p.in.DryRun || p.in.Diff }
 
 // pathOf returns the printable path of an entry on this machine.
@@ -52,6 +79,9 @@ func (p *putter) record(c change) {
 		return
 	}
 	p.out.Changed = true
+	if p.in.Mode != "" && c.opensPrivateDirectory() {
+		p.opened = append(p.opened, p.pathOf(c.entry))
+	}
 	if !p.reports() {
 		return
 	}

@@ -124,7 +124,9 @@ func (t *transfer) openUnnamed() (*place.Draft, error) {
 	if t.at == nil {
 		return nil, nil
 	}
-	if free, _, ok := diskfree.Of(t.at.Dir.Name()); ok && !t.entry.Sparse && t.entry.Size > free {
+	free, _, isKnown := diskfree.Of(t.at.Dir.Name())
+	isTooLarge := isKnown && !t.entry.Sparse && t.entry.Size > free
+	if isTooLarge && !diskfree.MayCompress(t.at.Dir.Name()) {
 		return nil, call.Errorf(call.Failed, "no space left on the disk: %d more bytes are needed and %d are free",
 			t.entry.Size, free)
 	}

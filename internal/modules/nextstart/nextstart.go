@@ -107,7 +107,7 @@ func isUnchanged(a, b os.FileInfo) bool {
 
 // Notice is a part of the answers of methods that write files.
 type Notice struct {
-	Warning string `json:"warning,omitempty" doc:"set if this change affects the agent's own files, such as minion.yaml, so that the agent would fail at its next start; it gives the reason"`
+	Warning string `json:"warning,omitempty" doc:"a side effect that you should know of, such as a change to minion.yaml with which the agent would fail at its next start"`
 }
 
 // HasWarning reports whether a method's answer has the warning of a Notice. Agents of 0.4.0 report it as a success.

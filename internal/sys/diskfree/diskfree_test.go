@@ -41,3 +41,22 @@ func TestReserveTakesRoomAndKeepsTheContent(t *testing.T) {
 		t.Errorf("the file has %d blocks, %v; want room for %d bytes", stat.Blocks, err, size)
 	}
 }
+
+func TestOnlyKnownFileSystemsNeverCompress(t *testing.T) {
+	for name, tt := range map[string]struct {
+		kind uint32
+		want bool
+	}{
+		"ext4":    {kind: 0xef53},
+		"XFS":     {kind: 0x58465342},
+		"tmpfs":   {kind: 0x01021994},
+		"btrfs":   {kind: 0x9123683e, want: true},
+		"ZFS":     {kind: 0x2fc12fc1, want: true},
+		"NFS":     {kind: 0x6969, want: true},
+		"overlay": {kind: 0x794c7630, want: true},
+	} {
+		if got := mayCompress(tt.kind); got != tt.want {
+			t.Errorf("mayCompress(%s) = %t; want %t", name, got, tt.want)
+		}
+	}
+}

@@ -19,9 +19,9 @@ const startWebServer = `
 
 func fileTable() table {
 	return table{
-		functions: `has() { printf "$1" | cmp - "$2"; }`,
+		functions: `has() { printf "$1" | cmp - "$2"; }` + mountWithoutChmod,
 		prepare:   startWebServer,
-		rows:      slices.Concat(fileContentRows(), fileEntryRows()),
+		rows:      slices.Concat(fileContentRows(), fileEntryRows(), fileWithoutChmodRows()),
 	}
 }
 
@@ -402,4 +402,64 @@ func fileEntryRows() []row {
 			undo:  `umount d/m`,
 		},
 	}
+}
+
+// fileWithoutChmodRows write to a file system that refuses chmod and chown.
+func fileWithoutChmodRows() []row {
+	const oldFile = `printf 'old\n' >real/f; chown bin:tape real/f; chmod 640 real/f`
+	rows := []row{
+		{
+			name:    "a new file without chmod",
+			call:    `file.write /opt/row/d/f new`,
+			witness: `has new real/f; prints 644 stat -c %a real/f; prints f ls -A real`,
+		},
+		{
+			name:    "where all files have one mode",
+			given:   `umount d; mount_without_chmod --perms=0640,a+D`,
+			call:    `file.write /opt/row/d/f new`,
+			witness: `has new real/f`,
+		},
+		{
+			name:    "another user's file without chmod",
+			given:   oldFile,
+			call:    `file.write /opt/row/d/f new`,
+			witness: `has new real/f`,
+			keeps:   `getfacl real/f; ls -A real`,
+		},
+		{
+			name:    "a line without chmod",
+			given:   oldFile,
+			call:    `file.append /opt/row/d/f new once=true`,
+			witness: `has 'old\nnew\n' real/f`,
+			keeps:   `getfacl real/f; ls -A real`,
+		},
+		{
+			name:  "a narrower mode without chmod",
+			given: oldFile,
+			call:  `file.write /opt/row/d/f new mode=0600`,
+			want:  refusedLate,
+			says:  "the mode would be 0640 instead of 0600",
+			guard: true,
+		},
+		{
+			name:  "a private file where all files are public",
+			given: `umount d; mount_without_chmod --perms=a+r`,
+			call:  `file.write /opt/row/d/f new mode=0600`,
+			want:  refusedLate,
+			says:  "the mode would be 0644 instead of 0600",
+		},
+		{
+			name:  "other hard links without chmod",
+			given: oldFile + `; ln real/f real/g`,
+			call:  `file.write /opt/row/d/f new`,
+			want:  refusedLate,
+			says:  "other hard links",
+			guard: true,
+		},
+	}
+	for i := range rows {
+		rows[i].given = "mount_without_chmod\n" + rows[i].given
+		rows[i].undo = `umount d`
+	}
+	return rows
 }
