@@ -10,6 +10,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/turn"
 	"dominion/internal/text/truncate"
 )
 
@@ -27,9 +28,9 @@ const (
 
 func (l *logind) systemd() dbus.BusObject { return l.Object(systemd, "/org/freedesktop/systemd1") }
 
-// inhibitors describes the programs that block a shutdown (systemd-inhibit(1)). binding has those that root
-// must obey.
-func (l *logind) inhibitors(ctx context.Context, rootObeysSince int) (all, binding []string, err error) {
+// inhibitors describes the programs that block a shutdown (systemd-inhibit(1)). strong leaves out those
+// that are not meant for root.
+func (l *logind) inhibitors(ctx context.Context) (all, strong []string, err error) {
 	var locks []struct {
 		What, Who, Why, Mode string
 		UID, PID             uint32
@@ -42,15 +43,30 @@ func (l *logind) inhibitors(ctx context.Context, rootObeysSince int) (all, bindi
 			continue
 		}
 		text := fmt.Sprintf("%q (process %d of user %d: %s)", truncate.Line(x.Who, 100), x.PID, x.UID, truncate.Line(x.Why, 200))
-		if all = append(all, text); x.Mode == "block" { // block-weak does not bind root
-			binding = append(binding, text)
+		all = append(all, text)
+		if x.Mode == "block" { // block-weak does not bind root
+			strong = append(strong, text)
 		}
 	}
-	if len(binding) > 0 && l.version(ctx) < rootObeysSince {
-		binding = nil
-	}
-	return all[:min(len(all), maxInhibitors)], binding[:min(len(binding), maxInhibitors)], nil
+	return all[:min(len(all), maxInhibitors)], strong[:min(len(strong), maxInhibitors)], nil
 }
+
+// awaitInhibitors waits until the strong inhibitors are gone, or until another job's restart is about to strike.
+func (l *logind) awaitInhibitors(ctx context.Context, reboot turn.Reboot, strong []string) error {
+	return reboot.Await(ctx, func() []string {
+		if isRestartImminent(reboot) {
+			return nil
+		}
+		_, current, _ := l.inhibitors(ctx) // The next attempt asks again, and reports an error.
+		if ctx.Err() == nil {
+			strong = current
+		}
+		return strong
+	})
+}
+
+// isRestartImminent reports whether a planned restart is so near that no wait can save a program from it.
+func isRestartImminent(reboot turn.Reboot) bool { return reboot.FindDueRestart().After(time.Now()) }
 
 // version returns systemd's major version, or 0 if systemd is not the init system.
 func (l *logind) version(ctx context.Context) (major int) {

@@ -41,9 +41,11 @@ var Module = module.Module{
 		"reboot.now first lets package changes finish. If a restart is wanted then, it waits for the changes, " +
 		"commands and lists of steps that were running at its arrival; at its timeout it fails and does not " +
 		"restart. If another job's restart is due within a minute, it shares that restart. Any other reboot.now " +
-		"waits for nothing, and replaces a planned restart. Since systemd 257, a program " +
-		"can block a restart with systemd-inhibit; the error then names that program, and force=true restarts " +
-		"anyway. reboot.status reports that a restart is wanted if /run/reboot-required (Debian, Ubuntu) or " +
+		"waits for nothing, and replaces a planned restart. A program can block a restart with an inhibitor " +
+		"(systemd-inhibit), as apt and rpm do while they install. Since systemd 257, reboot.now then fails and " +
+		"names that program, unless force=true is given. On an older systemd, reboot.now with if_wanted=true, " +
+		"and without force or delay, waits for the program as for a job; any other reboot.now restarts anyway. " +
+		"reboot.status reports that a restart is wanted if /run/reboot-required (Debian, Ubuntu) or " +
 		"/run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. On a network-booted node, " +
 		"a kernel that came with the node's image does not count. On machines with rpm, a restart is also wanted " +
 		"after an update of the other packages that dnf needs-restarting -r checks, such as glibc and systemd; " +
@@ -82,7 +84,7 @@ type NowIn struct {
 	Message  string        `json:"message" doc:"message for logged-in users" max:"512"`
 	Wait     bool          `json:"wait" doc:"do not answer until the machine is back online; the delay counts towards the call's timeout (default 30m)"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
-	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted; without force or delay, wait for running jobs first"`
+	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted; without force or delay, wait for running jobs first, and obey inhibitors"`
 	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor, or a diskless node cannot boot, and do not wait for running jobs"`
 }
 
@@ -98,8 +100,8 @@ type Planned struct {
 	BootedAt  *time.Time `json:"booted_at,omitempty" doc:"the boot time after the restart"`
 	Seconds   float64    `json:"seconds,omitempty" doc:"time from the call until the agent had started again"`
 	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that need the restart"`
-	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores, because force is set or systemd is older than version 257"`
-	WaitsFor  []string   `json:"waits_for,omitempty" doc:"in a dry run: the running jobs that would finish before the restart"`
+	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores, because force is set, or because systemd is older than version 257 and this call does not wait for them"`
+	WaitsFor  []string   `json:"waits_for,omitempty" doc:"in a dry run: the running jobs and inhibitors that would finish before the restart"`
 	Kills     []string   `json:"kills,omitempty" doc:"the jobs that were running when the restart was planned, except reads; it kills those that do not finish in time"`
 	VNFS      string     `json:"vnfs,omitempty" doc:"on a node that was provisioned at this boot: the capsule that it runs now"`
 }
@@ -120,6 +122,21 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 	reboot := turn.FindCall(ctx).BeginReboot(in.isRoutine())
 	defer reboot.Finish()
 
+	for {
+		out, err := m.planRestart(ctx, env, in, reboot, begun)
+		if !errors.Is(err, errWaited) {
+			return out, err
+		}
+	}
+}
+
+// errWaited means that planRestart has waited for an inhibitor, whose program may have changed what it had checked.
+var errWaited = errors.New("the restart has waited for an inhibitor")
+
+// planRestart makes all checks, and then plans the restart.
+func (m machine) planRestart(
+	ctx context.Context, env *module.Env, in NowIn, reboot turn.Reboot, begun time.Time,
+) (Planned, error) {
 	out := Planned{Changed: true}
 	var err error
 	if in.IfWanted {
@@ -144,13 +161,27 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 		return Planned{}, err
 	}
 	defer l.Close()
-	var binding []string
-	if out.Overrides, binding, err = l.inhibitors(ctx, m.rootObeysSince); err != nil {
+
+	var strong []string
+	if out.Overrides, strong, err = l.inhibitors(ctx); err != nil {
 		return Planned{}, err
 	}
-	if len(binding) > 0 && !in.Force {
-		return Planned{}, call.Errorf(call.Failed, "the restart is blocked by %s; try again later, or use force=true", strings.Join(binding, " and "))
+	isBlocked := len(strong) > 0 && l.version(ctx) >= m.rootObeysSince
+	givesWay := len(strong) > 0 && in.isRoutine() && !isRestartImminent(reboot)
+	switch {
+	case isBlocked && !in.Force:
+		return Planned{}, call.Errorf(call.Failed, "the restart is blocked by %s; try again later, or use force=true",
+			strings.Join(strong, " and "))
+	case givesWay && in.DryRun:
+		out.WaitsFor = append(out.WaitsFor, strong...)
+		out.Overrides = nil
+	case givesWay:
+		if err := l.awaitInhibitors(ctx, reboot, strong); err != nil {
+			return Planned{}, err
+		}
+		return Planned{}, errWaited
 	}
+
 	delay := in.Delay
 	if in.isRoutine() { // It shares a restart that is due, and must not cut that one's delay short.
 		delay = time.Until(reboot.FindDueRestart())
@@ -166,7 +197,7 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 		}
 	}
 	plan := l.schedule
-	if len(binding) > 0 {
+	if isBlocked {
 		plan = l.force
 	}
 	if err := plan(ctx, at, in.Message); err != nil {
@@ -345,7 +376,7 @@ func (m machine) status(ctx context.Context, env *module.Env, _ struct{}) (Statu
 		return Status{}, err
 	}
 	defer l.Close()
-	if out.Inhibitors, _, err = l.inhibitors(ctx, m.rootObeysSince); err != nil {
+	if out.Inhibitors, _, err = l.inhibitors(ctx); err != nil {
 		return Status{}, err
 	}
 	out.Planned, out.At, err = l.planned(ctx)

@@ -3,6 +3,7 @@
 package reboot
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/sys/turn"
 	"dominion/internal/testing/fleettest/box"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"
@@ -23,6 +25,7 @@ func TestFleetInhibitor(t *testing.T) {
 			b := box.NewNetwork(t, suite).Add("web")
 			m := at(t, "x")
 			m.bus, m.rootObeysSince = b.Run+"/dbus/system_bus_socket", here.rootObeysSince
+			put(t, m.root+"/run/reboot-required", "")
 			status := func() Status {
 				t.Helper()
 				s, err := m.status(t.Context(), nil, struct{}{})
@@ -38,7 +41,12 @@ systemd-run systemd-inhibit --what=sleep:shutdown --why=backup sleep 600`)
 				if got, err := m.now(t.Context(), nil, NowIn{Delay: time.Hour}); err != nil || len(got.Overrides) != 1 || status().Planned != "reboot" {
 					t.Errorf("before 257: %+v, %v", got, err)
 				}
+				checkRoutineRebootWaits(t, m)
 				m.rootObeysSince = 252
+			}
+			_, err := m.now(t.Context(), nil, NowIn{IfWanted: true})
+			if !strings.Contains(fmt.Sprint(err), "blocked by") {
+				t.Errorf("a routine reboot that systemd blocks: %v", err)
 			}
 			for _, dry := range []bool{true, false} {
 				_, err := m.now(t.Context(), nil, NowIn{DryRun: dry})
@@ -64,6 +72,32 @@ systemd-run systemd-inhibit --what=sleep:shutdown --why=backup sleep 600`)
 				t.Fatal("the machine does not go down")
 			}
 		})
+	}
+}
+
+// checkRoutineRebootWaits needs a machine whose restart "sleep 600" blocks, with a systemd that lets root pass.
+func checkRoutineRebootWaits(t *testing.T, m machine) {
+	t.Helper()
+	dry, err := m.now(t.Context(), nil, NowIn{IfWanted: true, DryRun: true})
+	if err != nil || len(dry.WaitsFor) != 1 || len(dry.Overrides) != 0 {
+		t.Errorf("a routine dry run = %+v, %v; want it to wait for the inhibitor", dry, err)
+	}
+
+	var table turn.Table
+	ctx, own := enterCall(t, &table)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	own.OnWait = func(string) { stop() }
+	_, err = m.now(ctx, nil, NowIn{IfWanted: true})
+	if !strings.Contains(fmt.Sprint(err), `still waited for "sleep 600"`) {
+		t.Errorf("a routine reboot = %v; want it to wait for the inhibitor", err)
+	}
+
+	own.RestoreRestart(time.Now().Add(time.Minute))
+	ctx, _ = enterCall(t, &table)
+	dry, err = m.now(ctx, nil, NowIn{IfWanted: true, DryRun: true})
+	if err != nil || len(dry.WaitsFor) != 0 || len(dry.Overrides) != 1 {
+		t.Errorf("with a restart that is due, a routine dry run = %+v, %v; want it to share that one", dry, err)
 	}
 }
 

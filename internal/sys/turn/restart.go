@@ -85,24 +85,32 @@ func (r Reboot) Finish() {
 
 // AwaitWork waits until ListWork awaits no job, and returns its other jobs. If ctx ends first, the error names the
 // awaited jobs.
-func (r Reboot) AwaitWork(ctx context.Context) ([]string, error) {
+func (r Reboot) AwaitWork(ctx context.Context) (killed []string, err error) {
+	err = r.Await(ctx, func() (awaited []string) {
+		awaited, killed = r.ListWork()
+		return awaited
+	})
+	return killed, err
+}
+
+// Await waits until listAwaited names nothing. If ctx ends first, the error has its last names.
+func (r Reboot) Await(ctx context.Context, listAwaited func() []string) error {
 	told := ""
-	awaited, killed := r.ListWork()
-	for ; len(awaited) > 0; awaited, killed = r.ListWork() {
+	for awaited := listAwaited(); len(awaited) > 0; awaited = listAwaited() {
 		if awaited[0] != told {
 			told = awaited[0]
 			r.noteWait(told)
 		}
 		if await.Sleep(ctx, workLook) != nil {
-			return nil, r.failWait(ctx, strings.Join(awaited, ", "))
+			return r.failWait(ctx, strings.Join(awaited, ", "))
 		}
 	}
 	if told == "" {
-		return killed, nil
+		return nil
 	}
 
 	r.noteWait("")
-	return killed, r.MayGoOn()
+	return r.MayGoOn()
 }
 
 // ListWork names the running jobs for which the reboot waits, and the others that the restart would kill.
