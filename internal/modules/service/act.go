@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/godbus/dbus/v5"
 
@@ -47,6 +48,12 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	if err != nil {
 		return Acted{}, err
 	}
+	if a.method == reload.method {
+		// The unit reads its configuration when the first client starts it.
+		if awaitsClient, err := u.awaitsClient(ctx); err != nil || awaitsClient {
+			return Acted{Name: u.name, Active: "inactive", Sub: u.text("SubState"), DaemonReload: u.reloaded}, err
+		}
+	}
 	if err := u.allows(a, in.DryRun); err != nil {
 		return Acted{}, err
 	}
@@ -59,9 +66,10 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 
 	before := u.text("ActiveState") + u.invocation()
 	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
+	w := &watch{action: a, settle: in.Settle}
 	if out.Changed && !in.DryRun {
 		later := restartsAgent && u.leaveNote(env)
-		if err = u.act(ctx, a); err != nil {
+		if err = u.act(ctx, w); err != nil {
 			out.Changed = false // unless the state has changed; see below
 		} else if later {
 			return Acted{}, module.ErrLater
@@ -81,6 +89,10 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 			out.Result = r
 		}
 	}
+	if err == nil && a.method == stop.method {
+		err = u.warnOfTriggers(ctx, w, (*unit).staysActive, "service.stop %s")
+	}
+	out.Warning = strings.Join(w.warnings, "; ")
 	return out, err
 }
 
@@ -118,12 +130,11 @@ func (s *systemd) loadFor(ctx context.Context, name string, a action, dry bool) 
 }
 
 // idle reports whether the unit is in the wanted state, with no systemd job about to change that.
-func (u *unit) idle(a action) bool {
+func (u *unit) idle(a action) bool { return !u.hasJob() && a.idle(u) }
+
+func (u *unit) hasJob() bool {
 	job := get[[]any](u.props, "Job") // id and path; the id is 0 if there is no job
-	if len(job) == 2 && job[0] != uint32(0) {
-		return false
-	}
-	return a.idle(u)
+	return len(job) == 2 && job[0] != uint32(0)
 }
 
 // allows returns an error if systemd would refuse the action, so that a dry run does not promise it.
@@ -145,7 +156,14 @@ func (u *unit) allows(a action, dry bool) error {
 }
 
 // act queues a systemd job, waits for it to finish, and checks the outcome.
-func (u *unit) act(ctx context.Context, a action) error {
+func (u *unit) act(ctx context.Context, w *watch) error {
+	a := w.action
+	parts, err := u.listRelated(ctx, "ConsistsOf")
+	if err != nil {
+		return err
+	}
+	running := listRunningParts(ctx, parts, a)
+
 	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !isPeerToPeerError(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
@@ -175,13 +193,19 @@ func (u *unit) act(ctx context.Context, a action) error {
 		return u.failed(ctx, a, result)
 	}
 
+	if w.settle == 0 {
+		return nil
+	}
 	if err := u.refresh(ctx); err != nil {
 		return err
 	}
 	if a.method == stop.method {
-		return u.confirmStopped(ctx)
+		return u.confirmStopped(ctx, w)
 	}
-	return u.confirmRunning(ctx, a)
+	if err := u.confirmRunning(ctx, w, running); err != nil {
+		return err
+	}
+	return u.checkOtherParts(ctx, w, parts)
 }
 
 // isPeerToPeerError reports whether an error only means that the peer is systemd itself. Without a bus there are no
@@ -223,12 +247,19 @@ func (u *unit) failed(ctx context.Context, a action, result string) error {
 	}[result]
 	why = cmp.Or(why, "systemd says "+result)
 	if p, err := u.service(ctx); err == nil && result == "failed" {
-		if r := get[string](p, "Result"); r != "" && r != "success" {
-			why = "it ended with " + r
-			if status := get[int32](p, "ExecMainStatus"); status != 0 {
-				why += fmt.Sprintf(" %d", status)
-			}
-		}
+		why = cmp.Or(describeFailure(p), why)
 	}
 	return call.Errorf(call.Failed, "%s %s: %s", a.verb, u.name, why)
+}
+
+// describeFailure says how the service with these properties has failed, or returns "".
+func describeFailure(p map[string]dbus.Variant) string {
+	result := get[string](p, "Result")
+	if result == "" || result == "success" {
+		return ""
+	}
+	if status := get[int32](p, "ExecMainStatus"); status != 0 {
+		return fmt.Sprintf("it ended with %s %d", result, status)
+	}
+	return "it ended with " + result
 }

@@ -2,67 +2,154 @@ package service
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"dominion/call"
-	"dominion/internal/sys/await"
 )
 
-// confirmRunning returns an error unless the unit runs after a start, restart or reload, or has done its task.
-// systemd reports success as soon as it has forked a simple service, and also if a condition prevents the start.
-func (u *unit) confirmRunning(ctx context.Context, a action) error {
-	first := u.invocation()
-	if u.text("SubState") == "running" {
-		if err := u.lookAgain(ctx, a); err != nil {
+// settleHint ends each failure that systemd itself has not reported.
+const settleHint = "settle=0 skips this check"
+
+// listRunningParts returns the parts that must still run after the action. A part names the unit in PartOf=, as the
+// clusters of Debian's postgresql.service do.
+func listRunningParts(ctx context.Context, parts []*unit, a action) (running []*unit) {
+	if a.method == start.method { // A start leaves a running part alone.
+		return nil
+	}
+	for _, part := range parts {
+		if part.runs() && !part.runsAgent(ctx) { // The agent's restart waits for this call.
+			running = append(running, part)
+		}
+	}
+	return running
+}
+
+// confirmRunning returns an error unless the unit and its running parts still run after a start, restart or reload,
+// or have done their task. systemd reports success as soon as it has forked a simple service, and also if a condition
+// prevents the start, or if a part fails.
+func (u *unit) confirmRunning(ctx context.Context, w *watch, running []*unit) error {
+	if err := refreshUnits(ctx, running); err != nil {
+		return err
+	}
+	if err := w.pauseWhile(ctx, (*unit).hasJob, running); err != nil {
+		return err
+	}
+	running = slices.DeleteFunc(running, (*unit).hasJob) // The timeout has left no time to judge these.
+
+	units := append([]*unit{u}, running...)
+	invocations := make(map[*unit]string)
+	for _, each := range units {
+		invocations[each] = each.invocation()
+	}
+
+	// systemd has already waited for a part that reports its readiness, so only a longer settle watches that one.
+	needsWatch := func(part *unit) bool { return w.settle > defaultSettle || part.startsUnconfirmed(ctx) }
+	if u.hasProcess() || slices.ContainsFunc(running, needsWatch) {
+		if err := w.pause(ctx, w.settle, units...); err != nil {
 			return err
 		}
 	}
-
-	p, err := u.service(ctx)
-	if err != nil {
+	if err := w.pauseWhile(ctx, (*unit).isStopping, units); err != nil {
 		return err
 	}
-	result := get[string](p, "Result")
+
+	for _, each := range units {
+		fault, err := each.findFault(ctx, w.action, invocations[each])
+		if err != nil {
+			return err
+		}
+		if fault != "" {
+			return call.Errorf(call.Failed, "%s %s: %s; %s", w.action.verb, each.nameWithin(u), fault, settleHint)
+		}
+	}
+	return nil
+}
+
+// findFault says why the unit has neither kept the given invocation nor done its task, or returns "".
+func (u *unit) findFault(ctx context.Context, a action, invocation string) (string, error) {
+	p, err := u.service(ctx)
+	if err != nil {
+		return "", err
+	}
 	isTriggered := len(get[[]string](u.props, "TriggeredBy")) > 0
 	isOnDemand := u.text("UnitFileState") == "static" && get[string](p, "Restart") == "no"
 	isTask := get[string](p, "Type") == "oneshot" || (isTriggered || isOnDemand) && a.method != reload.method
+	hasExited := u.text("ActiveState") == "inactive" || u.isStopping()
 
-	switch {
-	case u.runs() && u.invocation() == first:
-		return nil
+	switch failure := describeFailure(p); {
+	case u.runs() && u.invocation() == invocation:
+		return "", nil
 	case get[uint64](u.props, "ConditionTimestamp") != 0 && !get[bool](u.props, "ConditionResult"):
-		return call.Errorf(call.Failed, "%s %s: a condition in its file is not met", a.verb, u.name)
-	case result != "" && result != "success":
-		return u.failed(ctx, a, "failed")
-	case isTask && u.text("ActiveState") == "inactive":
-		return nil
+		return "a condition in its file is not met", nil
+	case failure != "":
+		return failure, nil
+	case isTask && hasExited:
+		return "", nil
 	}
-	return call.Errorf(call.Failed, "%s %s: it did not keep running", a.verb, u.name)
+	return "it did not keep running", nil
 }
 
-// confirmStopped returns an error if another unit has started the unit again.
-func (u *unit) confirmStopped(ctx context.Context) error {
+// checkOtherParts reports the parts that did not run before, and that have failed during the action. That is an error
+// only if nothing else of the unit runs, since a machine may have an unused part that never starts.
+func (u *unit) checkOtherParts(ctx context.Context, w *watch, parts []*unit) error {
+	var failed []*unit
+	isAllDown := !u.hasProcess()
+	for _, part := range parts {
+		before := part.changedAt()
+		if err := part.refresh(ctx); err != nil {
+			return err
+		}
+		if part.text("ActiveState") == "failed" && part.changedAt() != before {
+			failed = append(failed, part)
+		}
+		isAllDown = isAllDown && part.idle(stop)
+	}
+
+	for _, part := range failed {
+		if isAllDown {
+			return call.Errorf(call.Failed, "%s %s: it did not start; %s",
+				w.action.verb, part.nameWithin(u), settleHint)
+		}
+		w.warn("its part " + part.name + " did not start")
+	}
+	return nil
+}
+
+// confirmStopped returns an error if another unit has started the unit again. It has to wait for that, since a timer
+// or a socket's client may come a moment later.
+func (u *unit) confirmStopped(ctx context.Context, w *watch) error {
 	starters := slices.Concat(get[[]string](u.props, "TriggeredBy"), get[[]string](u.props, "UpheldBy"))
 	if len(starters) == 0 {
 		return nil
 	}
 
-	if err := u.lookAgain(ctx, stop); err != nil || stop.idle(u) {
+	if err := w.pause(ctx, w.settle, u); err != nil || stop.idle(u) {
 		return err
 	}
-	return call.Errorf(call.Failed, "stop %s: it was started again; first stop %s",
-		u.name, strings.Join(starters, ", "))
+	return call.Errorf(call.Failed, "stop %s: it was started again; first stop %s; %s",
+		u.name, strings.Join(starters, ", "), settleHint)
 }
 
-// lookAgain reads the unit's state after it has had time to settle.
-func (u *unit) lookAgain(ctx context.Context, a action) error {
-	if err := await.Sleep(ctx, u.settleTime); err != nil {
-		return fmt.Errorf("%s %s: systemd has done it, but the outcome is not checked: %w", a.verb, u.name, err)
-	}
-	return u.refresh(ctx)
+// startsUnconfirmed reports whether the unit runs a process that does not tell systemd when it is ready.
+func (u *unit) startsUnconfirmed(ctx context.Context) bool {
+	p, _ := u.service(ctx) // findFault reports the error.
+	return u.hasProcess() && slices.Contains([]string{"simple", "exec", "idle"}, get[string](p, "Type"))
 }
+
+// nameWithin names the unit in a message about an action on whole.
+func (u *unit) nameWithin(whole *unit) string {
+	if u == whole {
+		return u.name
+	}
+	return u.name + ", a part of " + whole.name
+}
+
+func (u *unit) hasProcess() bool { return u.text("SubState") == "running" }
+
+func (u *unit) isStopping() bool { return u.text("ActiveState") == "deactivating" }
+
+func (u *unit) changedAt() uint64 { return get[uint64](u.props, "StateChangeTimestampMonotonic") }
 
 // invocation returns an id that changes with each start of the unit.
 func (u *unit) invocation() string { return string(get[[]byte](u.props, "InvocationID")) }

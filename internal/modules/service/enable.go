@@ -51,22 +51,25 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 
 	if in.DryRun {
 		out.Changed = run || applies && u.predictLinks(ctx, out.Enabled, on)
-		out.Active = u.text("ActiveState")
-		return out, nil
-	}
-
-	if applies {
+	} else if applies {
 		if err := u.setEnabled(ctx, on, &out); err != nil {
 			return out, err
 		}
 	}
-	if run {
+
+	w := &watch{action: act, settle: in.Settle}
+	if run && !in.DryRun {
 		out.Changed = true
-		err = u.act(ctx, act)
+		err = u.act(ctx, w)
 	}
-	if e := u.refresh(ctx); e == nil {
-		out.Active = u.text("ActiveState")
+	if again := u.refresh(ctx); err == nil {
+		err = again
 	}
+	out.Active = u.text("ActiveState")
+	if err == nil && !on {
+		err = u.confirmDisabled(ctx, w, in)
+	}
+	out.Warning = strings.Join(w.warnings, "; ")
 	return out, err
 }
 

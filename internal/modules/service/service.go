@@ -13,7 +13,7 @@ import (
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
 	Doc: "Manages systemd units. A name without a suffix means a service: sshd is sshd.service. Each method waits " +
-		"until systemd has finished the operation, and then checks the outcome. " +
+		"until systemd has finished the operation, and then checks the outcome; settle=0 skips that check. " +
 		"If the call times out first, systemd still continues the " +
 		"operation. If unit files, drop-ins or fstab have changed, the methods start, restart, reload and enable " +
 		"run daemon-reload first. You can also restart or stop the agent's own unit. After a restart, the new " +
@@ -88,6 +88,12 @@ type Unit struct {
 type ActIn struct {
 	Which
 	DryRun bool `json:"dry_run" doc:"only show what would change"`
+	Settling
+}
+
+// Settling is the last input of the methods that start or stop a unit.
+type Settling struct {
+	Settle time.Duration `json:"settle" doc:"how long the unit must keep its new state after it was started, reloaded or stopped; 0 accepts systemd's own verdict at once" default:"2s" min:"0s" max:"1h"`
 }
 
 // Acted is the answer of start, stop, restart and reload. After a dry run it holds the current state.
@@ -97,6 +103,7 @@ type Acted struct {
 	Active  string `json:"active" doc:"its state afterwards: active, inactive, failed …"`
 	Sub     string `json:"sub" doc:"the detailed state"`
 	Result  string `json:"result,omitempty" doc:"why a service failed"`
+	Warning string `json:"warning,omitempty" doc:"set if another unit can still start a stopped one, a part has failed to start, or the timeout cut the check short"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }
@@ -116,6 +123,7 @@ type EnableIn struct {
 	Which
 	Now    bool `json:"now" doc:"also start the unit now (service.enable), or stop it now (service.disable)"`
 	DryRun bool `json:"dry_run" doc:"only show what would change"`
+	Settling
 }
 
 // Enabled is the answer of enable and disable.
@@ -125,6 +133,7 @@ type Enabled struct {
 	Enabled string   `json:"enabled" doc:"whether the unit is enabled at boot after the call, such as enabled or disabled"`
 	Links   []string `json:"links,omitempty" doc:"links that were created or removed; unknown in a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
+	Warning string   `json:"warning,omitempty" doc:"set if another unit can still start a disabled one, a part has failed to start, or the timeout cut the check short"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }

@@ -54,6 +54,9 @@ func at(t *testing.T, m machine) func(name string, in any) (map[string]any, erro
 		t.Helper()
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 30*time.Second, errors.New("the test's 30s"))
 		defer cancel()
+		if given, ok := in.(args); ok && name != "status" && name != "list" {
+			given["settle"] = "1ms" // The contract test waits for the default.
+		}
 		b, _ := json.Marshal(in)
 		out, err := table[name].Run(ctx, nil, b)
 		var got map[string]any

@@ -30,11 +30,9 @@ const (
 // machine locates systemd. Tests use their own.
 type machine struct {
 	bus, systemd string // sockets
-	// settleTime is how long a unit must keep its new state.
-	settleTime time.Duration
 }
 
-var here = machine{bus: bus.Socket, systemd: bus.Systemd, settleTime: 2 * time.Second}
+var here = machine{bus: bus.Socket, systemd: bus.Systemd}
 
 // missing implements Module.Missing. It checks the same directory as sd_booted(3).
 func (m machine) missing() string {
@@ -46,9 +44,8 @@ func (m machine) missing() string {
 
 // systemd is a connection to the service manager.
 type systemd struct {
-	conn       *dbus.Conn
-	root       dbus.BusObject
-	settleTime time.Duration
+	conn *dbus.Conn
+	root dbus.BusObject
 }
 
 // dial connects through the system bus, which any user may use. Without a bus it falls back to systemd's
@@ -64,7 +61,7 @@ func (m machine) dial(ctx context.Context) (*systemd, error) {
 	case err != nil:
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
-	s := &systemd{conn: conn, root: conn.Object(dest, "/org/freedesktop/systemd1"), settleTime: m.settleTime}
+	s := &systemd{conn: conn, root: conn.Object(dest, "/org/freedesktop/systemd1")}
 	var version dbus.Variant
 	if err := s.ask(ctx, s.root, "org.freedesktop.DBus.Properties.Get", []any{&version}, dest+".Manager", "Version"); err != nil {
 		conn.Close()
@@ -150,6 +147,20 @@ func (s *systemd) lookUp(ctx context.Context, name string) (*unit, error) {
 		u.name = id // name may be an alias, which cannot be enabled
 	}
 	return u, nil
+}
+
+// listRelated looks up the units that some of the unit's properties name.
+func (u *unit) listRelated(ctx context.Context, properties ...string) (units []*unit, _ error) {
+	for _, property := range properties {
+		for _, name := range get[[]string](u.props, property) {
+			other, err := u.lookUp(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			units = append(units, other)
+		}
+	}
+	return units, nil
 }
 
 func (u *unit) refresh(ctx context.Context) error {

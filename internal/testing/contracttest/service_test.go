@@ -1,5 +1,7 @@
 package contracttest
 
+import "slices"
+
 func serviceTable() table {
 	return table{
 		functions: `
@@ -17,13 +19,24 @@ func serviceTable() table {
 				printf '%s\n' '#!/bin/sh' '### BEGIN INIT INFO' '# Provides: app' '# Default-Start: 2 3 4 5' \
 					'# Default-Stop: 0 1 6' '### END INIT INFO' >/etc/init.d/app
 				chmod +x /etc/init.d/app; systemctl daemon-reload
-			}`,
+			}
+			whole() { app Type=oneshot RemainAfterExit=yes ExecStart=true [Unit] 'Wants=app-a.service app-b.service'; }
+			part() { unit "app-$1.service" [Unit] PartOf=app.service After=app.service [Service] "${@:2}"; }
+			warns() { grep -q '"warning"' <<<"$ANSWER"; }
+			break_postgres() { echo 'max_conections = 5' >>/etc/postgresql/15/main/postgresql.conf; }
+			stop_postgres() {
+				systemctl stop postgresql; sed -i /max_conections/d /etc/postgresql/15/main/postgresql.conf
+			}
+			postgres_pid() { head -1 /var/lib/postgresql/15/main/postmaster.pid; }
+			ssh_by_socket() { systemctl stop ssh; systemctl enable ssh; systemctl enable --now ssh.socket; }
+			ssh_answers() { ssh-keyscan -T 60 -t ed25519 127.0.0.1 | grep -q ssh-ed25519; }
+			ssh_without_socket() { systemctl disable --now ssh.socket ssh; systemctl enable --now ssh; }`,
 		reset: `
 			systemctl stop 'app*.path'; systemctl stop 'app*'; systemctl reset-failed
 			find /{etc,run,lib}/systemd/system /etc/init.d /etc/rc?.d ! -type d -name '*app*' -delete
 			systemctl daemon-reload`,
 		state: `systemctl show -p ActiveState,MainPID app; find /run/systemd/system`,
-		rows: []row{
+		rows: slices.Concat([]row{
 			{
 				name:    "a stopped service",
 				given:   `daemon`,
@@ -367,6 +380,305 @@ func serviceTable() table {
 				witness: `prints new systemctl show -P Description app`,
 				keeps:   `pid`,
 			},
+		}, listSettleRows(), listPartRows(), listTriggerRows(), listDebianServiceRows()),
+	}
+}
+
+// listSettleRows has healthy units that do not simply keep running.
+func listSettleRows() []row {
+	const (
+		racingTask = `unit app.service [Service] 'ExecStart=touch /opt/row/done' 'ExecStopPost=sleep 1'`
+		poller     = `app 'ExecStart=touch /opt/row/done' Restart=always RestartSec=60`
+		isDone     = `test -n "$ANSWER"; await test -e done`
+	)
+	return []row{
+		{
+			name:    "a task that is still cleaning up",
+			given:   racingTask,
+			call:    `service.start app`,
+			want:    action,
+			witness: `test -e done; prints inactive systemctl is-active app; not warns`,
+		},
+		{
+			name: "a task that cleans up when the watch is over",
+			given: `unit app.service [Service] 'ExecStart=sleep 1' 'ExecStopPost=sleep 2' \
+				'ExecStopPost=touch /opt/row/done'`,
+			call:    `service.start app`,
+			want:    action,
+			witness: `test -e done`,
+		},
+		{
+			name:  "a task whose cleanup fails",
+			given: `unit app.service [Service] ExecStart=true 'ExecStopPost=sleep 1' ExecStopPost=false`,
+			call:  `service.start app`,
+			want:  failed,
+			says:  "exit-code",
+		},
+		{
+			name:    "a task that is still cleaning up, with settle=0",
+			given:   racingTask,
+			call:    `service.start app settle=0`,
+			want:    action,
+			witness: isDone,
+		},
+		{
+			name:    "a task with Restart=on-failure, with settle=0",
+			given:   `unit app.service [Service] 'ExecStart=touch /opt/row/done' Restart=on-failure`,
+			call:    `service.start app settle=0`,
+			want:    action,
+			witness: isDone,
+		},
+		{
+			name:    "a task with an Install section, with settle=0",
+			given:   `app 'ExecStart=touch /opt/row/done'`,
+			call:    `service.enable app now=true settle=0`,
+			want:    action,
+			witness: isDone,
+		},
+		{
+			name:  "a poller",
+			given: poller,
+			call:  `service.start app`,
+			want:  failed,
+			says:  "did not keep running; settle=0 skips this check",
+		},
+		{
+			name:    "a poller, with settle=0",
+			given:   poller,
+			call:    `service.start app settle=0`,
+			want:    action,
+			witness: isDone,
+		},
+		{
+			name:    "a process that is replaced, with settle=0",
+			given:   `daemon 'ExecReload=kill $MAINPID' Restart=always; systemctl start app`,
+			call:    `service.reload app settle=0`,
+			want:    action,
+			witness: `test -n "$ANSWER"; await prints 1 systemctl show -P NRestarts app`,
+		},
+		{
+			name:    "a condition that is not met, with settle=0",
+			given:   `daemon [Unit] ConditionPathExists=/nosuch`,
+			call:    `service.start app settle=0`,
+			want:    action,
+			says:    `"active":"inactive"`,
+			witness: `test -n "$ANSWER"; prints inactive systemctl is-active app`,
+		},
+		{
+			name:  "a failure that systemd reports, with settle=0",
+			given: `app Type=oneshot ExecStart=false`,
+			call:  `service.start app settle=0`,
+			want:  failed,
+			says:  "exit-code 1",
+		},
+		{
+			name:  "a service that dies late, with a longer settle",
+			given: `app 'ExecStart=sh -c "sleep 3; exit 1"'`,
+			call:  `service.start app settle=6s`,
+			want:  failed,
+			says:  "exit-code 1",
+		},
+		{
+			name:    "a timeout that is shorter than the watch",
+			given:   `daemon`,
+			call:    `service.restart app settle=1m --timeout 5s`,
+			want:    action,
+			says:    "the timeout cut the check short",
+			witness: `prints active systemctl is-active app`,
+		},
+		{
+			name:  "a service that dies in a watch that is cut short",
+			given: `app 'ExecStart=sh -c "sleep 0.3; exit 1"' 'ExecStopPost=sleep 8'`,
+			call:  `service.restart app settle=1m --timeout 5s`,
+			want:  failed,
+			says:  "exit-code 1",
+		},
+	}
+}
+
+// listPartRows has a unit whose work is done by the units that are a part of it.
+func listPartRows() []row {
+	const healthyPart = `whole; part a 'ExecStart=sleep 1d'; `
+	return []row{
+		{
+			name: "a part that dies after its restart",
+			given: healthyPart + `part b 'ExecStart=sh -c "test ! -e /opt/row/broken && sleep 1d || sleep 0.3; exit 1"'
+				systemctl start app app-b; await pgrep -f '^sleep 1d' -P "$(systemctl show -P MainPID app-b)"
+				touch broken`,
+			call: `service.restart app`,
+			want: failed,
+			says: "restart app-b.service, a part of app.service: it ended with exit-code 1",
+		},
+		{
+			name: "a part that starts slowly",
+			given: healthyPart + `part b 'ExecStartPre=sleep 3' 'ExecStart=sleep 1d'; systemctl start app app-b
+				systemctl show -P MainPID app-b >old`,
+			call: `service.restart app`,
+			want: action,
+			witness: `prints active systemctl is-active app-b; not prints "$(cat old)" systemctl show -P MainPID app-b
+				not warns`,
+		},
+		{
+			name: "a part that never starts, beside one that runs",
+			given: healthyPart + `unit app-b.service [Unit] PartOf=app.service Before=app.service [Service] \
+					Type=oneshot ExecStart=false
+				systemctl start app app-a; systemctl show -P MainPID app-a >old`,
+			call:    `service.restart app`,
+			want:    action,
+			says:    "its part app-b.service did not start",
+			witness: `prints active systemctl is-active app-a; not prints "$(cat old)" systemctl show -P MainPID app-a`,
+		},
+	}
+}
+
+// listTriggerRows has units that other units can start.
+func listTriggerRows() []row {
+	return []row{
+		{
+			name: "a service that a timer starts a second later",
+			given: `daemon; unit app.timer [Timer] OnUnitInactiveSec=1s AccuracySec=1ms
+				systemctl start app app.timer`,
+			call: `service.stop app`,
+			want: failed,
+			says: "first stop app.timer",
+		},
+		{
+			name:    "a stopped service with an armed timer",
+			given:   `daemon; unit app.timer [Timer] OnActiveSec=1d; systemctl start app.timer`,
+			call:    `service.stop app`,
+			want:    unchanged,
+			says:    "app.timer can still start it; to prevent that, call service.stop app.timer",
+			witness: `prints inactive systemctl is-active app`,
+		},
+		{
+			name:    "now, with an armed timer",
+			given:   `daemon; unit app.timer [Timer] OnActiveSec=1d; systemctl enable --now app app.timer`,
+			call:    `service.disable app now=true`,
+			says:    "app.timer can still start it",
+			witness: `prints disabled systemctl is-enabled app; prints inactive systemctl is-active app`,
+		},
+		{
+			name:    "now, with a socket that listens after the next boot",
+			given:   `with_socket; daemon; systemctl enable app.socket; systemctl enable --now app`,
+			call:    `service.disable app now=true`,
+			says:    "app.socket can still start it",
+			witness: `prints disabled systemctl is-enabled app; prints inactive systemctl is-active app`,
+		},
+		{
+			name: "now, with a socket that stops with its service",
+			given: `with_socket; printf '[Unit]\nPartOf=app.service\n' >>/lib/systemd/system/app.socket
+				systemctl enable app; systemctl start app.socket app`,
+			call:    `service.disable app now=true settle=0`,
+			witness: `not systemctl is-active app; await not systemctl is-active app.socket; not warns`,
+		},
+	}
+}
+
+// listDebianServiceRows starts from the units of Debian's packages.
+func listDebianServiceRows() []row {
+	return []row{
+		{
+			name:    "PostgreSQL with a typo in its configuration",
+			given:   `systemctl start postgresql; await pg_isready; break_postgres`,
+			call:    `service.restart postgresql`,
+			want:    failed,
+			says:    "restart postgresql@15-main.service, a part of postgresql.service: it ended with",
+			witness: `not pg_isready`,
+			undo:    `stop_postgres`,
+			guard:   true,
+		},
+		{
+			name:    "PostgreSQL that is down already because of a typo",
+			given:   `break_postgres; systemctl start postgresql`,
+			call:    `service.restart postgresql`,
+			want:    failed,
+			says:    "postgresql@15-main.service, a part of postgresql.service: it did not start",
+			witness: `not pg_isready`,
+			undo:    `stop_postgres`,
+		},
+		{
+			name:    "PostgreSQL",
+			given:   `systemctl start postgresql; await pg_isready; postgres_pid >old`,
+			call:    `service.restart postgresql`,
+			want:    action,
+			witness: `pg_isready; not prints "$(cat old)" postgres_pid; not warns`,
+			undo:    `stop_postgres`,
+		},
+		{
+			name:    "PostgreSQL",
+			call:    `service.start postgresql`,
+			witness: `pg_isready; not warns`,
+			undo:    `stop_postgres`,
+		},
+		{
+			name:    "sshd behind its socket, now",
+			given:   `ssh_by_socket; ssh_answers`,
+			call:    `service.disable ssh now=true`,
+			want:    failed,
+			says:    "call service.disable ssh.socket now=true",
+			witness: `prints disabled systemctl is-enabled ssh; prints inactive systemctl is-active ssh; ssh_answers`,
+			undo:    `ssh_without_socket`,
+			guard:   true,
+		},
+		{
+			name:    "sshd's socket, as advised",
+			given:   `ssh_by_socket; systemctl disable ssh`,
+			call:    `service.disable ssh.socket now=true`,
+			witness: `not systemctl is-active ssh.socket; not ssh_answers; not warns`,
+			undo:    `ssh_without_socket`,
+		},
+		{
+			name:    "sshd without its socket",
+			call:    `service.disable ssh now=true`,
+			witness: `not ssh_answers; not warns`,
+			undo:    `ssh_without_socket`,
+		},
+		{
+			name:    "sshd behind its socket",
+			given:   `ssh_by_socket; ssh_answers`,
+			call:    `service.stop ssh`,
+			says:    "ssh.socket can still start it",
+			witness: `prints inactive systemctl is-active ssh`,
+			undo:    `ssh_without_socket`,
+		},
+		{
+			name:    "sshd behind its idle socket",
+			given:   `ssh_by_socket`,
+			call:    `service.reload ssh`,
+			want:    unchanged,
+			witness: `prints inactive systemctl is-active ssh; prints active systemctl is-active ssh.socket`,
+			undo:    `ssh_without_socket`,
+		},
+		{
+			name: "nginx",
+			given: `systemctl start nginx
+				echo 'server { listen 127.0.0.1:7002; return 200 new; }' >/etc/nginx/conf.d/row.conf`,
+			call:    `service.reload nginx`,
+			want:    action,
+			witness: `prints new curl -s 127.0.0.1:7002; not warns`,
+			keeps:   `cat /run/nginx.pid`,
+			undo:    `systemctl stop nginx; rm /etc/nginx/conf.d/row.conf`,
+		},
+		{
+			name:    "nginx with a typo in its configuration",
+			given:   `systemctl start nginx; echo 'sever {}' >/etc/nginx/conf.d/row.conf`,
+			call:    `service.restart nginx`,
+			want:    failed,
+			says:    "restart nginx.service: it ended with exit-code",
+			witness: `not curl -s 127.0.0.1`,
+			undo:    `rm /etc/nginx/conf.d/row.conf`,
+		},
+		{
+			name:    "cron",
+			call:    `service.enable cron now=true`,
+			witness: `pgrep -x cron; prints enabled systemctl is-enabled cron; not warns`,
+			undo:    `systemctl disable --now cron`,
+		},
+		{
+			name:    "unattended-upgrades",
+			given:   `systemctl enable --now unattended-upgrades`,
+			call:    `service.disable unattended-upgrades now=true`,
+			witness: `not systemctl is-active unattended-upgrades; not pgrep -f unattended-upgrade-shutdown; not warns`,
 		},
 	}
 }

@@ -141,7 +141,7 @@ func TestSysctl(t *testing.T) {
 func TestArguments(t *testing.T) {
 	m := newMachine(t)
 	m.gives(t, `["device", "dir", "type", "options", "createdir"]`, "func_getargs.get", "mount", "mount")
-	m.gives(t, `["name", "now", "dry_run"]`, "func_getargs.get", "service", "enable") // one of the machine's own
+	m.gives(t, `["name", "now", "dry_run", "settle"]`, "func_getargs.get", "service", "enable") // a built-in one
 	m.gives(t, `[]`, "func_getargs.get", "test", "ping")
 	m.fails(t, "failed: func.minion.codes.InvalidMethodException: ", "func_getargs.get", "test", "nothing")
 	m.fails(t, "failed: func.minion.codes.ModuleNotFoundException: ", "func_getargs.get", "nothing", "x")
