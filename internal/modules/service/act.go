@@ -67,7 +67,9 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	before := u.text("ActiveState") + u.invocation()
 	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
 	w := &watch{action: a, settle: in.Settle}
-	if out.Changed && !in.DryRun {
+	if !out.Changed {
+		err = u.confirmActive(ctx, w)
+	} else if !in.DryRun {
 		later := restartsAgent && u.leaveNote(env)
 		if err = u.act(ctx, w); err != nil {
 			out.Changed = false // unless the state has changed; see below

@@ -116,6 +116,23 @@ func (u *unit) checkOtherParts(ctx context.Context, w *watch, parts []*unit) err
 	return nil
 }
 
+// confirmActive returns an error if a unit that needs no start is active only in name: a part has failed, and nothing
+// else of it runs.
+func (u *unit) confirmActive(ctx context.Context, w *watch) error {
+	if w.action.method != start.method || w.settle == 0 || u.hasProcess() {
+		return nil
+	}
+
+	parts, err := u.listRelated(ctx, "ConsistsOf")
+	failed := slices.IndexFunc(parts, func(part *unit) bool { return part.text("ActiveState") == "failed" })
+	hasRunningPart := slices.ContainsFunc(parts, func(part *unit) bool { return !part.idle(stop) })
+	if err != nil || failed < 0 || hasRunningPart {
+		return err
+	}
+	return call.Errorf(call.Failed, "start %s: it is active, but its part %s has failed; call service.restart %[1]s; %[3]s",
+		u.name, parts[failed].name, settleHint)
+}
+
 // confirmStopped returns an error if another unit has started the unit again. It has to wait for that, since a timer
 // or a socket's client may come a moment later.
 func (u *unit) confirmStopped(ctx context.Context, w *watch) error {

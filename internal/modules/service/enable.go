@@ -61,6 +61,8 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 	if run && !in.DryRun {
 		out.Changed = true
 		err = u.act(ctx, w)
+	} else if in.Now && !run {
+		err = u.confirmActive(ctx, w)
 	}
 	if again := u.refresh(ctx); err == nil {
 		err = again

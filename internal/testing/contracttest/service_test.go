@@ -597,6 +597,22 @@ func listDebianServiceRows() []row {
 			undo:    `stop_postgres`,
 		},
 		{
+			name:  "PostgreSQL that is active only in name",
+			given: `break_postgres; systemctl start postgresql; not pg_isready`,
+			call:  `service.start postgresql`,
+			want:  refused,
+			says:  "its part postgresql@15-main.service has failed",
+			undo:  `stop_postgres`,
+		},
+		{
+			name:    "PostgreSQL that runs",
+			given:   `systemctl start postgresql; await pg_isready`,
+			call:    `service.start postgresql`,
+			want:    unchanged,
+			witness: `pg_isready; not warns`,
+			undo:    `stop_postgres`,
+		},
+		{
 			name:    "PostgreSQL",
 			given:   `systemctl start postgresql; await pg_isready; postgres_pid >old`,
 			call:    `service.restart postgresql`,
