@@ -211,10 +211,10 @@ func TestPackageRestartsOnlyWhatWouldStart(t *testing.T) {
 			s.run("sudo cp " + config + " good.yaml")
 			pid := s.readPID()
 
-			s.run("echo 'max_runing: 4' | sudo tee -a " + config)
+			s.run("echo 'max_workers: 4' | sudo tee -a " + config)
 			told := s.run(install)
-			s.wantOldProcess(pid, "max_runing")
-			if !regexp.MustCompile("warning: " + s.unit + ".*max_runing.*systemctl restart").MatchString(told) {
+			s.wantOldProcess(pid, "max_workers")
+			if !regexp.MustCompile("warning: " + s.unit + ".*max_workers.*systemctl restart").MatchString(told) {
 				t.Errorf("dpkg does not warn:\n%s", told)
 			}
 
@@ -222,7 +222,7 @@ func TestPackageRestartsOnlyWhatWouldStart(t *testing.T) {
 			s.wantOldProcess(pid, "metods")
 
 			// The unit's new command avoids the broken file.
-			s.run("sudo rm " + policy + "; echo 'max_runing: 4' | sudo tee -a " + config)
+			s.run("sudo rm " + policy + "; echo 'max_workers: 4' | sudo tee -a " + config)
 			s.addDropIn("ExecStart=\nExecStart=/usr/bin/dominion " + role + " --config /srv/good.yaml")
 			if told := s.run(install); strings.Contains(told, "warning") {
 				t.Fatalf("dpkg warns of a service that would start:\n%s", told)
@@ -278,14 +278,14 @@ func TestPostponedRestartChecksWhatTheJobsHaveLeft(t *testing.T) {
 	s.run(work)
 	s.await("sudo rm /run/began")
 	s.run(install, "restarts when its jobs have ended")
-	s.run("echo 'max_runing: 4' | sudo tee -a" + config + "; sudo touch /run/end")
-	s.wantOldProcess(pid, "max_runing")
-	s.await("sudo dominion events | grep max_runing") // Whoever upgrades a fleet reads no machine's journal.
+	s.run("echo 'max_workers: 4' | sudo tee -a" + config + "; sudo touch /run/end")
+	s.wantOldProcess(pid, "max_workers")
+	s.await("sudo dominion events | grep max_workers") // Whoever upgrades a fleet reads no machine's journal.
 
 	s.run(work)
 	s.await("sudo rm /run/began")
-	s.run(install, "restarts when its jobs have ended", "max_runing", "only if that is fixed")
-	s.run("sudo sed -i /max_runing/d" + config + "; sudo touch /run/end")
+	s.run(install, "restarts when its jobs have ended", "max_workers", "only if that is fixed")
+	s.run("sudo sed -i /max_workers/d" + config + "; sudo touch /run/end")
 	s.awaitRestart()
 
 	// A downgrade brings a program that lacks the check.
