@@ -1,6 +1,6 @@
 // Package account reads a machine's local users and groups from passwd(5), shadow(5) and group(5). It
 // changes them with the programs of the shadow suite, which lock these files. The files do not list the
-// users of a directory service.
+// users and groups of a directory service; LookUpUser and LookUpGroup find those too.
 package account
 
 import (
@@ -282,21 +282,4 @@ func (m Machine) Tool(ctx context.Context, env *module.Env, stdin, name string, 
 		return call.Errorf(call.Failed, "/etc is on a read-only file system, so accounts cannot be changed; look for disk errors with dmesg, or remount it: mount -o remount,rw /")
 	}
 	return err
-}
-
-// Taken returns an error if a directory service has a user or group of that name. The caller has already
-// checked the local files. database is passwd or group.
-func (m Machine) Taken(ctx context.Context, env *module.Env, database, name string) error {
-	file, err := process.Find("getent")
-	if err != nil || m.Root != "" {
-		return nil // a machine without the C library's tools has no directory service
-	}
-	out, err := process.Output(ctx, env, file, database, "--", name)
-	if _, ok := process.Status(err); ok || err == nil && len(out) == 0 {
-		return nil // exit status 2: the name is free
-	}
-	if err != nil {
-		return fmt.Errorf("look for %q in the directory service: %w", name, err)
-	}
-	return call.Errorf(call.Failed, "the name %q is taken in a directory service", name)
 }

@@ -10,7 +10,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/account"
-	"dominion/internal/sys/names"
 	"dominion/module"
 )
 
@@ -268,8 +267,8 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 
 	var todo []string
 	for _, name := range in.Users {
-		u, err := m.NeedUser(name)
-		if !now && err != nil && !m.inDirectory(ctx, env, name) {
+		u, err := m.LookUpUser(ctx, env, name)
+		if !now && err != nil {
 			return Changed{}, err
 		}
 		if now && err == nil && u.GID == g.GID {
@@ -293,13 +292,4 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 		out.Changed, out.Users = true, append(out.Users, name)
 	}
 	return out, nil
-}
-
-// inDirectory reports whether a directory service has a user.
-func (m machine) inDirectory(ctx context.Context, env *module.Env, name string) bool {
-	if m.Root != "" {
-		return false
-	}
-	_, ok := names.FindUser(ctx, env, name)
-	return ok
 }

@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/account"
+	"dominion/internal/sys/names"
 	"dominion/module"
 )
 
@@ -62,12 +63,12 @@ func (m machine) createAccount(ctx context.Context, env *module.Env, in AddIn) (
 	out := Changed{Name: in.Name}
 	if ok {
 		out.UID = new(u.UID)
-		return out, m.same(u, in)
+		return out, m.same(ctx, env, u, in)
 	}
 	if err := m.mayAdd(ctx, env, in); err != nil {
 		return out, err
 	}
-	if in, err = m.findGroups(in); err != nil {
+	if in, err = m.findGroups(ctx, env, in); err != nil {
 		return out, err
 	}
 	out.Changed = true
@@ -139,21 +140,23 @@ func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
 }
 
 // groupWord returns useradd's argument for a group. useradd reads an all-digit name as a gid.
-func (m machine) groupWord(name string) (string, error) {
-	g, err := m.NeedGroup(name)
-	if strings.Trim(name, "0123456789 ") == "" {
-		name = strconv.FormatUint(uint64(g.GID), 10)
+func groupWord(g account.Group) string {
+	if strings.Trim(g.Name, "0123456789 ") == "" {
+		return strconv.FormatUint(uint64(g.GID), 10)
 	}
-	return name, err
+	return g.Name
 }
 
-// findGroups returns the input with its groups in the form that useradd needs. They must exist.
-func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
+// findGroups returns the input with its groups in the form that useradd needs. They must exist. Only the primary group
+// may come from a directory service, because useradd cannot add a member there.
+func (m machine) findGroups(ctx context.Context, env *module.Env, in AddIn) (AddIn, error) {
 	in.Groups = slices.Clone(in.Groups)
 	for i, name := range in.Groups {
-		if in.Groups[i], err = m.groupWord(name); err != nil {
+		g, err := m.NeedGroup(name)
+		if err != nil {
 			return in, err
 		}
+		in.Groups[i] = groupWord(g)
 	}
 
 	// useradd would fail to create the account's own group.
@@ -163,15 +166,17 @@ func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
 		}
 		in.Group = g.Name
 	}
-	if in.Group != "" {
-		in.Group, err = m.groupWord(in.Group)
+	if in.Group == "" {
+		return in, nil
 	}
+	g, err := m.LookUpGroup(ctx, env, in.Group)
+	in.Group = groupWord(g)
 	return in, err
 }
 
 // same returns an error unless an existing account matches the input. It accepts another password, which the
 // user may have changed.
-func (m machine) same(u account.User, in AddIn) error {
+func (m machine) same(ctx context.Context, env *module.Env, u account.User, in AddIn) error {
 	differs := func(what, is string) error {
 		return call.Errorf(call.Failed, "user %s already exists with another %s: %s", u.Name, what, is)
 	}
@@ -192,13 +197,16 @@ func (m machine) same(u account.User, in AddIn) error {
 	if err != nil {
 		return fmt.Errorf("read groups: %w", err)
 	}
-	// Several names may share a number, and a group may have several lines.
-	if in.Group != "" && !slices.ContainsFunc(groups, func(g account.Group) bool { return g.Name == in.Group && g.GID == u.GID }) {
-		if i := slices.IndexFunc(groups, func(g account.Group) bool { return g.GID == u.GID }); i >= 0 {
-			return differs("primary group", groups[i].Name)
+	if in.Group != "" {
+		primary, err := m.LookUpGroup(ctx, env, in.Group)
+		if err != nil {
+			return err
 		}
-		return differs("primary group", fmt.Sprint(u.GID))
+		if primary.GID != u.GID {
+			return differs("primary group", names.Learn(ctx, env, nil, []uint32{u.GID}).Group(u.GID))
+		}
 	}
+	// Several names may share a number, and a group may have several lines.
 	for _, name := range in.Groups {
 		if !slices.ContainsFunc(groups, func(g account.Group) bool {
 			return g.Name == name && (g.GID == u.GID || slices.Contains(g.Members, u.Name))

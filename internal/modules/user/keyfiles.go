@@ -22,12 +22,16 @@ import (
 const (
 	maxKeysFile = 1 << 20 // bytes of authorized_keys
 	maxKeyFiles = 64      // of one account
+
+	defaultKeyFiles = ".ssh/authorized_keys .ssh/authorized_keys2"
 )
 
 // keyring is the set of files in which sshd looks for the keys of an account.
 type keyring struct {
 	user    account.User
 	sshd    sshdSettings
+	sshdErr error // sshdErr is set if the machine has an sshd that does not answer.
+	doubt   error // doubt says why sshd may read further files, after findWidestKeyring.
 	warning string
 	paths   []string
 	shared  []string          // shared has those paths that do not depend on the account.
@@ -37,16 +41,45 @@ type keyring struct {
 
 // findKeyring expands AuthorizedKeysFile for an account.
 func (m machine) findKeyring(ctx context.Context, env *module.Env, name string) (*keyring, error) {
-	u, err := m.NeedUser(name)
+	u, err := m.LookUpUser(ctx, env, name)
 	if err != nil {
 		return nil, err
 	}
 	r := &keyring{user: u, texts: map[string][]byte{}}
-	r.sshd, r.warning = m.askSSHD(ctx, env, u)
+	r.sshd, r.sshdErr = m.askSSHD(ctx, env, u)
+	if r.sshdErr != nil {
+		r.warning = "only the default files of keys were used, because " + r.sshdErr.Error()
+	}
+	return r, m.addKeyFiles(r, strings.Fields(cmp.Or(r.sshd["authorizedkeysfile"], defaultKeyFiles)))
+}
 
+// findWidestKeyring is findKeyring for a removal. Unless sshd's answer holds for every connection, it adds all files
+// that the configuration names.
+func (m machine) findWidestKeyring(ctx context.Context, env *module.Env, name string) (*keyring, error) {
+	r, err := m.findKeyring(ctx, env, name)
+	if err != nil || (r.sshd == nil && r.sshdErr == nil) {
+		return r, err
+	}
+	named, readErr := readNamedKeyFiles()
+	if r.sshdErr == nil && !named.dependsOnConnection {
+		return r, nil
+	}
+
+	known := len(r.paths)
+	r.doubt = m.addKeyFiles(r, append(named.patterns, strings.Fields(defaultKeyFiles)...))
+	mayNameOthers := readErr != nil || len(r.paths) > known
+	if r.sshdErr != nil && mayNameOthers {
+		r.warning = ""
+		r.doubt = call.Errorf(call.Failed, "sshd's configuration may name other files of keys, and %v", r.sshdErr)
+	}
+	return r, nil
+}
+
+// addKeyFiles expands values of AuthorizedKeysFile.
+func (m machine) addKeyFiles(r *keyring, patterns []string) error {
+	u := r.user
 	tokens := strings.NewReplacer("%%", "%", "%h", u.Home, "%u", u.Name, "%U", fmt.Sprint(u.UID))
-	patterns := cmp.Or(r.sshd["authorizedkeysfile"], ".ssh/authorized_keys .ssh/authorized_keys2")
-	for pattern := range strings.FieldsSeq(patterns) {
+	for _, pattern := range patterns {
 		if pattern == "none" {
 			continue
 		}
@@ -63,20 +96,21 @@ func (m machine) findKeyring(ctx context.Context, env *module.Env, name string) 
 		} else if isOwn && (r.main == "" || path == m.ssh(u)+"/authorized_keys") {
 			r.main = path
 		}
+		matches = slices.DeleteFunc(matches, func(match string) bool { return slices.Contains(r.paths, match) })
+		if len(r.paths)+len(matches) > maxKeyFiles {
+			return call.Errorf(call.Failed, "%s has more than %d files of keys", u.Name, maxKeyFiles)
+		}
 		r.paths = append(r.paths, matches...)
 		if !isOwn {
 			r.shared = append(r.shared, matches...)
 		}
 	}
-	if len(r.paths) > maxKeyFiles {
-		return nil, call.Errorf(call.Failed, "%s has more than %d files of keys", name, maxKeyFiles)
-	}
-	return r, nil
+	return nil
 }
 
 // ListKeyFiles returns the paths that a change of a user's keys locks. An unknown user has none.
 func ListKeyFiles(ctx context.Context, name string) []string {
-	r, err := here.findKeyring(ctx, new(module.Env), name)
+	r, err := here.findWidestKeyring(ctx, new(module.Env), name)
 	if err != nil {
 		return nil
 	}
@@ -93,21 +127,26 @@ func (m machine) ssh(u account.User) string {
 	return filepath.Join("/", m.Root, u.Home, ".ssh")
 }
 
-// readFiles fills texts. It skips links to the main file, as authorized_keys2 often is one.
-func (r *keyring) readFiles() (err error) {
-	main, _ := filepath.EvalSymlinks(r.main)
-	r.paths = slices.DeleteFunc(r.paths, func(path string) bool {
-		target, err := filepath.EvalSymlinks(path)
-		return err == nil && target == main && path != r.main
-	})
+// readFiles fills texts with the files that it can read, and returns the first error. It skips links to the main file,
+// as authorized_keys2 often is one.
+func (r *keyring) readFiles() (failure error) {
+	if _, err := readKeys(r.user, r.main); err == nil {
+		main, _ := filepath.EvalSymlinks(r.main)
+		r.paths = slices.DeleteFunc(r.paths, func(path string) bool {
+			target, err := filepath.EvalSymlinks(path)
+			return err == nil && target == main && path != r.main
+		})
+	}
 
 	for _, path := range r.paths {
-		r.texts[path], err = readKeys(r.user, path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("keys of %s: %w", r.user.Name, err)
+		text, err := readKeys(r.user, path)
+		if err == nil {
+			r.texts[path] = text
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			failure = cmp.Or(failure, fmt.Errorf("keys of %s: %w", r.user.Name, err))
 		}
 	}
-	return nil
+	return failure
 }
 
 func readKeys(u account.User, path string) ([]byte, error) {

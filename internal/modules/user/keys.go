@@ -115,8 +115,15 @@ func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChan
 	if err != nil {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", err)
 	}
+	r, err := m.findKeyring(ctx, env, in.Name)
+	if err != nil {
+		return KeyChanged{Name: in.Name, Fingerprint: k.fingerprint()}, err
+	}
 	var options []string
-	out, err := m.changeKeys(ctx, env, in.Name, k.fingerprint(), in.DryRun, func(r *keyring) error {
+	out, err := m.changeKeys(ctx, r, in.Name, k.fingerprint(), in.DryRun, func(readErr error) error {
+		if readErr != nil { // That file may restrict the key.
+			return readErr
+		}
 		var path string
 		path, options = r.addKey(k)
 		if path == "" {
@@ -191,7 +198,12 @@ func (m machine) keyRemove(ctx context.Context, env *module.Env, in KeyRemoveIn)
 	if print == "" {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
 	}
-	out, err := m.changeKeys(ctx, env, in.Name, print, in.DryRun, func(r *keyring) error {
+	r, err := m.findWidestKeyring(ctx, env, in.Name)
+	if err != nil {
+		return KeyChanged{Name: in.Name, Fingerprint: print}, err
+	}
+	out, err := m.changeKeys(ctx, r, in.Name, print, in.DryRun, func(readErr error) error {
+		r.doubt = cmp.Or(readErr, r.doubt)
 		for path, text := range r.texts {
 			r.texts[path] = nil
 			for line := range bytes.Lines(text) {
@@ -205,6 +217,10 @@ func (m machine) keyRemove(ctx context.Context, env *module.Env, in KeyRemoveIn)
 		}
 		return nil
 	})
+	if err == nil && r.doubt != nil {
+		return out, call.Errorf(call.Failed, "the key may still work; fix the cause and repeat the call: %s",
+			call.DetailOf(r.doubt))
+	}
 	if err == nil && !out.Changed && damage != nil { // the whole key may still open the account
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
 	}
@@ -234,27 +250,23 @@ func fingerprintOf(text string) (string, error) {
 	return k.fingerprint(), damage
 }
 
-// changeKeys writes those texts of an account's keyring that change has replaced. It does not lock the accounts: while
-// it waited for a copy to the home directory, nobody could lock a user.
+// changeKeys writes those texts of a keyring that change has replaced. change gets the error of a file that could not
+// be read. A file that cannot be written does not stop the others.
+//
+// It does not lock the accounts: while it waited for a copy to the home directory, nobody could lock a user.
 func (m machine) changeKeys(
-	ctx context.Context, env *module.Env, name, print string, dry bool, change func(*keyring) error,
+	ctx context.Context, r *keyring, name, print string, dry bool, change func(readErr error) error,
 ) (KeyChanged, error) {
 	out := KeyChanged{Name: name, Fingerprint: print}
-	r, err := m.findKeyring(ctx, env, name)
-	if err != nil {
-		return out, err
-	}
 	unlock, err := place.LockAll(ctx, r.paths, place.Follow)
 	if err != nil {
 		return out, err
 	}
 	defer unlock()
 
-	if err := r.readFiles(); err != nil {
-		return out, err
-	}
+	readErr := r.readFiles()
 	before := maps.Clone(r.texts)
-	if err := change(r); err != nil {
+	if err := change(readErr); err != nil {
 		return out, err
 	}
 	if ctx.Err() != nil { // sshd may have been stopped before its answer.
@@ -279,7 +291,8 @@ func (m machine) changeKeys(
 			continue
 		case !dry:
 			if err := m.writeKeys(r.user, path, after); err != nil {
-				return out, fmt.Errorf("keys of %s: %w", name, err)
+				refusal = fmt.Errorf("keys of %s: %w", name, err)
+				continue
 			}
 		case !textdiff.IsPrivate(ctx):
 			diff, _ := textdiff.Unified(path, before[path], after)

@@ -62,7 +62,7 @@ func (m machine) changeAccount(ctx context.Context, env *module.Env, in ModifyIn
 	if err := m.mayModify(ctx, env, u, in); err != nil {
 		return out, err
 	}
-	args, err := m.differing(u, s, in)
+	args, err := m.differing(ctx, env, u, s, in)
 	if err != nil || len(args) == 0 {
 		return out, err
 	}
@@ -93,7 +93,9 @@ func (m machine) afterFailure(before account.User, secret account.Secret, in Mod
 }
 
 // differing returns the arguments of usermod(8) for the fields that differ.
-func (m machine) differing(u account.User, s account.Secret, in ModifyIn) ([]string, error) {
+func (m machine) differing(
+	ctx context.Context, env *module.Env, u account.User, s account.Secret, in ModifyIn,
+) ([]string, error) {
 	var args []string
 	option := func(name, want, is string) {
 		if want != "" && want != is {
@@ -108,7 +110,7 @@ func (m machine) differing(u account.User, s account.Secret, in ModifyIn) ([]str
 		}
 	}
 	if in.Group != "" {
-		g, err := m.NeedGroup(in.Group)
+		g, err := m.LookUpGroup(ctx, env, in.Group)
 		if err != nil {
 			return nil, err
 		}

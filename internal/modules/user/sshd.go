@@ -1,12 +1,13 @@
 package user
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -19,21 +20,27 @@ import (
 // sshdSettings has the values of sshd_config(5) for one account, by their keywords in lower case.
 type sshdSettings map[string]string
 
-// askSSHD returns nil if the machine has no sshd, and also a warning if its sshd does not answer.
-func (m machine) askSSHD(ctx context.Context, env *module.Env, u account.User) (_ sshdSettings, warning string) {
+// askSSHD returns nil if the machine has no sshd.
+func (m machine) askSSHD(ctx context.Context, env *module.Env, u account.User) (sshdSettings, error) {
 	sshd, err := process.Find("sshd")
 	if err != nil || m.Root != "" {
-		return nil, ""
+		return nil, nil
 	}
 
+	// sshd fails if a Match block tests something that the connection lacks.
+	connection := "host=,addr=,laddr=,lport=22,user=" + u.Name
 	// With -G, which is new in OpenSSH 9.3, sshd needs neither its host keys nor its directory in /run.
-	connection := "host=,addr=,user=" + u.Name
-	text, err := process.Output(ctx, env, sshd, "-TG", "-C", connection)
+	text, err := process.Output(ctx, env, sshd, "-TG", "-C", "rdomain=,"+connection)
 	if err != nil {
-		text, err = process.Output(ctx, env, sshd, "-T", "-C", connection)
+		text, err = process.Output(ctx, env, sshd, "-T", "-C", "rdomain=,"+connection)
 	}
 	if err != nil {
-		return nil, fmt.Sprintf("only the default files of keys were used, because sshd -T fails: %v", err)
+		// Debian has this directory only while sshd runs. It stays, because sshd may start at any moment.
+		_ = os.Mkdir("/run/sshd", 0o755)
+		text, err = process.Output(ctx, env, sshd, "-T", "-C", connection) // OpenSSH before 7.7 has no rdomain.
+	}
+	if err != nil {
+		return nil, fmt.Errorf("sshd -T fails: %w", err)
 	}
 
 	settings := sshdSettings{}
@@ -41,15 +48,16 @@ func (m machine) askSSHD(ctx context.Context, env *module.Env, u account.User) (
 		keyword, value := word(line)
 		settings[strings.ToLower(keyword)] = value
 	}
-	return settings, ""
+	return settings, nil
 }
 
-// checkUsable returns an error if sshd would ignore a file of keys. The file and its directory may be missing.
+// checkUsable returns an error if every sshd would ignore a file of keys, and sets the warning if some would. The file
+// and its directory may be missing.
 func (m machine) checkUsable(ctx context.Context, env *module.Env, r *keyring, path string) error {
 	if _, err := os.Stat(filepath.Dir(filepath.Dir(path))); err != nil || r.sshd == nil {
 		return err
 	}
-	groups, err := m.Groups()
+	gids, err := listGIDs(ctx, env, r.user)
 	if err != nil {
 		return err
 	}
@@ -60,7 +68,7 @@ func (m machine) checkUsable(ctx context.Context, env *module.Env, r *keyring, p
 		path, access = filepath.Dir(path), "-x"
 		existing, err = filepath.EvalSymlinks(path)
 	}
-	if isDenied(ctx, env, r.user, groups, access, path) {
+	if isDenied(ctx, env, r.user, gids, access, path) {
 		return call.Errorf(call.Failed, "sshd would ignore the key, because %s cannot read %s", r.user.Name, path)
 	}
 	if r.sshd["strictmodes"] == "no" {
@@ -69,39 +77,72 @@ func (m machine) checkUsable(ctx context.Context, env *module.Env, r *keyring, p
 
 	home, _ := filepath.EvalSymlinks(r.user.Home) // Without a home, sshd checks all directories.
 	for path = existing; ; path = filepath.Dir(path) {
-		info, err := os.Stat(path)
-		if err == nil && isOpenToOthers(info, r.user, groups) {
-			err = call.Errorf(call.Failed, "sshd would ignore the key, because other users can write to %s", path)
-		}
+		err := m.checkWriters(r, gids, path)
 		if err != nil || path == home || path == "/" {
 			return err
 		}
 	}
 }
 
-// isDenied runs test(1) with the account's rights, with which sshd opens the file too.
-func isDenied(ctx context.Context, env *module.Env, u account.User, groups []account.Group, args ...string) bool {
-	c := process.Tool(env, "/usr/bin/test", args...)
-	c.Credential = &syscall.Credential{Uid: u.UID, Gid: u.GID}
-	for _, g := range groups {
-		if slices.Contains(g.Members, u.Name) {
-			c.Credential.Groups = append(c.Credential.Groups, g.GID)
+// listGIDs returns the groups that a login gets, including those of a directory service.
+func listGIDs(ctx context.Context, env *module.Env, u account.User) (gids []uint32, _ error) {
+	id, err := process.Find("id")
+	if err != nil {
+		return nil, err
+	}
+	text, err := process.Output(ctx, env, id, "-G", "--", u.Name)
+	for number := range strings.FieldsSeq(string(text)) {
+		if gid, err := strconv.ParseUint(number, 10, 32); err == nil {
+			gids = append(gids, uint32(gid))
 		}
 	}
+	return gids, err
+}
+
+// isDenied tests a path with the account's rights, with which sshd opens the file too. It uses the shell's own test,
+// because the program of uutils ignores supplementary groups.
+func isDenied(ctx context.Context, env *module.Env, u account.User, gids []uint32, access, path string) bool {
+	c := process.Tool(env, "/bin/sh", "-c", `test "$@"`, "sh", access, path)
+	c.Credential = &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: gids}
 	_, err := process.System.Output(ctx, c)
 	status, _ := process.Status(err)
 	return status == 1
 }
 
-// isOpenToOthers is the rule of StrictModes. Debian's sshd lets a group write if the account is its only member.
-func isOpenToOthers(info fs.FileInfo, u account.User, groups []account.Group) bool {
-	st := info.Sys().(*syscall.Stat_t)
-	isOwnGroup := slices.ContainsFunc(groups, func(g account.Group) bool {
-		return g.GID == st.Gid && g.Name == u.Name && (g.Members == nil || slices.Equal(g.Members, []string{u.Name}))
-	})
-	forbidden := fs.FileMode(0o022)
-	if _, err := os.Stat("/etc/debian_version"); err == nil && isOwnGroup {
-		forbidden = 0o002
+// checkWriters returns an error if other users can write to a path, which StrictModes forbids.
+func (m machine) checkWriters(r *keyring, gids []uint32, path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
 	}
-	return st.Uid != 0 && st.Uid != u.UID || info.Mode()&forbidden != 0
+	st := info.Sys().(*syscall.Stat_t)
+	isOpen := st.Uid != 0 && st.Uid != r.user.UID || st.Mode&syscall.S_IWOTH != 0
+
+	if st.Mode&syscall.S_IWGRP != 0 {
+		isLocal, hasOthers := m.describeGroup(st.Gid, r.user)
+		isOpen = isOpen || hasOthers || !slices.Contains(gids, st.Gid)
+		// Debian's sshd lets a group write if the account is its only member.
+		if _, err := os.Stat("/etc/debian_version"); err != nil || !isLocal {
+			r.warning = cmp.Or(r.warning, "sshd may ignore the key, because a group can write to "+path)
+		}
+	}
+	if isOpen {
+		return call.Errorf(call.Failed, "sshd would ignore the key, because other users can write to %s", path)
+	}
+	return nil
+}
+
+// describeGroup reports whether the machine's files have a group, and whether they give it a member other than u.
+func (m machine) describeGroup(gid uint32, u account.User) (isLocal, hasOthers bool) {
+	users, _ := m.Users() // Files that cannot be read prove nothing.
+	hasOthers = slices.ContainsFunc(users, func(o account.User) bool { return o.GID == gid && o.UID != u.UID })
+
+	groups, _ := m.Groups()
+	for _, g := range groups {
+		if g.GID == gid {
+			isLocal = true
+			hasOthers = hasOthers || slices.ContainsFunc(g.Members, func(name string) bool { return name != u.Name })
+		}
+	}
+	return isLocal, hasOthers
 }

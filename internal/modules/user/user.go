@@ -19,7 +19,8 @@ import (
 var Module = module.Module{
 	Name: "user",
 	Doc: "Manages the local accounts in /etc/passwd with the programs of the shadow suite. Accounts of a directory " +
-		"service are not shown. You give a password as a hash, such as `openssl passwd -6` prints. The agent " +
+		"service are not shown, but the methods for ssh keys accept them, and a primary group may come from " +
+		"there. You give a password as a hash, such as `openssl passwd -6` prints. The agent " +
 		"never puts the hash on the command line of a program. An existing account may have any name. A new name " +
 		"has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an " +
 		"underscore.",
@@ -44,7 +45,10 @@ var Module = module.Module{
 				"give different options, which replace the old ones. To drop all options of a key, remove the "+
 				"key first.",
 			module.Change, here.keyAdd, module.MethodOptions{}),
-		module.Func("key_remove", "Removes an ssh key from an account.", module.Change, here.keyRemove, module.MethodOptions{}),
+		module.Func("key_remove",
+			"Removes an ssh key from an account. It cleans every file that it can, and then fails if the key may "+
+				"remain in another.",
+			module.Change, here.keyRemove, module.MethodOptions{}),
 	},
 }
 

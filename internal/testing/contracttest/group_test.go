@@ -77,12 +77,10 @@ func groupRows() []row {
 			witness: `not getent group crew; not getent gshadow crew`,
 		},
 		{
-			name:  "a group of a directory service",
-			given: `imitate_directory crew:x:5000:`,
-			call:  `group.remove crew`,
-			want:  refused,
-			says:  "directory service",
-			undo:  `umount /usr/bin/getent`,
+			name: "a group of a directory service",
+			call: `group.remove office`,
+			want: refused,
+			says: "directory service",
 		},
 		{
 			name: "a primary group",
@@ -102,6 +100,12 @@ func groupRows() []row {
 			given:   `echo crew:x:4321: >>/etc/group`,
 			call:    `group.join crew ann`,
 			witness: `prints 'ann crew' id -Gn ann`,
+		},
+		{
+			name:    "a user of a directory service",
+			given:   `groupadd crew`,
+			call:    `group.join crew dora`,
+			witness: `prints 'dora crew' id -Gn dora`,
 		},
 		{
 			name:  "one user is missing",
@@ -142,6 +146,14 @@ func groupRows() []row {
 			want:    failed,
 			says:    "run grpck",
 			witness: `prints 'ann crew' id -Gn ann`,
+		},
+		{
+			name:    "the primary group of a user of a directory service",
+			given:   `groupadd -g 4321 crew; sed -i s/5000:5000/5000:4321/ $DIRECTORY/passwd`,
+			call:    `group.leave crew dora`,
+			want:    refused,
+			says:    "primary group of dora",
+			witness: `prints crew id -Gn dora`,
 		},
 		{
 			name:  "the primary group",

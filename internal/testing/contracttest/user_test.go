@@ -2,20 +2,26 @@ package contracttest
 
 import "slices"
 
-// Each row of the modules user and group begins with the account ann, who has the password "old".
+// Each row of the modules user and group begins with the account ann, who has the password "old". The second
+// source of names, which stands in for LDAP, has the account dora and the groups dora and office.
 const (
 	prepareAccounts = `
 		useradd -m -u 2000 -p "$OLD" ann
 		sed -i 's/pam_unix.so/& nodelay/' /etc/pam.d/common-auth
 		sed -i /pam_systemd/d /etc/pam.d/common-session # Its processes would outlive a login.
 		for key in a b; do ssh-keygen -q -t ed25519 -N '' -f /srv/$key; done
-		tar -C / -cf /srv/accounts.tar home etc/{passwd,shadow,group,gshadow,subuid,subgid,login.defs}`
+		sed -i -E '/^(passwd|group|shadow):/s/$/ extrausers/' /etc/nsswitch.conf
+		echo dora:x:5000:5000::/home/dora:/bin/sh >$DIRECTORY/passwd
+		echo 'dora:*:20000::::::' >$DIRECTORY/shadow
+		printf '%s\n' dora:x:5000: office:x:5001: >$DIRECTORY/group
+		install -d -o dora -g dora /home/dora
+		tar -C / -cf /srv/accounts.tar home etc/{passwd,shadow,group,gshadow,subuid,subgid,login.defs} $DIRECTORY`
 	resetAccounts = `
 		rm -rf /home/* /root/.ssh /etc/ssh/sshd_config.d/row.conf
 		tar -C / -xf /srv/accounts.tar`
 	accountFunctions = `
 		OLD=$(perl -e 'print crypt "old", q($6$saltsalt)') NEW=$(perl -e 'print crypt "new", q($6$saltsalt)')
-		KEYS=/home/ann/.ssh/authorized_keys
+		KEYS=/home/ann/.ssh/authorized_keys DIRECTORY=/var/lib/extrausers
 		takes_password() { echo "$2" | setpriv --reuid nobody su "$1" -c true; }
 		takes_key() {
 			ssh -F none -o ProxyCommand='/usr/sbin/sshd -i' -o BatchMode=yes -o StrictHostKeyChecking=no \
@@ -23,9 +29,9 @@ const (
 		}
 		give_key() { install -d -o ann -g ann -m 700 ~ann/.ssh; install -o ann -g ann -m 600 "/srv/$1.pub" "$2"; }
 		configure_sshd() { printf '%s\n' "$@" >/etc/ssh/sshd_config.d/row.conf; }
-		imitate_directory() {
-			printf '#!/bin/sh\necho %s\n' "$1" | install /dev/stdin getent
-			mount --bind getent /usr/bin/getent
+		takes_key_on_port() {
+			ssh -F none -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
+				-i /srv/a -p "$1" ann@127.0.0.1 true
 		}
 		field() { getent "$1" "$2" | cut -d: -f"$3"; }`
 )
@@ -38,6 +44,7 @@ func userTable() table {
 		keeps:     `grep -vE '^(ann|bob):' /etc/passwd /etc/shadow`,
 		rows: slices.Concat(
 			userAddRows(), userChangeRows(), passwordRows(), keyAddRows(), keyOptionRows(), keyRemoveRows(),
+			keyConnectionRows(),
 		),
 	}
 }
@@ -79,6 +86,23 @@ func userAddRows() []row {
 			name:    "the primary group is among the others",
 			call:    `user.add bob group=staff groups=staff,tape`,
 			witness: `prints 'staff tape' id -Gn bob`,
+		},
+		{
+			name:    "a primary group of a directory service",
+			call:    `user.add bob group=office`,
+			witness: `prints office id -gn bob`,
+		},
+		{
+			name: "a supplementary group of a directory service",
+			call: `user.add bob groups=office`,
+			want: refused,
+			says: `in the files of this machine`,
+		},
+		{
+			name: "a gid in place of a name",
+			call: `user.add bob group=5001`,
+			want: refused,
+			says: "there is no group",
 		},
 		{
 			name:    "a home without parents",
@@ -180,6 +204,11 @@ func userChangeRows() []row {
 			name:    "uid and group",
 			call:    `user.modify ann uid=2001 group=staff`,
 			witness: `prints 2001:50 field passwd ann 3,4; prints 2001:50 stat -c %u:%g ~ann/.profile`,
+		},
+		{
+			name:    "a primary group of a directory service",
+			call:    `user.modify ann group=office`,
+			witness: `prints office id -gn ann`,
 		},
 		{
 			name:    "a new name",
@@ -295,12 +324,10 @@ func userChangeRows() []row {
 			undo:  `systemctl stop busy`,
 		},
 		{
-			name:  "an account of a directory service",
-			given: `imitate_directory bob:x:5000:5000::/:`,
-			call:  `user.remove bob`,
-			want:  refused,
-			says:  "directory service",
-			undo:  `umount /usr/bin/getent`,
+			name: "an account of a directory service",
+			call: `user.remove dora`,
+			want: refused,
+			says: "directory service",
 		},
 		{
 			name:  "root",

@@ -60,6 +60,55 @@ func keyAddRows() []row {
 			witness: `takes_key ann a`,
 		},
 		{
+			name:    "a home that its own group of another name can write to",
+			given:   `groupmod -n crew ann; chmod 775 ~ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; not grep warning <<<"$ANSWER"`,
+		},
+		{
+			name:    "a home that its own group with another member can write to",
+			given:   `give_key a $KEYS; gpasswd -a daemon ann; chmod 775 ~ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			want:    refused,
+			says:    "other users can write",
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "a home that a group of a directory service can write to",
+			given:   `chmod 775 ~dora`,
+			call:    `user.key_add dora "$(</srv/a.pub)"`,
+			says:    "sshd may ignore the key",
+			witness: `takes_key dora a`,
+		},
+		{
+			name:    "a home that everybody can write to",
+			given:   `give_key a $KEYS; chmod 757 ~ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			want:    refused,
+			says:    "other users can write",
+			witness: `not takes_key ann a`,
+		},
+		{
+			name: "a home behind a group of a directory service",
+			given: `sed -i '/^office:/s/$/ann/' $DIRECTORY/group
+				install -d -g office -m 750 homes; usermod -m -d /opt/row/homes/ann ann`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; not grep warning <<<"$ANSWER"`,
+		},
+		{
+			name: "a program test that ignores supplementary groups",
+			given: `usermod -G staff ann; install -d -g staff -m 750 keys
+				configure_sshd 'AuthorizedKeysFile /opt/row/keys/%u'; mount --bind /usr/bin/false /usr/bin/test`,
+			call:    `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a`,
+			undo:    `umount /usr/bin/test`,
+		},
+		{
+			name:    "an account of a directory service",
+			call:    `user.key_add dora "$(</srv/a.pub)"`,
+			witness: `takes_key dora a; prints dora stat -c %U ~dora/.ssh/authorized_keys`,
+		},
+		{
 			name:    "an open home without StrictModes",
 			given:   `chmod 777 ~ann; configure_sshd 'StrictModes no'`,
 			call:    `user.key_add ann "$(</srv/a.pub)"`,
@@ -192,6 +241,29 @@ func keyRemoveRows() []row {
 			guard: true,
 		},
 		{
+			name:    "the key beside the account's link to another file",
+			given:   `give_key a $KEYS; cp /srv/b.pub keys; ln -s /opt/row/keys ${KEYS}2`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			want:    failed,
+			says:    "not followed",
+			witness: `not takes_key ann a`,
+			keeps:   `cat keys`,
+		},
+		{
+			name:    "the first file is a link to the second",
+			given:   `give_key a ${KEYS}2; ln -s authorized_keys2 $KEYS`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			want:    failed,
+			says:    "not followed",
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "an account of a directory service",
+			given:   `install -D -m 644 /srv/a.pub ~dora/.ssh/authorized_keys`,
+			call:    `user.key_remove dora "$(</srv/a.pub)"`,
+			witness: `not takes_key dora a`,
+		},
+		{
 			name:    "a file of all accounts",
 			given:   `cp /srv/a.pub all; configure_sshd 'AuthorizedKeysFile .ssh/authorized_keys /opt/row/all'`,
 			call:    `user.key_remove ann "$(</srv/a.pub)"`,
@@ -215,10 +287,81 @@ func keyRemoveRows() []row {
 			witness: `not test -s ${KEYS}2`,
 		},
 		{
+			name:    "a broken configuration that names other files",
+			given:   `give_key a $KEYS; cp /srv/a.pub ann; configure_sshd 'AuthorizedKeysFile /opt/row/%u' Nonsense`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			want:    failed,
+			says:    "the key may still work",
+			witness: `not test -s $KEYS; not test -s ann`,
+			guard:   true,
+		},
+		{
 			name:    "no file",
 			call:    `user.key_remove ann "$(</srv/a.pub)"`,
 			want:    unchanged,
 			witness: `not takes_key ann a`,
+		},
+	}
+}
+
+// keyConnectionRows log in through Debian's ssh.service or ssh.socket, whose answer depends on the connection.
+func keyConnectionRows() []row {
+	const (
+		restart = `
+			systemctl reset-failed; systemctl restart ssh`
+		restore = `configure_sshd; systemctl stop ssh.socket` + restart
+	)
+	return []row{
+		{
+			name: "a central directory beside a block for a port",
+			given: `cp /srv/a.pub ann
+				configure_sshd 'AuthorizedKeysFile /opt/row/%u' 'Match LocalPort 2222' 'X11Forwarding no'` + restart,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 22`,
+			undo:    restore,
+			guard:   true,
+		},
+		{
+			name: "a block for a port names another file",
+			given: `give_key a $KEYS; cp /srv/a.pub ann
+				configure_sshd 'Port 22' 'Port 2222' 'Match LocalPort 2222' 'AuthorizedKeysFile /opt/row/%u'` + restart,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 2222; not takes_key_on_port 22`,
+			undo:    restore,
+		},
+		{
+			name: "a block for port 22 hides the default files",
+			given: `give_key a $KEYS
+				configure_sshd 'Port 22' 'Port 2222' 'Match LocalPort 22' 'AuthorizedKeysFile /opt/row/%u'` + restart,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 2222`,
+			undo:    restore,
+		},
+		{
+			name: "a block for an address names another file",
+			given: `cp /srv/a.pub ann
+				configure_sshd 'Match Address 127.0.0.0/8' 'AuthorizedKeysFile /opt/row/%u'` + restart,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 22`,
+			undo:    restore,
+			guard:   true,
+		},
+		{
+			name: "blocks for a local address and a routing domain",
+			given: `cp /srv/a.pub ann
+				configure_sshd 'AuthorizedKeysFile /opt/row/%u' 'Match LocalAddress 192.0.2.9' 'X11Forwarding no' \
+					'Match RDomain blue' 'X11Forwarding no'` + restart,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 22`,
+			undo:    restore,
+		},
+		{
+			name: "an idle socket",
+			given: `cp /srv/a.pub ann; configure_sshd 'AuthorizedKeysFile /opt/row/%u'
+				systemctl reset-failed; systemctl stop ssh; systemctl start ssh.socket; not test -e /run/sshd`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `trap 'systemctl stop ssh.service' EXIT; takes_key_on_port 22 2>&1 | grep 'Permission denied'`,
+			undo:    restore,
 		},
 	}
 }
@@ -228,8 +371,7 @@ func keyOptionRows() (rows []row) {
 	const (
 		listen = `systemd-run -u row-sshd systemd-socket-activate -l 127.0.0.1:2299 -a --inetd /usr/sbin/sshd -i
 			await bash -c ': </dev/tcp/127.0.0.1/2299'; give_key a $KEYS; `
-		login = `ssh -F none -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
-			-i /srv/a -p 2299 ann@127.0.0.1 true; `
+		login   = `takes_key_on_port 2299; `
 		stop    = `systemctl stop row-sshd; systemctl reset-failed`
 		unusual = `expiry-time="20990231",Expiry-Time="20990101235961utc",environment="1_a=",tunnel="ANY",` +
 			`from="127.0/8,!10.0.0.0/8,::1/128,*.example,a/b,10.0.0.1/255.0.0.0",permitlisten="80",` +
