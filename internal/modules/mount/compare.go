@@ -87,7 +87,8 @@ func compareOptions(m *mountinfo.Mount, o options) (unchecked string, _ error) {
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		value := wanted[name]
 		actual, isShown := shown[name]
-		_, isOpposed := shown[oppositeOf(name)]
+		_, showsOpposite := shown[oppositeOf(name)]
+		isOpposed := showsOpposite && (value == "" || value == "1") // The kernel shows barrier=0 as nobarrier.
 		switch {
 		case isShown && isSameValue(actual, value):
 		case isOpposed, isShown && slices.Contains(comparableOptions, name) && isNumber(actual) == isNumber(value):

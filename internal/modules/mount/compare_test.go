@@ -19,6 +19,8 @@ func TestOptionsAreComparedInTheKernelsSpelling(t *testing.T) {
 		{"tmpfs", "rw", "rw,size=1024k,uid=7", "size=1048000,uid=ann,mode=01777", "uid"},
 		{"ext4", "rw", "ro", "defaults", "conflict"},
 		{"ext4", "rw", "rw,discard", "nodiscard", "conflict"},
+		{"ext4", "rw", "rw,nobarrier", "barrier=0", "barrier"},
+		{"ext4", "rw", "rw,nobarrier", "barrier=1", "conflict"},
 		{"ext4", "rw,relatime", "rw", "noatime", "conflict"},
 		{"iso9660", "ro", "ro", "defaults", ""},
 		{"fuse.sshfs", "rw,nosuid,nodev", "rw", "defaults", ""},
@@ -33,6 +35,25 @@ func TestOptionsAreComparedInTheKernelsSpelling(t *testing.T) {
 		}
 		if got != tt.want {
 			t.Errorf("compareOptions(%+v) = %q, %v", tt, got, err)
+		}
+	}
+}
+
+func TestTypeMattersOnlyWithoutDeviceOrServer(t *testing.T) {
+	for _, tt := range []struct {
+		source, shown, wanted string
+		differs               bool
+	}{
+		{"files:/home", "nfs4", "nfs", false},
+		{"files:volume", "fuse.glusterfs", "glusterfs", false},
+		{"//files/home", "cifs", "smb3", false},
+		{"/dev/sdb1", "fuseblk", "ntfs-3g", false},
+		{"none", "tmpfs", "ramfs,tmpfs", false},
+		{"none", "tmpfs", "auto", false},
+		{"none", "tmpfs", "ramfs", true},
+	} {
+		if got := isOtherType(&mountinfo.Mount{Source: tt.source, Type: tt.shown}, tt.wanted); got != tt.differs {
+			t.Errorf("isOtherType(%+v) = %t", tt, got)
 		}
 	}
 }

@@ -278,7 +278,7 @@ func checkExisting(
 			return Changed{}, err
 		}
 	case !sameSource(there.Source, in.Source) && !hasTag(ctx, there, in.Source) && !isLoopOf(there.Source, in.Source),
-		in.Type != "" && in.Type != "auto" && !slices.Contains(strings.Split(in.Type, ","), there.Type):
+		isOtherType(there, in.Type):
 		return Changed{}, call.Errorf(call.Conflict, "%s (%s) is mounted on %s", there.Source, there.Type, p.Path())
 	}
 
@@ -287,6 +287,15 @@ func checkExisting(
 		return Changed{}, call.Errorf(call.Conflict, "%s; add the option remount, or unmount it", call.DetailOf(err))
 	}
 	return Changed{Unchecked: unchecked}, nil
+}
+
+// isOtherType reports whether the type tells a mount from the requested one, which has the same source. A device or a
+// server's directory identifies its file system, whose type may have another name in the kernel, as nfs4 for nfs.
+func isOtherType(m *mountinfo.Mount, types string) bool {
+	if types == "" || types == "auto" || strings.ContainsAny(m.Source, "/:") {
+		return false
+	}
+	return !slices.Contains(strings.Split(types, ","), m.Type)
 }
 
 // hasTag reports whether source is a tag of the mounted device. findmnt also knows that without udev's links.

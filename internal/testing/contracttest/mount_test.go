@@ -7,9 +7,17 @@ func mountTable() table {
 			entry() { echo "small /opt/row/m tmpfs $1 0 0" >>/etc/fstab; }
 			listed() { findmnt --fstab -no OPTIONS /opt/row/m; }
 			has() { for option; do findmnt -no OPTIONS m | grep -w "$option" || return; done; }
+			ext4() {
+				local device
+				[ -e /dev/loop-control ] || mknod /dev/loop-control c 10 237
+				device=$(losetup -f | cut -d' ' -f1)
+				[ -e "$device" ] || mknod "$device" b 7 "${device#/dev/loop}"
+				mkdir m; mkfs.ext4 -q /srv/image 8M; mount -o "loop,$1" /srv/image m
+			}
 			occupy() { systemd-run -u occupant -p Type=exec --working-directory=/opt/row/m sleep 1d; }`,
 		reset: `
 			while grep -q ' /opt/row/' /proc/mounts; do umount -lq /opt/row/* /opt/row/m/sub || :; done
+			rm -f /srv/image
 			echo 'other /mnt/other tmpfs noauto 0 0' >/etc/fstab; chmod 640 /etc/fstab`,
 		keeps: `stat -c '%U %a' /etc/fstab; findmnt --fstab /mnt/other`,
 		rows: []row{
@@ -58,6 +66,42 @@ func mountTable() table {
 				call:  `mount.mount /opt/row/m other tmpfs`,
 				want:  refused,
 				says:  "small (tmpfs) is mounted",
+			},
+			{
+				name:  "another type",
+				given: `tmpfs rw`,
+				call:  `mount.mount /opt/row/m small ramfs`,
+				want:  refused,
+				says:  "small (tmpfs) is mounted",
+			},
+			{
+				name: "a type that the kernel calls otherwise",
+				given: `mkdir a m; touch a/f; [ -e /dev/fuse ] || mknod /dev/fuse c 10 229
+					printf '#!/bin/sh\nexec bindfs -o subtype=glusterfs /opt/row/a "$2" -o "fsname=$1"\n' |
+						install /dev/stdin /sbin/mount.glusterfs`,
+				call:    `mount.mount /opt/row/m server:/volume glusterfs`,
+				witness: `test -e m/f; prints 'server:/volume fuse.glusterfs' findmnt -nro SOURCE,FSTYPE m`,
+				undo:    `rm /sbin/mount.glusterfs`,
+			},
+			{
+				name:    "an option that the kernel shows as its opposite",
+				given:   `ext4 barrier=0`,
+				call:    `mount.mount /opt/row/m /srv/image ext4 options=barrier=0`,
+				want:    unchanged,
+				witness: `has nobarrier`,
+			},
+			{
+				name:    "a remount to an option that the kernel shows as its opposite",
+				given:   `ext4 rw`,
+				call:    `mount.mount /opt/row/m /srv/image ext4 options=remount,barrier=0`,
+				witness: `has nobarrier`,
+			},
+			{
+				name:  "an option that is turned off",
+				given: `ext4 barrier=0`,
+				call:  `mount.mount /opt/row/m /srv/image ext4 options=barrier=1`,
+				want:  refused,
+				says:  "other options",
 			},
 			{
 				name:  "a label, and a tmpfs is there",
