@@ -33,6 +33,19 @@ func hasValue(actual, wanted string) bool {
 	return slices.Equal(strings.Fields(actual), strings.Fields(wanted))
 }
 
+// wasRoundedUp reports whether the kernel has raised a number no further than to the next tick of its clock, or to the
+// next power of two.
+func wasRoundedUp(actual, written string) bool {
+	const longestTick = 10 // milliseconds
+
+	have, want := parseNumbers(actual), parseNumbers(written)
+	if len(have) != 1 || len(want) != 1 || want[0] <= 0 {
+		return false
+	}
+	excess := have[0] - want[0]
+	return excess > 0 && excess < max(longestTick, want[0])
+}
+
 // wasAltered reports whether the kernel has limited a number or cut a text. It may also respell a value: the ports
 // 1,2,3 become 1-3, and a mask gets leading zeros.
 func wasAltered(actual, written string) bool {

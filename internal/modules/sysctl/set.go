@@ -34,6 +34,7 @@ type Set struct {
 	Old     string `json:"old,omitempty" doc:"its previous value"`
 	Value   string `json:"value,omitempty" doc:"its value now as the kernel reports it, or the value that it would get"`
 	Diff    string `json:"diff,omitempty" doc:"the changes to the file of persistent values"`
+	Warning string `json:"warning,omitempty" doc:"only from set: says that the kernel has rounded the value up"`
 }
 
 func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
@@ -68,8 +69,10 @@ func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 		}
 	}
 
-	if out.Changed && !in.DryRun {
-		if err := write(root, file, in.Value); err != nil {
+	// Writing the same value can have effects: net.ipv6.conf.all passes it on to each interface. It can also be
+	// refused, as in a container, which is no failure.
+	if !in.DryRun {
+		if err := write(root, file, in.Value); err != nil && out.Changed {
 			return Set{}, fault(shown, err)
 		}
 	}
@@ -84,6 +87,10 @@ func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 		out.Changed = out.Changed || kept
 	}
 
+	if wasRoundedUp(out.Value, in.Value) {
+		out.Warning = fmt.Sprintf("the kernel has rounded %s up to %s", shown, out.Value)
+		return out, nil
+	}
 	// The value is kept all the same: a boot may find the huge pages that the kernel lacks now.
 	if wasAltered(out.Value, in.Value) {
 		return out, call.Errorf(call.Failed, "the kernel has set %s to %q instead", shown, out.Value)

@@ -47,6 +47,27 @@ func TestEdit(t *testing.T) {
 	}
 }
 
+func TestRoundingIsToldFromLimiting(t *testing.T) {
+	for _, tt := range []struct {
+		written, actual string
+		want            bool
+	}{
+		{"250", "252", true},
+		{"1", "10", true},
+		{"40000", "65536", true},
+		{"250", "250", false},
+		{"1024", "1023", false},
+		{"1024", "2048", false},
+		{"0", "4", false},
+		{"70 80", "72", false},
+		{"cubic", "reno", false},
+	} {
+		if got := wasRoundedUp(tt.actual, tt.written); got != tt.want {
+			t.Errorf("wasRoundedUp(%q, %q) = %t; want %t", tt.actual, tt.written, got, tt.want)
+		}
+	}
+}
+
 func FuzzEdit(f *testing.F) {
 	f.Add([]byte("a.b = 1\n# x\n"), "2")
 	f.Fuzz(func(t *testing.T, old []byte, value string) {

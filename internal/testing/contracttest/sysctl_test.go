@@ -10,7 +10,7 @@ func sysctlTable() table {
 				local key=net.ipv4.ip_default_ttl before=$(ttl)
 				sysctl -q $key=64; /lib/systemd/systemd-sysctl --prefix=$key; ttl; sysctl -q $key="$before"
 			}`,
-		prepare: `mount --bind /proc/sys/net/ipv4 /proc/sys/net/ipv4; mount -o remount,bind,rw /proc/sys/net/ipv4`,
+		prepare: `for dir in /proc/sys/net/ipv[46]; do mount --bind $dir $dir; mount -o remount,bind,rw $dir; done`,
 		reset:   `rm -f /etc/sysctl.d/*; sysctl net.ipv4.ip_default_ttl=64`,
 		state:   `sysctl net.ipv4.ip_{default_ttl,local_port_range,local_reserved_ports}`,
 		rows: []row{
@@ -81,6 +81,25 @@ func sysctlTable() table {
 				want:    failed,
 				says:    "instead",
 				witness: `prints 70 ttl`,
+			},
+			{
+				name:    "a time that the kernel rounds to its clock",
+				call:    `sysctl.set net.ipv4.neigh.lo.retrans_time_ms 250`,
+				witness: `sysctl -n net.ipv4.neigh.lo.retrans_time_ms | grep -x '25[0-9]'`,
+			},
+			{
+				name:    "the same value, which reaches the interfaces",
+				given:   `sysctl net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.eth0.disable_ipv6=0`,
+				call:    `sysctl.set net.ipv6.conf.all.disable_ipv6 1 persist=true`,
+				witness: `prints 1 sysctl -n net.ipv6.conf.eth0.disable_ipv6`,
+				undo:    `sysctl net.ipv6.conf.all.disable_ipv6=0`,
+			},
+			{
+				name:    "the same value, which cannot be written",
+				given:   `not test -w /proc/sys/net/core/somaxconn`,
+				call:    `sysctl.set net.core.somaxconn "$(sysctl -n net.core.somaxconn)"`,
+				want:    unchanged,
+				witness: `sysctl net.core.somaxconn`,
 			},
 			{
 				name:    "a list that the kernel respells",
