@@ -116,6 +116,10 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	}
 	if err == nil && o.verb == "install" {
 		out.MarkedManual, err = s.markRequested(ctx, requested)
+		if _, isLocked := errors.AsType[*lockTimeout](err); isLocked { // The packages are installed all the same.
+			out.warn("installed, but not protected from automatic removal", []string{err.Error()})
+			err = nil
+		}
 		out.MarkedManual = slices.DeleteFunc(out.MarkedManual, func(word string) bool {
 			// apt marks by itself what it changes, so only a dry run would list that.
 			return slices.ContainsFunc(changes, func(c Change) bool { return means(word, c.Name, c.Arch) })

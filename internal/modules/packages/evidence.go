@@ -16,6 +16,8 @@ var corePackages = strings.Fields("glibc libc6 openssl systemd kernel kernel-def
 type ownRepos struct {
 	names     []string
 	markFixes bool // markFixes reports whether one of them marks security fixes.
+	// uncovered has those of apt's sources whose component, such as universe, has no source of security fixes.
+	uncovered []string
 }
 
 // findDoubt returns why a list of security updates proves nothing on this machine, or "".
@@ -48,13 +50,29 @@ func (a *aptManager) findOwnRepos(ctx context.Context) (ownRepos, error) {
 		return ownRepos{}, err
 	}
 	core, err := a.output(ctx, a.cache, append([]string{"policy"}, corePackages...)...)
-	return parseOwnSources(policy, core), err
+	own := parseOwnSources(policy, core)
+	if err != nil || !own.markFixes || len(own.uncovered) == 0 {
+		return own, err
+	}
+
+	// apt does not list an empty component of the security suite. So only a waiting update raises a doubt.
+	all, err := a.available(ctx, nil, false)
+	if err != nil {
+		return own, err
+	}
+	waiting, err := a.newerVersions(ctx, all.updates)
+	unmarked := slices.DeleteFunc(own.uncovered, func(source string) bool {
+		isFromSource := func(u Update) bool { return slices.Contains(waiting.of(u).sources, source) }
+		return !slices.ContainsFunc(all.updates, isFromSource)
+	})
+	return ownRepos{names: unmarked, markFixes: len(unmarked) == 0}, err
 }
 
 // parseOwnSources takes the output of apt-cache policy, without names and with corePackages. Only the sources with
 // the highest priority count: APT::Default-Release "bookworm" hides all updates of bookworm-security.
 func parseOwnSources(policy, core string) (own ownRepos) {
 	security, highest := parseSecuritySources(policy), math.MinInt
+	components := map[string]string{} // by source
 	for line := range strings.Lines(strings.ReplaceAll(policy, "\n     release ", "\t")) {
 		line, release, _ := strings.Cut(strings.TrimSpace(line), "\t")
 		number, source, _ := strings.Cut(line, " ")
@@ -71,6 +89,15 @@ func parseOwnSources(policy, core string) (own ownRepos) {
 		}
 		own.names = append(own.names, source)
 		own.markFixes = own.markFixes || security[source]
+		_, component, _ := strings.Cut(release, ",c=")
+		components[source], _, _ = strings.Cut(component, ",")
+	}
+
+	for _, source := range own.names {
+		hasItsFixes := func(other string) bool { return security[other] && components[other] == components[source] }
+		if !slices.ContainsFunc(own.names, hasItsFixes) {
+			own.uncovered = append(own.uncovered, source)
+		}
 	}
 	return own
 }

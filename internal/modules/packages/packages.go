@@ -35,6 +35,8 @@ var Module = module.Module{
 		"package. With security=true, an answer warns that the security state is unknown unless one of the " +
 		"distribution's own enabled repositories marks security fixes. These are the repositories that have the C " +
 		"library, openssl, systemd or the kernel; with apt, only those of them that have the highest priority. " +
+		"The state is also unknown while an update waits in a component of Ubuntu, such as universe, that the " +
+		"security suite in use lacks. " +
 		"CentOS Stream and Tumbleweed mark no fixes, so their state is known only while no update waits at all.",
 	Methods: []module.Method{
 		module.Func("list", "Lists installed and partly installed packages, by name.",
@@ -45,7 +47,8 @@ var Module = module.Module{
 		module.Func("install", "Installs missing packages and their dependencies. apt also removes packages that "+
 			"conflict with them, with a warning; no_remove=true forbids that. With apt and dnf, a named package that "+
 			"is present as a dependency is marked as manually installed, so that it is not removed automatically. "+
-			"zypper has no command for that.", module.Change, here.install, long),
+			"zypper has no command for that. If only this mark is missing when lock_wait expires, the call warns.",
+			module.Change, here.install, long),
 		module.Func("upgrade", "Upgrades packages to the newest version. It fails if a package that you name is "+
 			"kept back, and warns if one is not installed.", module.Change, here.upgrade, long),
 		module.Func("remove", "Removes packages, and those that depend on them.", module.Destroy, here.remove, long),
@@ -176,7 +179,7 @@ type Changed struct {
 	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased, pinned or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
 	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
 	Note     string   `json:"note,omitempty" doc:"what is still running after the call has timed out or was cancelled"`
-	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown. It also names the packages that are removed as a side effect, and those that an upgrade names but that are not installed"`
+	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown. It also names the packages that are removed as a side effect, and those that an upgrade names but that are not installed. In an install, it says if packages could not be marked as manually installed"`
 
 	MarkedManual []string `json:"marked_manual,omitempty" doc:"named packages that were present as dependencies, and whose only change is that they are now marked as manually installed"`
 }

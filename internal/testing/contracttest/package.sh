@@ -102,6 +102,18 @@ index_debs() {
 	echo "deb [trusted=yes] file:$PWD ./" >>/etc/apt/sources.list
 }
 
+# make_pocket SUITE COMPONENT: turns the repository SUITE.COMPONENT into a part of Ubuntu's archive.
+make_pocket() (
+	architecture=$(dpkg --print-architecture)
+	index=$2/binary-$architecture/Packages
+	mv "/srv/repos/$1.$2" /opt/row
+	cd "/opt/row/$1.$2" || return
+	index_debs "$1"
+	install -D Packages "dists/$1/$index"
+	sed "s| Packages$| $index|; 1i Origin: Ubuntu" Release >"dists/$1/Release"
+	sed -i "\$c deb [trusted=yes arch=$architecture] file:$PWD $1 $2" /etc/apt/sources.list
+)
+
 index_rpms() {
 	createrepo_c -q --no-database .
 	[ ! -e updateinfo.xml ] || modifyrepo_c updateinfo.xml repodata

@@ -243,6 +243,21 @@ func listInstallRows() []row {
 			want:    changed,
 			witness: `prints t-c list_automatic`,
 		}),
+		withManagers("apt", row{
+			name: "marked automatic, while the lock is taken",
+			given: `offer t-a 1; offer t-b 1 'Requires: t-a'; pull t-b
+				printf '%s\n' 'import fcntl, time' 'lock = open("/var/lib/dpkg/lock-frontend", "w")' \
+					'fcntl.lockf(lock, fcntl.LOCK_EX)' 'open("/opt/row/locked", "w")' 'time.sleep(600)' >lock.py
+				systemd-run -u locker python3 /opt/row/lock.py
+				await test -e locked`,
+			// A dry run does not look at the lock, so the line leaves that flag out.
+			line:    `dominion call ${@#--dry-run} m1 package.install t-a lock_wait=1s`,
+			method:  "package.install",
+			want:    unchanged,
+			says:    `not protected from automatic removal`,
+			witness: `installed t-a=1 t-b=1; prints t-a list_automatic`,
+			undo:    `systemctl stop locker`,
+		}),
 		withManagers("apt dnf", row{
 			name:    "marked automatic, in another version",
 			given:   `offer t-a 1; offer t-c 1; offer t-b 1 'Requires: t-a, t-c'; pull t-b; offer t-a 2`,
@@ -434,6 +449,24 @@ func listSecurityRows() []row {
 			want:    unchanged,
 			says:    `mark no security fixes`,
 			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is unknown`,
+		}),
+		withManagers("apt", row{
+			name: "an update in a component without fixes",
+			given: `have t-a 1; repo=noble-updates.universe offer t-a 2; make_pocket noble-updates universe
+				repo=noble-security.main offer kernel 1; make_pocket noble-security main`,
+			call:    `package.upgrade security=true`,
+			want:    unchanged,
+			says:    `noble-updates/universe`,
+			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is unknown`,
+		}),
+		withManagers("apt", row{
+			name: "no update in a component without fixes",
+			given: `have t-a 1; repo=noble-updates.universe offer t-b 1; make_pocket noble-updates universe
+				repo=noble-updates.main offer t-a 2; make_pocket noble-updates main
+				repo=noble-security.main offer kernel 1; make_pocket noble-security main`,
+			call:    `package.upgrade security=true`,
+			want:    unchanged,
+			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is current`,
 		}),
 		withManagers("apt", row{
 			name: "a default release hides the fixes",
