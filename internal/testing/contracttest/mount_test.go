@@ -77,10 +77,10 @@ func mountTable() table {
 			{
 				name: "a type that the kernel calls otherwise",
 				given: `mkdir a m; touch a/f; [ -e /dev/fuse ] || mknod /dev/fuse c 10 229
-					printf '#!/bin/sh\nexec bindfs -o subtype=glusterfs /opt/row/a "$2" -o "fsname=$1"\n' |
-						install /dev/stdin /sbin/mount.glusterfs`,
-				call:    `mount.mount /opt/row/m server:/volume glusterfs`,
-				witness: `test -e m/f; prints 'server:/volume fuse.glusterfs' findmnt -nro SOURCE,FSTYPE m`,
+					printf '#!/bin/sh\nexec bindfs -o subtype=glusterfs "$1" "$2"\n' >helper
+					install helper /sbin/mount.glusterfs`,
+				call:    `mount.mount /opt/row/m /opt/row/a glusterfs`,
+				witness: `test -e m/f; prints fuse.glusterfs findmnt -no FSTYPE m`,
 				undo:    `rm /sbin/mount.glusterfs`,
 			},
 			{

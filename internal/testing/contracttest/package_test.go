@@ -245,7 +245,7 @@ func listInstallRows() []row {
 		}),
 		withManagers("apt", row{
 			name: "marked automatic, while the lock is taken",
-			given: `offer t-a 1; offer t-b 1 'Requires: t-a'; pull t-b
+			given: `offer t-a 1; offer t-b 1 'Requires: t-a'; pull t-b; cd /opt/row
 				printf '%s\n' 'import fcntl, time' 'lock = open("/var/lib/dpkg/lock-frontend", "w")' \
 					'fcntl.lockf(lock, fcntl.LOCK_EX)' 'open("/opt/row/locked", "w")' 'time.sleep(600)' >lock.py
 				systemd-run -u locker python3 /opt/row/lock.py
