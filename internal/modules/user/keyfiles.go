@@ -67,6 +67,13 @@ func (m machine) findWidestKeyring(ctx context.Context, env *module.Env, name st
 
 	known := len(r.paths)
 	r.doubt = m.addKeyFiles(r, append(named.patterns, strings.Fields(defaultKeyFiles)...))
+	if r.sshd["strictmodes"] == "yes" { // A block may be for another account, whose file sshd ignores for this one.
+		added := slices.DeleteFunc(r.paths[known:], func(path string) bool {
+			return m.isForeign(path, r.user.UID) && m.isForeign(path, 0)
+		})
+		r.paths = r.paths[:known+len(added)]
+	}
+
 	mayNameOthers := readErr != nil || len(r.paths) > known
 	if r.sshdErr != nil && mayNameOthers {
 		r.warning = ""

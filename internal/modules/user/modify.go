@@ -201,9 +201,9 @@ func (m machine) checkNewUID(ctx context.Context, u account.User, in ModifyIn) e
 	})
 }
 
-// isForeign reports whether a home exists and belongs to another uid.
-func (m machine) isForeign(home string, uid uint32) bool {
-	info, err := os.Stat(m.Root + home)
+// isForeign reports whether a path exists and belongs to another uid.
+func (m machine) isForeign(path string, uid uint32) bool {
+	info, err := os.Stat(m.Root + path)
 	return err == nil && owner(info) != uid
 }
 

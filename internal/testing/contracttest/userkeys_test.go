@@ -347,6 +347,15 @@ func keyConnectionRows() []row {
 			guard:   true,
 		},
 		{
+			name: "a block for an address names the file of another account",
+			given: `give_key a $KEYS; install -o dora /srv/a.pub keys
+				configure_sshd 'Match User dora Address 127.0.0.1' 'AuthorizedKeysFile /opt/row/keys'` + restart,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 22`,
+			keeps:   `cat keys`,
+			undo:    restore,
+		},
+		{
 			name: "blocks for a local address and a routing domain",
 			given: `cp /srv/a.pub ann
 				configure_sshd 'AuthorizedKeysFile /opt/row/%u' 'Match LocalAddress 192.0.2.9' 'X11Forwarding no' \
