@@ -120,6 +120,7 @@ type page struct {
 	before string          // commands that prepare the page
 	after  string          // commands that tidy up for the next pages
 	night  bool            // only make night has the time for it
+	by     string          // the test that runs these steps instead
 	notes  map[string]note // by a text that only one step of the page has
 }
 
@@ -214,7 +215,7 @@ func (r *reader) follow(t *testing.T, p page) {
 		if n.first != nil {
 			n.first(t, r)
 		}
-		if n.by == "" {
+		if n.by == "" && p.by == "" {
 			printed[s.block] += r.take(t, cmp.Or(s.host, n.on, home), s, n)
 		}
 		if t.Failed() {

@@ -443,7 +443,12 @@ func largerFleets() []page {
 			"jsonpath":         {by: noCluster},
 		},
 	}, {
+		path: "docs/operate/sub-overlords.md",
+		only: "Move a machine to another site",
+		by:   "TestFleetScheduleFollowsTheWholeLifeOfASite",
+	}, {
 		path:   "docs/operate/sub-overlords.md",
+		except: "Move a machine to another site",
 		before: "site1$ PIN=$(cat pin)",
 		after:  "dominion group delete prod",
 		notes: map[string]note{
