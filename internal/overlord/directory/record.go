@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"slices"
 	"strings"
 	"unique"
 
@@ -37,6 +38,21 @@ func (r *Record) Labels() label.Set {
 		labels[key] = value
 	}
 	return labels
+}
+
+// covers reports whether the record, which may be nil, has each group of another, and a value for each of its labels.
+func (r *Record) covers(other *Record) bool {
+	if r == nil {
+		r = new(Record)
+	}
+
+	labels := r.Labels()
+	for key := range other.Labels() {
+		if _, isSet := labels[key]; !isSet {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(other.Groups, func(group string) bool { return !slices.Contains(r.Groups, group) })
 }
 
 func (r *Record) encode() session.MachineRecord {

@@ -21,6 +21,7 @@ const (
 	MaxBranchRecords = 32 << 20
 
 	maxVersion = 64
+	maxKey     = 100
 )
 
 // Records is what one sub-overlord has last said of the machines at all levels below it. It never changes.
@@ -29,6 +30,7 @@ type Records struct {
 	// Version is empty for a released sub-overlord, which cannot tell when its records change. Such a one reports only
 	// the labels of its own machines, and all its groups look static.
 	Version   string
+	Key       string // Key is the fingerprint of the sub-overlord. It is empty for a released one.
 	Catalogue session.GroupCatalogue
 	Size      int // Size is what the records count against MaxBranchRecords.
 
@@ -73,14 +75,20 @@ func (r *Records) HasLabel(key, value string) bool {
 	return false
 }
 
-// HasLabelsOrGroups reports whether the sub-overlord has any label or group.
-func (r *Records) HasLabelsOrGroups() bool {
-	for _, record := range r.machines {
-		if record.labels != "" {
-			return true
+// ListLost returns the groups of earlier records that are missing now, and the permanent machines of a directory that
+// lack an earlier label or group. Both lists are sorted.
+func (r *Records) ListLost(old *Records, d *Directory) (groups, machines []string) {
+	groups = slices.DeleteFunc(slices.Sorted(maps.Keys(old.Catalogue.Groups)), r.HasGroup)
+	for name, record := range old.machines {
+		isStillThere := slices.ContainsFunc(d.Find(name), func(m Machine) bool {
+			return strings.HasPrefix(m.Via+"/", r.Via+"/")
+		})
+		if isStillThere && record.sinceMs == 0 && !r.machines[name].covers(record) {
+			machines = append(machines, name)
 		}
 	}
-	return len(r.Catalogue.Groups) > 0
+	slices.Sort(machines)
+	return groups, machines
 }
 
 // Equal reports whether other records, which may be nil, have the same version and content.
@@ -109,12 +117,16 @@ func (r *Records) Apply(pages []session.DirectoryResult, room int) (*Records, er
 	if len(first.Version) > maxVersion {
 		return nil, errMalformed("the version has %d bytes", len(first.Version))
 	}
+	if len(first.Key) > maxKey {
+		return nil, errMalformed("the key has %d bytes", len(first.Key))
+	}
 
 	next := &Records{Via: r.Via, machines: make(map[string]*Record)}
 	if first.IsChange {
 		*next = *r
 		next.machines = maps.Collect(maps.All(r.machines))
 	}
+	next.Key = first.Key
 	next.Version = first.Version // A later page may be newer, so the next answer may repeat some of it.
 	if first.Catalogue != nil {
 		if err := next.setCatalogue(*first.Catalogue); err != nil {
@@ -255,7 +267,7 @@ type storedRecords struct {
 // MarshalJSON implements json.Marshaler.
 func (r *Records) MarshalJSON() ([]byte, error) {
 	shared, _ := ShareRecords(slices.Sorted(maps.Keys(r.machines)), r.machines, (*Record).encode)
-	page := session.DirectoryResult{Version: r.Version, Records: shared, Catalogue: &r.Catalogue}
+	page := session.DirectoryResult{Version: r.Version, Key: r.Key, Records: shared, Catalogue: &r.Catalogue}
 	return json.Marshal(storedRecords{Via: r.Via, DirectoryResult: page})
 }
 

@@ -18,10 +18,6 @@ import (
 // maxAnswers bounds the bytes of all pages of one answer. The rows of a released sub-overlord have more than records.
 const maxAnswers = 2 * directory.MaxBranchRecords
 
-// errLost refuses the records of a sub-overlord that has no label or group left, and has not reported their removal.
-// Otherwise the machines of a rebuilt site would escape every exclusion.
-var errLost = call.Errorf(call.Unavailable, "it has lost all its labels and groups")
-
 // fetchRecords brings the directory's records of one sub-overlord up to date.
 func (k *Keeper) fetchRecords(ctx context.Context, via string) error {
 	old := k.Directory.Last().FindRecords(via)
@@ -42,10 +38,10 @@ func (k *Keeper) fetchRecords(ctx context.Context, via string) error {
 	if err == nil {
 		next, err = old.Apply(pages, k.Directory.Last().MeasureRoom(via))
 	}
-	hasForgottenVersion := err == nil && old.Version != "" && !pages[0].IsChange
+	if err == nil {
+		err = refuseLoss(old, next, k.Directory.Last())
+	}
 	switch {
-	case hasForgottenVersion && old.HasLabelsOrGroups() && !next.HasLabelsOrGroups():
-		return errLost
 	case call.CodeOf(err) == call.TooMany: // The old records would stay in force for good.
 		k.Directory.SetRecords(via, nil)
 	case err == nil && !next.Equal(k.Directory.Last().FindRecords(via)):

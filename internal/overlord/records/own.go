@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/subquery"
 	"dominion/internal/text/nameset"
+	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -225,7 +226,9 @@ func (k *Keeper) answerParent(ctx context.Context, args []byte) (json.RawMessage
 	}
 
 	k.noteSources()
-	return json.Marshal(k.readOwn().makePage(in))
+	page := k.readOwn().makePage(in)
+	page.Key = pki.FingerprintOf(k.Keys.Server.Load().Leaf)
+	return json.Marshal(page)
 }
 
 func (k *Keeper) askForPage(ctx context.Context, in session.DirectoryArgs) (json.RawMessage, error) {

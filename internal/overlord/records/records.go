@@ -3,7 +3,6 @@ package records
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"path"
 	"slices"
@@ -301,9 +300,8 @@ func (k *Keeper) listNotices() (notices []*apipb.Notice) {
 		switch {
 		case call.CodeOf(s.err) == call.TooMany:
 			reason = call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
-		case errors.Is(s.err, errLost):
-			reason = "all of them have vanished there, as after a rebuild; save the output of dominion label list and " +
-				"dominion group list here, and set them again there"
+		case isLoss(s.err):
+			reason = s.err.Error() + "; set them again there, as dominion label list and dominion group list show them here"
 		default:
 			continue
 		}

@@ -87,6 +87,10 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 		return err
 	}
 
+	s.tr.Records.Refresh(ctx, slices.DeleteFunc(s.finder.ListSites(), func(via string) bool {
+		return !s.tr.Records.HasLost(via) // Somebody may just have set the last missing label.
+	}))
+
 	hasAsked := make(chan struct{})
 	hops := s.listHops(func(membership.Route) bool { return true })
 	go func() {
@@ -97,7 +101,13 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 	<-hasAsked
 
 	s.finder.HasAskedForMembers = true
-	s.refreshRecords(ctx, s.listOutdatedSites())
+	outdated := s.listOutdatedSites()
+	s.refreshRecords(ctx, outdated)
+	if slices.ContainsFunc(outdated, s.tr.Records.HasLost) { // Its answers were taken before that was known.
+		s.main = s.tr.newInquiry(s.Scope)
+		clear(s.finder.GroupVerdicts)
+		return s.gather(ctx, groups, cond)
+	}
 	s.askForGroupConditions(ctx, s.listDynamicGroups(listRead()))
 	return s.finishQuestions(ctx)
 }

@@ -305,28 +305,42 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 func TestMachinesOfARebuiltSiteEscapeNoExclusion(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		f := startSiteLife(top)
+		f.west.enrolWith("web5", "", "")
 		f.west.root.do("label set web4 env=prod")
 		top.root.do("group set prod * --dynamic --where", `"env" in labels`)
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3"})
+		f.bubble.Pass(time.Minute)
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web5"})
+		wantProductionSpared := func() {
+			for _, target := range []string{"web*!@prod", "web* --where !has(labels.env)"} {
+				top.root.ends(3, "run "+target+" -- true").tells("west did not").prints("web[1,3] (2)").lacks("4", "5")
+			}
+		}
 
 		top.silence(f.west)
 		f.rebuild(f.west)
-		f.west.root.sees("cert pending", "web4")
-		f.west.root.do("cert sign web4")
+		for _, name := range []string{"web4", "web5"} {
+			f.west.root.sees("cert pending", name)
+			f.west.root.do("cert sign " + name)
+		}
+		wantProductionSpared()
+
+		f.west.root.do("label set web4,web5 rack=7")
 		top.restart()
 		f.bubble.Pass(2 * time.Minute)
-		top.root.try("call web*!@prod test.ping -o json").tells("west did not report").account("web1", "web3")
-		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4"})
-		f.wantSchedule("web1 web2 web3 web4")
-		top.root.try("status").prints("the labels and groups of west are unknown here", "vanished")
+		wantProductionSpared()
+		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4 web5"})
+		f.wantSchedule("web1 web2 web3 web4 web5")
+		top.root.try("status").prints("it was rebuilt, and still lacks labels or groups of web4;")
 		top.root.try("label list").prints("web4", "prod")
 
 		f.west.root.do("label set web4 env=prod")
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3"})
-		top.root.do("status").lacks("vanished")
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web5"})
+		top.root.do("status").lacks("rebuilt")
 
-		f.west.root.do("label remove web4 env") // The site reports this removal.
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web4"})
+		f.west.root.do("label remove web4 env")
+		f.west.restart()
+		f.bubble.Pass(time.Minute)
+		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web4 web5"})
 	})
 }
 

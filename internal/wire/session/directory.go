@@ -25,6 +25,8 @@ type DirectoryResult struct {
 	// Version identifies the records. It is never used twice, and has at most 64 bytes.
 	Version  string `json:"version"`
 	IsChange bool   `json:"change,omitempty"` // IsChange reports whether the other records stay as they are.
+	// Key is the fingerprint of the sub-overlord. One that was rebuilt has a new key.
+	Key string `json:"key,omitempty"`
 
 	Records []SharedRecord `json:"records,omitempty"`
 	Gone    string         `json:"gone,omitempty"` // Gone is folded, and has the machines whose records are deleted.
