@@ -121,6 +121,11 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 	begun := time.Now()
 	reboot := turn.FindCall(ctx).BeginReboot(in.isRoutine())
 	defer reboot.Finish()
+	if in.isRoutine() && !in.DryRun {
+		var release func()
+		ctx, release = reboot.WithCancel(ctx)
+		defer release()
+	}
 
 	for {
 		out, err := m.planRestart(ctx, env, in, reboot, begun)
@@ -318,12 +323,16 @@ type CancelIn struct {
 
 // Cancelled is the answer of cancel.
 type Cancelled struct {
-	Changed bool       `json:"changed" doc:"whether a restart or halt was planned"`
+	Changed bool       `json:"changed" doc:"whether a restart or halt was planned, or a reboot was waiting"`
 	Kind    string     `json:"kind,omitempty" doc:"what was planned: reboot, poweroff or halt"`
 	At      *time.Time `json:"at,omitempty" doc:"the planned time"`
+	Waiting []string   `json:"waiting,omitempty" doc:"the jobs whose reboot was still waiting for other work; they fail"`
 }
 
 func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancelled, error) {
+	// This comes first, so that no waiting reboot plans its restart unseen.
+	waiting := turn.FindCall(ctx).CancelWaitingReboots(in.DryRun)
+
 	l, err := m.dial(ctx)
 	if err != nil {
 		return Cancelled{}, err
@@ -331,9 +340,9 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 	defer l.Close()
 	kind, at, err := l.planned(ctx)
 	if err != nil || at == nil {
-		return Cancelled{}, err
+		return Cancelled{Changed: waiting != nil, Waiting: waiting}, err
 	}
-	out := Cancelled{Changed: true, Kind: kind, At: at}
+	out := Cancelled{Changed: true, Kind: kind, At: at, Waiting: waiting}
 	if !in.DryRun {
 		if out.Changed, err = l.cancel(ctx); err != nil {
 			return Cancelled{}, fmt.Errorf("cancel the restart: %w", err)
@@ -341,6 +350,7 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 		if out.Changed {
 			turn.FindCall(ctx).CancelRestart()
 		}
+		out.Changed = out.Changed || waiting != nil
 	}
 	return out, nil
 }

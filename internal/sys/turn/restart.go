@@ -76,6 +76,39 @@ func (c *Call) BeginReboot(isRoutine bool) Reboot {
 	return Reboot{Call: c, isRoutine: isRoutine, arrival: c.table.arrivals}
 }
 
+// WithCancel returns a context for the reboot's waits, which CancelWaitingReboots ends. The caller calls release when
+// it waits no longer.
+func (r Reboot) WithCancel(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	r.setCancel(cancel)
+	return ctx, func() {
+		r.setCancel(nil)
+		cancel(nil)
+	}
+}
+
+func (r Reboot) setCancel(cancel context.CancelCauseFunc) {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	r.cancelReboot = cancel
+}
+
+// CancelWaitingReboots fails the reboots that have not planned their restart yet, and names their jobs.
+func (c *Call) CancelWaitingReboots(isDryRun bool) (jobs []string) {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	for _, other := range c.table.calls {
+		if other.cancelReboot == nil {
+			continue
+		}
+		jobs = append(jobs, other.String())
+		if !isDryRun {
+			other.cancelReboot(call.Errorf(call.Failed, "%s has cancelled the restart", c.Job))
+		}
+	}
+	return shortenJobs(jobs)
+}
+
 // Finish notes that the method has returned.
 func (r Reboot) Finish() {
 	r.table.mu.Lock()

@@ -46,6 +46,8 @@ type Call struct {
 	OnRestartLost func(why error)
 
 	isRebooting bool // isRebooting is true while the call is in reboot.now.
+	// cancelReboot is set while that reboot may wait.
+	cancelReboot context.CancelCauseFunc
 
 	waited     time.Duration // waited is the sum of the waits before waitsSince.
 	waitsSince time.Time     // waitsSince is zero unless the call waits.

@@ -103,6 +103,19 @@ func rebootTable() table {
 				witness: `not is_planned reboot`,
 			},
 			{
+				name: "a routine reboot that waits for an inhibitor",
+				given: `touch /run/reboot-required
+					systemd-run --unit backup systemd-inhibit --what=shutdown --who=backup sleep 1d
+					await sh -c 'systemd-inhibit --list | grep backup'
+					dominion call m1 reboot.now if_wanted=true --yes-count 1 --async >job
+					await sh -c 'dominion job show "$(cat job)" | grep backup'`,
+				call: `reboot.cancel`,
+				says: `"waiting":["job `,
+				witness: `test -n "$ANSWER"; systemctl stop backup
+					not dominion job watch "$(cat job)"; not is_planned reboot`,
+				undo: `systemctl stop backup || true; clean_up`,
+			},
+			{
 				name:    "a halt",
 				given:   `shutdown -P +60`,
 				call:    `reboot.cancel`,
