@@ -62,6 +62,7 @@ func (m machine) findWidestKeyring(ctx context.Context, env *module.Env, name st
 	}
 	named, readErr := readNamedKeyFiles()
 	if r.sshdErr == nil && !named.dependsOnConnection {
+		m.addReadableDefaults(r)
 		return r, nil
 	}
 
@@ -80,6 +81,20 @@ func (m machine) findWidestKeyring(ctx context.Context, env *module.Env, name st
 		r.doubt = call.Errorf(call.Failed, "sshd's configuration may name other files of keys, and %v", r.sshdErr)
 	}
 	return r, nil
+}
+
+// addReadableDefaults adds the default files, which a running sshd still reads until it has reloaded a new
+// configuration. They are probably unused, so one that cannot be read is no reason to fail.
+func (m machine) addReadableDefaults(r *keyring) {
+	for name := range strings.FieldsSeq(defaultKeyFiles) {
+		path := filepath.Join(m.ssh(r.user), filepath.Base(name))
+		if slices.Contains(r.paths, path) {
+			continue
+		}
+		if _, err := readKeys(r.user, path); err == nil {
+			r.paths = append(r.paths, path)
+		}
+	}
 }
 
 // addKeyFiles expands values of AuthorizedKeysFile.

@@ -322,6 +322,14 @@ func keyConnectionRows() []row {
 			guard:   true,
 		},
 		{
+			name: "a central directory that sshd has not loaded yet",
+			given: `give_key a $KEYS; systemctl restart ssh
+				configure_sshd 'AuthorizedKeysFile /opt/row/%u'`,
+			call:    `user.key_remove ann "$(</srv/a.pub)"`,
+			witness: `not takes_key_on_port 22`,
+			undo:    restore,
+		},
+		{
 			name: "a block for a port names another file",
 			given: `give_key a $KEYS; cp /srv/a.pub ann
 				configure_sshd 'Port 22' 'Port 2222' 'Match LocalPort 2222' 'AuthorizedKeysFile /opt/row/%u'` + restart,
