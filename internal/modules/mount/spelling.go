@@ -34,7 +34,8 @@ func sameSource(a, b string) bool {
 		}
 		return path.Clean(source)
 	}
-	return resolve(a) == resolve(b)
+	_, withoutHelper, hasHelper := strings.Cut(b, "#") // The kernel shows sshfs#host:/srv as host:/srv.
+	return resolve(a) == resolve(b) || hasHelper && resolve(a) == resolve(withoutHelper)
 }
 
 // isLoopOf reports whether device is a loop device for an image file.

@@ -84,6 +84,12 @@ func mountTable() table {
 				undo:    `rm /sbin/mount.glusterfs`,
 			},
 			{
+				name:    "a source that names its helper",
+				given:   `mkdir a m; touch a/f; [ -e /dev/fuse ] || mknod /dev/fuse c 10 229`,
+				call:    `mount.mount /opt/row/m 'bindfs#/opt/row/a' fuse`,
+				witness: `test -e m/f`,
+			},
+			{
 				name:    "an option that the kernel shows as its opposite",
 				given:   `ext4 barrier=0`,
 				call:    `mount.mount /opt/row/m /srv/image ext4 options=barrier=0`,
