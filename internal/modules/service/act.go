@@ -67,9 +67,10 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	before := u.text("ActiveState") + u.invocation()
 	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
 	w := &watch{action: a, settle: in.Settle}
-	if !out.Changed {
+	if !out.Changed || a.method == reload.method {
 		err = u.confirmActive(ctx, w)
-	} else if !in.DryRun {
+	}
+	if err == nil && out.Changed && !in.DryRun {
 		later := restartsAgent && u.leaveNote(env)
 		if err = u.act(ctx, w); err != nil {
 			out.Changed = false // unless the state has changed; see below
@@ -165,6 +166,7 @@ func (u *unit) act(ctx context.Context, w *watch) error {
 		return err
 	}
 	running := listRunningParts(ctx, parts, a)
+	workers := u.listWorkers(ctx)
 
 	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !isPeerToPeerError(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
@@ -207,6 +209,10 @@ func (u *unit) act(ctx context.Context, w *watch) error {
 	if err := u.confirmRunning(ctx, w, running); err != nil {
 		return err
 	}
+	if err := u.confirmInitScript(ctx, w); err != nil {
+		return err
+	}
+	u.warnOfOldWorkers(ctx, w, workers)
 	return u.checkOtherParts(ctx, w, parts)
 }
 

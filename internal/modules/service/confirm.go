@@ -80,7 +80,7 @@ func (u *unit) findFault(ctx context.Context, a action, invocation string) (stri
 	switch failure := describeFailure(p); {
 	case u.runs() && u.invocation() == invocation:
 		return "", nil
-	case get[uint64](u.props, "ConditionTimestamp") != 0 && !get[bool](u.props, "ConditionResult"):
+	case u.hasUnmetCondition():
 		return "a condition in its file is not met", nil
 	case failure != "":
 		return failure, nil
@@ -116,21 +116,41 @@ func (u *unit) checkOtherParts(ctx context.Context, w *watch, parts []*unit) err
 	return nil
 }
 
-// confirmActive returns an error if a unit that needs no start is active only in name: a part has failed, and nothing
-// else of it runs.
+// confirmActive returns an error if a start or reload finds a unit active only in name: nothing of it runs, although a
+// part should.
 func (u *unit) confirmActive(ctx context.Context, w *watch) error {
-	if w.action.method != start.method || w.settle == 0 || u.hasProcess() {
+	findsUnitActive := w.action.method == start.method || w.action.method == reload.method
+	if !findsUnitActive || w.settle == 0 || u.hasProcess() {
 		return nil
 	}
 
+	if w.action.method == start.method && u.isInitScript() { // After a reload, act asks the script.
+		return u.confirmInitScript(ctx, w)
+	}
+
 	parts, err := u.listRelated(ctx, "ConsistsOf")
-	failed := slices.IndexFunc(parts, func(part *unit) bool { return part.text("ActiveState") == "failed" })
-	hasRunningPart := slices.ContainsFunc(parts, func(part *unit) bool { return !part.idle(stop) })
-	if err != nil || failed < 0 || hasRunningPart {
+	if err != nil || slices.ContainsFunc(parts, func(part *unit) bool { return !part.idle(stop) }) {
 		return err
 	}
-	return call.Errorf(call.Failed, "start %s: it is active, but its part %s has failed; call service.restart %[1]s; %[3]s",
-		u.name, parts[failed].name, settleHint)
+	for _, part := range parts {
+		if part.text("ActiveState") == "failed" || u.wantsDaemon(ctx, part) {
+			return call.Errorf(call.Failed, "%s %s: it is active, but its part %s is %s; call service.restart %[2]s; %[5]s",
+				w.action.verb, u.name, part.name, part.text("ActiveState"), settleHint)
+		}
+	}
+	return nil
+}
+
+// wantsDaemon reports whether the unit starts a part that is no task, and whose conditions were met.
+func (u *unit) wantsDaemon(ctx context.Context, part *unit) bool {
+	wanted := slices.Concat(get[[]string](u.props, "Wants"), get[[]string](u.props, "Requires"))
+	p, _ := part.service(ctx) // A part that cannot be read proves nothing.
+	isDaemon := slices.Contains([]string{"forking", "notify", "notify-reload", "dbus"}, get[string](p, "Type"))
+	return isDaemon && slices.Contains(wanted, part.name) && !part.hasUnmetCondition()
+}
+
+func (u *unit) hasUnmetCondition() bool {
+	return get[uint64](u.props, "ConditionTimestamp") != 0 && !get[bool](u.props, "ConditionResult")
 }
 
 // confirmStopped returns an error if another unit has started the unit again. It has to wait for that, since a timer

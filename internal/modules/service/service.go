@@ -103,7 +103,7 @@ type Acted struct {
 	Active  string `json:"active" doc:"its state afterwards: active, inactive, failed …"`
 	Sub     string `json:"sub" doc:"the detailed state"`
 	Result  string `json:"result,omitempty" doc:"why a service failed"`
-	Warning string `json:"warning,omitempty" doc:"set if another unit can still start a stopped one, a part has failed to start, or the timeout cut the check short"`
+	Warning string `json:"warning,omitempty" doc:"set if another unit can still start a stopped one, the unit may not be in the requested state, or the timeout cut the check short"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }
@@ -133,7 +133,7 @@ type Enabled struct {
 	Enabled string   `json:"enabled" doc:"whether the unit is enabled at boot after the call, such as enabled or disabled"`
 	Links   []string `json:"links,omitempty" doc:"links that were created or removed; unknown in a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
-	Warning string   `json:"warning,omitempty" doc:"set if another unit can still start a disabled one, a part has failed to start, or the timeout cut the check short"`
+	Warning string   `json:"warning,omitempty" doc:"set if another unit can still start a disabled one, the unit may not be in the requested state, or the timeout cut the check short"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }

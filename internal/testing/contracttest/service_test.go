@@ -23,6 +23,12 @@ func serviceTable() table {
 			whole() { app Type=oneshot RemainAfterExit=yes ExecStart=true [Unit] 'Wants=app-a.service app-b.service'; }
 			part() { unit "app-$1.service" [Unit] PartOf=app.service After=app.service [Service] "${@:2}"; }
 			warns() { grep -q '"warning"' <<<"$ANSWER"; }
+			daemon_script() {
+				printf '%s\n' '#!/bin/sh' 'daemon="-p /run/app.pid -x /bin/sleep"' 'case $1 in' \
+					'start) start-stop-daemon -S -b -m $daemon -- 1d;;' 'stop) start-stop-daemon -K -o $daemon;;' \
+					'status) start-stop-daemon -T $daemon;;' esac | install /dev/fd/0 /etc/init.d/app
+				systemctl daemon-reload
+			}
 			break_postgres() { echo 'max_conections = 5' >>/etc/postgresql/15/main/postgresql.conf; }
 			stop_postgres() {
 				systemctl stop postgresql; sed -i /max_conections/d /etc/postgresql/15/main/postgresql.conf
@@ -601,7 +607,23 @@ func listDebianServiceRows() []row {
 			given: `break_postgres; systemctl start postgresql; not pg_isready`,
 			call:  `service.start postgresql`,
 			want:  refused,
-			says:  "its part postgresql@15-main.service has failed",
+			says:  "its part postgresql@15-main.service is failed",
+			undo:  `stop_postgres`,
+		},
+		{
+			name:  "PostgreSQL that is active only in name",
+			given: `break_postgres; systemctl start postgresql; not pg_isready`,
+			call:  `service.reload postgresql`,
+			want:  refused,
+			says:  "its part postgresql@15-main.service is failed",
+			undo:  `stop_postgres`,
+		},
+		{
+			name:  "PostgreSQL whose cluster was stopped",
+			given: `systemctl start postgresql; await pg_isready; pg_ctlcluster 15 main stop; not pg_isready`,
+			call:  `service.start postgresql`,
+			want:  refused,
+			says:  "its part postgresql@15-main.service is inactive",
 			undo:  `stop_postgres`,
 		},
 		{
@@ -625,6 +647,29 @@ func listDebianServiceRows() []row {
 			call:    `service.start postgresql`,
 			witness: `pg_isready; not warns`,
 			undo:    `stop_postgres`,
+		},
+		{
+			name: "an init script whose daemon is dead",
+			given: `daemon_script; systemctl start app
+				kill "$(cat /run/app.pid)"; await not /etc/init.d/app status`,
+			call: `service.start app`,
+			want: refused,
+			says: "its daemon is dead",
+		},
+		{
+			name:    "an init script with a daemon",
+			given:   `daemon_script`,
+			call:    `service.start app`,
+			witness: `/etc/init.d/app status; not warns`,
+		},
+		{
+			name: "nginx that cannot take its new address",
+			given: `echo 'server { listen 8087; }' >/etc/nginx/conf.d/row.conf; systemctl start nginx
+				echo 'server { listen 127.0.0.1:8087; }' >/etc/nginx/conf.d/row.conf`,
+			call:    `service.reload nginx`,
+			want:    action,
+			witness: `warns; await grep -q 'bind() to 127.0.0.1:8087 failed' /var/log/nginx/error.log`,
+			undo:    `systemctl stop nginx; rm /etc/nginx/conf.d/row.conf`,
 		},
 		{
 			name:    "sshd behind its socket, now",
