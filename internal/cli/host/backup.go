@@ -295,7 +295,11 @@ func (a *app) backupListCmd() *cobra.Command {
 		Long: `List shows the archives in two directories: that of the daily backups, and that
 of the most recent backup. The oldest archive comes first. Every file that is
 encrypted with age is assumed to be an archive. To check an archive, use
-dominion backup verify.`,
+dominion backup verify.
+
+TIME is when the archive was made. For an encrypted archive it comes from the
+name, as in dc1-55dd9042-20270103T152524Z.tar.gz.age. If the name has no time,
+it is when the file was last written.`,
 		Example: `  # List the overlord's archives
   sudo dominion backup list
   # List those in another directory

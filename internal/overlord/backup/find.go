@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,14 +10,20 @@ import (
 	"time"
 
 	"dominion/internal/overlord/backups"
+	"dominion/internal/text/lazyregexp"
 )
+
+// stampShape matches a time in stampLayout.
+var stampShape = lazyregexp.New(`\d{8}T\d{6}Z`)
 
 // Found is a file that begins like an archive.
 type Found struct {
 	File      string    `json:"file"`
-	Time      time.Time `json:"time"` // Time is when the file was last written.
+	Time      time.Time `json:"time"` // Time is when the archive was made: see findTime.
 	Size      int64     `json:"size"`
 	Encrypted bool      `json:"encrypted"`
+
+	written time.Time // written orders the archives of one second.
 }
 
 // FindFolders returns the folders of an overlord's daily archives and of its last one, as far as they exist. It reads
@@ -68,7 +75,9 @@ func FindArchives(folders []string) (archives []Found, _ error) {
 		}
 	}
 
-	slices.SortStableFunc(archives, func(a, b Found) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(archives, func(a, b Found) int {
+		return cmp.Or(a.Time.Compare(b.Time), a.written.Compare(b.written))
+	})
 	return archives, nil
 }
 
@@ -83,7 +92,22 @@ func probeArchive(file string) (_ Found, isArchive bool, _ error) {
 		return Found{}, false, err
 	}
 
-	_, err = openArchive(f, nil)
-	found := Found{File: file, Time: info.ModTime().UTC(), Size: info.Size(), Encrypted: errors.Is(err, ErrEncrypted)}
+	archive, err := openArchive(f, nil)
+	found := Found{
+		File: file, Time: findTime(archive, info).UTC(), Size: info.Size(), Encrypted: errors.Is(err, ErrEncrypted),
+		written: info.ModTime(),
+	}
 	return found, !errors.Is(err, ErrArchive), nil
+}
+
+// findTime returns when an archive was made. An encrypted one is nil, and only its name can tell. The time of the file
+// comes last, because copying changes it.
+func findTime(archive *archiveReader, file fs.FileInfo) time.Time {
+	if archive != nil && !archive.Time.IsZero() {
+		return archive.Time
+	}
+	if named, err := time.Parse(stampLayout, stampShape().FindString(file.Name())); err == nil {
+		return named
+	}
+	return file.ModTime()
 }
