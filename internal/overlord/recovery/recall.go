@@ -85,3 +85,20 @@ func (sv *Service) listLost(ctx context.Context) (lost []storage.Change, _ error
 	}
 	return lost, nil
 }
+
+// listCutKinds returns the kinds of change of which machines may have forgotten some, or "all". A machine forgets its
+// oldest notes first, so it has forgotten a lost change only if later ones have filled a limit.
+func listCutKinds(lost []storage.Change) (kinds []string) {
+	if len(lost) >= session.MaxChanges {
+		return []string{"all"}
+	}
+
+	counts := make(map[string]int)
+	for _, c := range lost {
+		counts[c.Kind()]++
+		if counts[c.Kind()] == session.MaxChangesPerAction {
+			kinds = append(kinds, c.Kind())
+		}
+	}
+	return kinds
+}

@@ -72,6 +72,11 @@ func (sv *Service) describeLost(ctx context.Context, out *apipb.RecoverResponse)
 			TimeMs: c.TimeMs, Actor: c.Actor, Action: c.Action, Subject: c.Subject,
 		})
 	}
+	if kinds := listCutKinds(lost); kinds != nil {
+		out.Effects = append(out.Effects, &apipb.RestoreEffect{
+			Kind: "changes", State: "cut", Detail: strings.Join(kinds, ", "),
+		})
+	}
 	for _, p := range sv.findLostMaintenance(lost) {
 		out.Effects = append(out.Effects, &apipb.RestoreEffect{
 			Kind: "maintenance", State: "restored", Machines: target.Fold(p.Machines), Detail: p.String(),

@@ -3,6 +3,8 @@ package recovery
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,4 +137,21 @@ func TestOnlyTrueNotesOfMissingRecordsAreLost(t *testing.T) {
 			t.Errorf("listLost = %v, %v; want the overwritten and the missing record", lost, err)
 		}
 	})
+}
+
+func TestListOfLostChangesIsCutOnlyAtALimit(t *testing.T) {
+	repeat := func(n int, actor, action string) []storage.Change {
+		return slices.Repeat([]storage.Change{{Actor: actor, Action: action}}, n)
+	}
+	people, tokens := repeat(19, "local/root", "labels.set"), repeat(20, "token/1", "labels.set")
+	for want, lost := range map[string][]storage.Change{
+		"":         slices.Concat(people, tokens[1:]),
+		"by-token": slices.Concat(people, tokens),
+		"node.set": repeat(30, "operator/alice", "node.set"),
+		"all":      repeat(200, "operator/alice", "node.set"),
+	} {
+		if got := strings.Join(listCutKinds(lost), ", "); got != want {
+			t.Errorf("listCutKinds(%d changes) = %q; want %q", len(lost), got, want)
+		}
+	}
 }

@@ -29,7 +29,7 @@ var routineActions = []string{
 	"node.power", "node.power.result", "cluster.sync", "cluster.raise", "cluster.export", "cluster.key.show",
 	"map.build", "overlord.backup", audit.ActionDropped, audit.ActionPrunedJobs, audit.ActionPrunedRecords,
 	audit.ActionRestored, "recovery", "recovery.amended", "restore.confirmed", "restore.kept", "restore.withdrawn",
-	"restore.lost",
+	"restore.lost", "restore.resumed",
 }
 
 // needsWitness reports whether a record may take something away. No machine or stranger can cause such a record.
@@ -53,6 +53,14 @@ type Change struct {
 	Subject string `json:"subject"`
 	// Detail is only in the changes that a recovery makes again, because others may have to be redacted.
 	Detail string `json:"detail,omitempty"`
+}
+
+// Kind returns the action under which machines count the note of a change.
+func (c Change) Kind() string {
+	if strings.HasPrefix(c.Actor, "token/") {
+		return session.ActionOfTokens
+	}
+	return c.Action
 }
 
 // Changes has the latest changes of this process.
@@ -108,7 +116,8 @@ func (c *Changes) addRecord(a store.Appended) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.notes = append(c.notes, session.SealedChange{Action: r.Action, Sealed: c.key.Seal([]byte(changePurpose), plain)})
+	sealed := c.key.Seal([]byte(changePurpose), plain)
+	c.notes = append(c.notes, session.SealedChange{Action: change.Kind(), Sealed: sealed})
 	if len(c.notes) > 2*session.MaxChanges {
 		c.notes = session.LimitChanges(c.notes)
 	}

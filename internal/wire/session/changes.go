@@ -16,6 +16,10 @@ const (
 	maxChangeSize       = 1024 // maxChangeSize counts the bytes of both fields.
 )
 
+// ActionOfTokens is the action in all notes about changes that tokens have made, such as the labels of an enrolment.
+// They do not count toward MaxChanges, so they displace no change of a person.
+const ActionOfTokens = "by-token"
+
 // SealedChange is the note about one audit record.
 type SealedChange struct {
 	Action string `json:"action"`
@@ -38,7 +42,8 @@ type ChangesResult struct {
 func LimitChanges(all []SealedChange) (kept []SealedChange) {
 	perAction, isKept := make(map[string]int), make(map[string]bool)
 	for _, c := range slices.Backward(all) {
-		hasRoom := len(kept) < MaxChanges && perAction[c.Action] < MaxChangesPerAction
+		fitsTotal := c.Action == ActionOfTokens || len(kept)-perAction[ActionOfTokens] < MaxChanges
+		hasRoom := fitsTotal && perAction[c.Action] < MaxChangesPerAction
 		if !hasRoom || len(c.Action)+len(c.Sealed) > maxChangeSize || isKept[string(c.Sealed)] {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -20,6 +21,21 @@ func TestManyChangesOfOneKindDisplaceNoOther(t *testing.T) {
 	}
 }
 
+func TestTokensDisplaceNoChangeOfAPerson(t *testing.T) {
+	var notes []SealedChange
+	for i := range MaxChanges {
+		notes = append(notes, SealedChange{Action: fmt.Sprint("action", i), Sealed: fmt.Append(nil, i)})
+	}
+	for i := range 1000 {
+		notes = append(notes, SealedChange{Action: ActionOfTokens, Sealed: fmt.Append(nil, "token", i)})
+	}
+
+	kept := LimitChanges(notes)
+	if len(kept) != MaxChanges+MaxChangesPerAction || kept[0].Action != "action0" {
+		t.Errorf("kept %s; want all changes of people, and the last 20 of tokens", kept)
+	}
+}
+
 func FuzzChanges(f *testing.F) {
 	f.Add([]byte(`{"keep":[{"action":"a","sealed":"AA=="},{"action":"b","sealed":"AA=="}]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -27,7 +43,10 @@ func FuzzChanges(f *testing.F) {
 		if json.Unmarshal(b, &args) != nil {
 			return
 		}
-		if kept := LimitChanges(args.Keep); len(kept) > MaxChanges || !reflect.DeepEqual(LimitChanges(kept), kept) {
+		kept := LimitChanges(args.Keep)
+		counted := slices.DeleteFunc(slices.Clone(kept), func(c SealedChange) bool { return c.Action == ActionOfTokens })
+		isOver := len(counted) > MaxChanges || len(kept)-len(counted) > MaxChangesPerAction
+		if isOver || !reflect.DeepEqual(LimitChanges(kept), kept) {
 			t.Errorf("LimitChanges(%s) = %s, which is over the limits", b, kept)
 		}
 	})
