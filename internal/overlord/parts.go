@@ -121,7 +121,10 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
 	})
-	o.recovery = recovery.New(co, recovery.Parts{Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Presence: o.presence, Tree: o.tree})
+	o.recovery = recovery.New(co, recovery.Parts{
+		Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes, Presence: o.presence,
+		Tree: o.tree,
+	})
 
 	// The only calls from a part to a later one.
 	o.routes.ListOwnProblems = o.listOwnProblems

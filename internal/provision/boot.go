@@ -37,6 +37,7 @@ const (
 	holdApproval = "waiting for approval. Run: dominion node approve "
 	holdClaimed  = "this node is booting from another IP address, or did before. If this is the right machine, run: dominion node approve "
 	holdTooSoon  = "it began another boot a moment ago, and continues by itself"
+	holdOrLocal  = " (or boot=local, if it is installed)"
 )
 
 // boot is GET /boot/ipxe?mac=….

@@ -37,7 +37,8 @@ func (s *Service) decideBoot(v View, hwaddr string, from netip.Addr) (n Node, ou
 		case n.Stopped():
 			out.Node, out.Why = n.Name, n.whyStopped()
 		default:
-			out.Boot, out.Node, out.Why = n.Boot, n.Name, "set to hold. To provision it, run: dominion node set "+n.Name+" boot=provision"
+			out.Boot, out.Node = n.Boot, n.Name
+			out.Why = "set to hold. To provision it, run: dominion node set " + n.Name + " boot=provision" + holdOrLocal
 		}
 		if n.Addr != from || now.Sub(n.Contact).Abs() >= contactEvery {
 			what = stepHeard

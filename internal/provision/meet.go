@@ -18,11 +18,12 @@ func (s *Service) registerNode(tx Tx, hwaddr string, from netip.Addr, wish strin
 	n := Node{
 		HWAddr: hwaddr, Enabled: true, Boot: BootProvision, Created: now, Source: from, Addr: from, Contact: now,
 	}
-	revoked, err := tx.Revoked(hwaddr)
+	needsOperator, err := tx.NeedsOperator(hwaddr)
 	if err != nil {
 		return err
 	}
-	if !revoked && slices.ContainsFunc(s.approve.Load().rules, func(r Rule) bool { return r.covers(hwaddr, from) }) {
+	isCovered := slices.ContainsFunc(s.approve.Load().rules, func(r Rule) bool { return r.covers(hwaddr, from) })
+	if isCovered && !needsOperator {
 		n.Approved, n.ApprovedBy = now, "rule"
 	}
 	if err := s.ensureRoom(tx, n); err != nil {

@@ -251,7 +251,7 @@ func (b *bench) logged(text string) int {
 	return n
 }
 
-func (t memoryTx) Revoked(string) (bool, error) { return false, nil }
+func (t memoryTx) NeedsOperator(string) (bool, error) { return false, nil }
 
 func (t memoryTx) Alarm(node string, open bool, text string) error {
 	if t.m.alarms[node] = text; !open {

@@ -86,6 +86,7 @@ type RoomTx interface {
 	Names() ([]string, error)
 	// Taken reports whether a machine or an overlord ever had a certificate of this name.
 	Taken(name string) (bool, error)
-	// Revoked reports whether a node with this MAC address ever lost its approval by a revocation.
-	Revoked(hwaddr string) (bool, error)
+	// NeedsOperator reports whether no rule may approve a MAC address: because its node has once lost its approval by a
+	// revocation, or because a restore has suspended the rules.
+	NeedsOperator(hwaddr string) (bool, error)
 }

@@ -49,6 +49,11 @@ about the lost records to the audit log, and lets operators in again. Before
 that it waits for machines to connect, until at most 35 seconds after the
 overlord's start. Only root on the overlord's host may run it.
 
+A server may have been installed after the backup. So --confirm sets each node
+with boot=provision to boot=hold, unless its last boot finished without an
+installation, and it suspends the rules in provision.approve. Recover and
+"dominion status" print the commands that release them.
+
 A sub-overlord also needs a token from the overlord that holds the root key:
   dominion token create --role overlord --name NAME`,
 		Example: `  # Show what is held
@@ -80,7 +85,8 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 	f := cmd.Flags()
 	f.BoolVar(&req.Confirm, "confirm", false, "end the hold")
 	f.StringSliceVar(&req.Keep, "keep", nil,
-		"keep the held job or token with this `ID` instead of cancelling or revoking it; may be repeated")
+		"keep the held job or token with this `ID` instead of cancelling or revoking it; may be repeated; "+
+			"provision.approve resumes those rules, also after the hold")
 	f.BoolVar(&req.Force, "force", false, "confirm at once, even if revocations may be missing")
 	f.StringArrayVar(&listFiles, "revocations", nil,
 		"read revocations from `FILE`, a copy of the file named revoked in an agent's state directory")
@@ -215,8 +221,17 @@ func (a *app) showRecovery(m *apipb.RecoverResponse, confirmation string) error 
 		last = "recovered"
 	} else if len(t) == 0 {
 		last = "nothing is held"
+	} else if !needsConfirmation(m) {
+		last = "the overlord is not on hold"
 	}
 	return a.Write([]byte(a.FormatPairs(t) + last + "\n"))
+}
+
+// needsConfirmation reports whether recover --confirm has anything to do.
+func needsConfirmation(m *apipb.RecoverResponse) bool {
+	isRestored := m.HeldSinceMs != 0 || m.Log != nil
+	knowsMore := m.Ahead != "" || len(m.Late) > 0
+	return isRestored || knowsMore || len(m.Kept) > 0
 }
 
 // RecoveryTable describes the held work as it is before the confirmation, or after it.

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,6 +115,10 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 			"opened for each"
 	case "rename":
 		return e.Machines + " to " + e.Name + tense + e.State
+	case "changes":
+		return "the list of lost changes is cut: older ones may be missing, of these kinds: " + e.Detail
+	case "node", "approval":
+		return describeWaitingNodes(m, e, done)
 	}
 
 	text := e.Name + tense + "stopped"
@@ -140,4 +145,21 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 	default:
 		return text + "; to start it again after the hold: " + next
 	}
+}
+
+// describeWaitingNodes describes the held nodes or the suspended approval rules, both of which outlast the hold.
+func describeWaitingNodes(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool) string {
+	const why = ", because the backup may lack installations; "
+	what := cmp.Or(e.Name, truncate.Line(e.Machines, maxNames))
+	isKept := slices.Contains(m.Kept, e.Name)
+
+	switch {
+	case isKept && done:
+		return what + " kept"
+	case isKept:
+		return what + " to be kept"
+	case m.HeldSinceMs != 0 && !done:
+		return what + " to be " + e.State + why + "after the hold, " + e.Detail
+	}
+	return what + " " + e.State + why + e.Detail
 }

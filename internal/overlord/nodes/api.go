@@ -41,6 +41,7 @@ type Service struct {
 	above       *parentFiles        // idle without a parent
 	prov        *provisioning       // nil: provisioning is off
 	fileLookups limit.Slots[string] // of sub-overlords
+	restore     restoreCache
 }
 
 // New returns a Service. Open prepares it.
@@ -49,6 +50,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Servi
 ) *Service {
 	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm, events: ek, listAddresses: listAddresses}
 	ns.above = newParentFiles(ns)
+	ns.restore.now.Store(&restoreState{})
 	co.Metrics.MustRegister(collector{ns})
 	return ns
 }

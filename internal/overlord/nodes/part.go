@@ -22,9 +22,13 @@ func (ns *Service) Part() core.Part {
 			if err := ns.ReportBrokenCycles(ctx); err != nil {
 				return err
 			}
+			if err := ns.loadRestoreState(ctx); err != nil {
+				return err
+			}
 			return ns.Open()
 		},
-		Tasks: []core.Task{core.Every(time.Second, "keep the parent's files for nodes", ns.above.keepServed)},
+		Notices: ns.listNotices,
+		Tasks:   []core.Task{core.Every(time.Second, "keep the parent's files for nodes", ns.above.keepServed)},
 		FromMachines: []session.Route{
 			session.HandleOnReader(session.MethodProvisionFile, ns.ServeProvisionFile),
 			session.HandleJSON(session.MethodRestart, ns.answerRestart),

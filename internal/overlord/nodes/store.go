@@ -19,8 +19,12 @@ import (
 	"dominion/internal/wire/enrol"
 )
 
-// Revoked implements provision.RoomTx.
-func (t provTx) Revoked(hwaddr string) (bool, error) {
+// NeedsOperator implements provision.RoomTx.
+func (t provTx) NeedsOperator(hwaddr string) (bool, error) {
+	_, areRulesSuspended, err := metaRulesSuspended.Get(t.ctx, t.tx)
+	if err != nil || areRulesSuspended {
+		return areRulesSuspended, err
+	}
 	_, held, err := storage.MetaHeld.At(hwaddr).Get(t.ctx, t.tx)
 	return held, err
 }
@@ -28,18 +32,28 @@ func (t provTx) Revoked(hwaddr string) (bool, error) {
 // provStore adapts the store to provision.Store.
 type provStore struct{ ns *Service }
 
-// Update implements provision.Store. It reloads the groups if fn changed one.
+// Update implements provision.Store.
 func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) error {
 	if err := s.checkNotHeld(ctx); err != nil {
 		return err
 	}
+	return s.update(ctx, func(t provTx) error { return fn(t) })
+}
+
+// update runs a transaction, and reloads what fn may have changed.
+func (s provStore) update(ctx context.Context, fn func(provTx) error) error {
+	isOperator := caller.From(ctx).Name != "" // Only an operator releases what a restore has held.
 	regrouped, lastEvent := false, int64(0)
 	err := s.ns.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		regrouped, lastEvent = false, 0
 		if err := storage.CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		return fn(provTx{provView{ctx, tx}, tx, s.ns, &regrouped, &lastEvent})
+		t := provTx{provView{ctx, tx}, tx, s.ns, &regrouped, &lastEvent}
+		if err := fn(t); err != nil || !isOperator {
+			return err
+		}
+		return t.forgetReleased()
 	})
 	if e, ok := errors.AsType[regroupDenied](err); ok {
 		return s.ns.access.Deny(ctx, policy.GroupsSet.Name, e.group)
@@ -49,6 +63,9 @@ func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) erro
 	}
 	if err == nil && regrouped {
 		err = s.ns.Storage.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
+	}
+	if err == nil && isOperator {
+		err = s.ns.loadRestoreState(context.WithoutCancel(ctx))
 	}
 	return err
 }

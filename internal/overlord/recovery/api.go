@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/nodes"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/phrase"
@@ -115,6 +116,12 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 			return nil, err
 		}
 	}
+	keepsRules := slices.Contains(out.Kept, nodes.ApprovalRules)
+	if keepsRules {
+		if err := sv.Nodes.ResumeApprovalRules(ctx, c.Actor()); err != nil {
+			return nil, err
+		}
+	}
 	amended, err := sv.Storage.AmendRecoveries(ctx, c, explain)
 	if amended {
 		sv.Presence.ShowCheckpoints()
@@ -122,7 +129,9 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 	if err != nil && out.Log == nil {
 		return nil, err
 	}
-	out.Done = out.Log != nil || amended || len(req.Lists) > 0 || out.Ahead != ""
+	tookLists := len(req.Lists) > 0 || out.Ahead != ""
+	hasSigned := out.Log != nil || amended
+	out.Done = hasSigned || tookLists || keepsRules
 	out.Late = sv.Storage.LateWitnesses()
 	return out, nil
 }
@@ -181,6 +190,11 @@ func (sv *Service) describe(ctx context.Context, keep []string) (out *apipb.Reco
 			return nil, err
 		}
 	}
+	ofNodes, err := sv.Nodes.ListRestoreEffects(ctx) // These outlast the hold.
+	if err != nil {
+		return nil, err
+	}
+	out.Effects = append(out.Effects, ofNodes...)
 	out.Withdrawn = sv.Jobs.Withdrawn()
 	members, err := sv.Storage.Members(ctx)
 	if err != nil {
@@ -211,7 +225,7 @@ func (sv *Service) listEffects(ctx context.Context) (all []*apipb.RestoreEffect,
 	return all, nil
 }
 
-// findKept returns the whole id of each held job or token that a word names.
+// findKept returns the whole id of each held job or token that a word names. A word may also name the approval rules.
 func findKept(state *apipb.RecoverResponse, words []string) (kept []string, err error) {
 	var ids []string
 	for _, j := range state.Jobs {
@@ -219,6 +233,11 @@ func findKept(state *apipb.RecoverResponse, words []string) (kept []string, err 
 	}
 	for _, t := range state.Tokens {
 		ids = append(ids, t.Id)
+	}
+	for _, e := range state.Effects {
+		if e.Kind == "approval" {
+			ids = append(ids, e.Name)
+		}
 	}
 	for _, word := range words {
 		named := slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
@@ -243,6 +262,9 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 	if state.HeldSinceMs != 0 {
 		if err := sv.redoLost(ctx, c.Actor()); err != nil {
 			return fmt.Errorf("make the lost changes again: %w", err)
+		}
+		if err := sv.Nodes.HoldAfterRestore(ctx, c.Actor()); err != nil {
+			return fmt.Errorf("hold the nodes that may be installed: %w", err)
 		}
 		if err := sv.Storage.EndHold(ctx, func(tx *store.Tx) error {
 			return endHeld(ctx, tx, c.Actor(),

@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/delivery"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/uplink"
@@ -40,6 +41,7 @@ type Parts struct {
 	Certs    *certs.Manager
 	Hosts    *hosts.Host
 	Jobs     *jobs.Manager
+	Nodes    *nodes.Service
 	Presence *presence.Watcher
 	Tree     *uplink.Link
 }

@@ -27,6 +27,7 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
@@ -74,7 +75,8 @@ func newSite(t *testing.T) *site {
 	})
 	sv := New(co, Parts{
 		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm),
-		Tree: uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
+		Tree:  uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
+		Nodes: nodes.New(co, ac, tr, nil, jm, ek, nil),
 	})
 	jm.OnAnswer, cm.OnOtherLists = sv.Presence.Answered, sv.AskForLists
 	co.Registrar, err = enrol.New(enrol.Config{
