@@ -478,8 +478,9 @@ type StatusResponse struct {
 	SubOverlords  uint64 `protobuf:"varint,61,opt,name=sub_overlords,json=subOverlords,proto3" json:"sub_overlords,omitempty"` // the number of sub-overlords directly below this overlord
 	// the configuration key strict_orders: clients refuse a change with a likely mistake, unless the operator forces it
 	StrictOrders bool     `protobuf:"varint,62,opt,name=strict_orders,json=strictOrders,proto3" json:"strict_orders,omitempty"`
-	OneFleet     bool     `protobuf:"varint,64,opt,name=one_fleet,json=oneFleet,proto3" json:"one_fleet,omitempty"` // the configuration key one_fleet: a tree of overlords behaves as one fleet
-	Hosts        []string `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"`                        // HOST:PORT of each host of this overlord, if it has standby hosts
+	OneFleet     bool     `protobuf:"varint,64,opt,name=one_fleet,json=oneFleet,proto3" json:"one_fleet,omitempty"`       // the configuration key one_fleet: a tree of overlords behaves as one fleet
+	StoreBytes   uint64   `protobuf:"varint,65,opt,name=store_bytes,json=storeBytes,proto3" json:"store_bytes,omitempty"` // the size of the data in the store; 0 if it is not known
+	Hosts        []string `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"`                              // HOST:PORT of each host of this overlord, if it has standby hosts
 	// The answer to StatusRequest.census. It is absent if the API level is below 4, if the caller may not list machines,
 	// or if counting failed. In that case call Minions of FleetService or TreeService, which returns the machines or an
 	// error with the reason.
@@ -754,6 +755,13 @@ func (x *StatusResponse) GetOneFleet() bool {
 		return x.OneFleet
 	}
 	return false
+}
+
+func (x *StatusResponse) GetStoreBytes() uint64 {
+	if x != nil {
+		return x.StoreBytes
+	}
+	return 0
 }
 
 func (x *StatusResponse) GetHosts() []string {
@@ -9386,7 +9394,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bREJECTED\x10\x03\"Y\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05brief\x18\x01 \x01(\bR\x05brief\x122\n" +
-	"\x06census\x18< \x01(\v2\x1a.dominion.v1.CensusRequestR\x06census\"\xdf\t\n" +
+	"\x06census\x18< \x01(\v2\x1a.dominion.v1.CensusRequestR\x06census\"\x80\n" +
+	"\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\"\n" +
@@ -9423,7 +9432,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0edelegate_views\x18< \x01(\bR\rdelegateViews\x12#\n" +
 	"\rsub_overlords\x18= \x01(\x04R\fsubOverlords\x12#\n" +
 	"\rstrict_orders\x18> \x01(\bR\fstrictOrders\x12\x1b\n" +
-	"\tone_fleet\x18@ \x01(\bR\boneFleet\x12\x14\n" +
+	"\tone_fleet\x18@ \x01(\bR\boneFleet\x12\x1f\n" +
+	"\vstore_bytes\x18A \x01(\x04R\n" +
+	"storeBytes\x12\x14\n" +
 	"\x05hosts\x18F \x03(\tR\x05hosts\x12+\n" +
 	"\x06census\x18? \x01(\v2\x13.dominion.v1.CensusR\x06census\"U\n" +
 	"\rCensusRequest\x12\x1f\n" +

@@ -80,6 +80,9 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.notices(),
 	}
 	out.OneFleet = brief.OneFleet
+	if size, err := o.Storage.DB.Size(ctx); err == nil { // StoreProblem tells of a store that does not answer.
+		out.StoreBytes = uint64(size)
+	}
 	out.Notices = append(out.Notices, o.events.NoticesFromBelow(ctx)...)
 	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
 	o.Fleet.AddRefusals(out)

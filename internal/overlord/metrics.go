@@ -71,6 +71,14 @@ func (o *Overlord) collectProblems(ctx context.Context, s *core.Scrape) {
 	s.Gauge("dominion_store_reachable", "0 when the database does not answer.")(boolToFloat(isReachable))
 }
 
+// collectStoreSize adds nothing while the store does not answer.
+func (o *Overlord) collectStoreSize(ctx context.Context, s *core.Scrape) {
+	add := s.Gauge("dominion_store_size_bytes", "Size of the data in the store.")
+	if size, err := o.Storage.DB.Size(ctx); err == nil {
+		add(float64(size))
+	}
+}
+
 // newScrape decides what a request gets. A login has passed reading.Guard, so it may read the facts of all machines.
 // Any user of the host can ask without one, and so learns no names.
 func newScrape(r *http.Request, hasLogin bool) (*core.Scrape, error) {

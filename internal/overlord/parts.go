@@ -69,11 +69,13 @@ func (o *Overlord) listParts() []core.Part {
 		o.streams.Part(),
 		o.tree.Part(),
 		backups.API{Core: o.Core}.Part(),
+		backups.RoomPart(o.Core),
 		policies.Part(),
 		previews.New(o.targets, o.machines, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
 		{Collect: o.collectProblems},
+		{Collect: o.collectStoreSize},
 		o.declareFleetPart(),
 		o.declareAuditPart(),
 	}

@@ -2,50 +2,130 @@ package overlord
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/store"
+	"dominion/internal/sys/wallclock"
 )
 
-// soon is the longest delay before the first pruning. The delay lets machines reconnect first.
-const soon = 5 * time.Minute
+const (
+	// soon is the longest delay before the first pruning. The delay lets machines reconnect first.
+	soon = 5 * time.Minute
+	// checkDiskEvery is the pause between two attempts to free a full disk.
+	checkDiskEvery = 3 * time.Second
+)
 
-// pruneLoop prunes the store by the retention settings until ctx ends. It removes nothing while the clock is
-// in doubt, because a clock that is years ahead makes everything look too old.
+// cleaner deletes what the retention settings do not keep. Only the goroutine of pruneLoop uses it.
+type cleaner struct {
+	*Overlord
+	pruner *store.Pruner
+
+	clockStored  time.Time // clockStored is the last time at which the store had room for the state of the clock.
+	loggedError  string    // loggedError is the text of the last failure, until a run succeeds.
+	loggedAdvice string    // loggedAdvice is what the log has advised since the disk became full.
+}
+
+// pruneLoop prunes the store by the retention settings until ctx ends, and at once when its disk is full.
 func (o *Overlord) pruneLoop(ctx context.Context) {
-	c, db := o.Config.Retention, o.Storage.DB
-	pruner := db.Pruner(store.Retention{Jobs: c.ResultsFor(), Records: time.Duration(c.Audit), RecordSize: int64(c.AuditSize)})
-	next := time.NewTimer(min(soon, c.PruneInterval()))
+	keep, db := o.Config.Retention, o.Storage.DB
+	c := cleaner{Overlord: o, clockStored: time.Now(), pruner: db.Pruner(store.Retention{
+		Jobs: keep.ResultsFor(), Records: time.Duration(keep.Audit), RecordSize: int64(keep.AuditSize),
+	})}
+	next := time.NewTimer(min(soon, keep.PruneInterval()))
 	defer next.Stop()
-	for told := ""; ; next.Reset(c.PruneInterval()) {
+
+	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-time.After(checkDiskEvery):
 		case <-next.C:
+			if db.Problem() == "" { // A problem is reported already.
+				c.logFailure(ctx, c.pruneByAge(ctx))
+			}
+			next.Reset(keep.PruneInterval())
 		}
-		now, sure := o.TrustedTime()
-		if !sure {
-			o.Log.Debug("nothing pruned by age: the clock may be wrong")
-			continue
-		}
-		if db.Problem() != "" {
-			continue // already reported
-		}
-		did, err := pruner.RunAt(ctx, now)
-		if err == nil {
-			err = o.targets.Inventories.Prune(ctx, now)
-		}
-		if did != (store.Pruned{}) {
-			o.Log.Info("pruned old data", "jobs", did.Jobs, "audit_records", did.Records, "certificates", did.Certs)
-		}
-		switch {
-		case err == nil:
-			told = ""
-		case ctx.Err() != nil, call.CodeOf(err) == call.Unavailable: // the store reports its own outage
-		case err.Error() != told:
-			told = err.Error()
-			o.Log.Error("old data not pruned", "error", err)
-		}
+		c.freeFullDisk(ctx)
+	}
+}
+
+// pruneByAge removes nothing while the clock is in doubt, because a clock that is years ahead makes everything look
+// too old.
+func (c *cleaner) pruneByAge(ctx context.Context) error {
+	now, sure := c.TrustedTime()
+	if !sure {
+		c.Log.Debug("nothing pruned by age: the clock may be wrong")
+		return nil
+	}
+
+	did, err := c.pruner.RunAt(ctx, now)
+	if did != (store.Pruned{}) {
+		c.Log.Info("pruned old data", "jobs", did.Jobs, "audit_records", did.Records, "certificates", did.Certs)
+	}
+	if err != nil || c.Storage.DB.DiskProblem() != "" { // Inventories get no room from the reserve.
+		return err
+	}
+	return c.targets.Inventories.Prune(ctx, now)
+}
+
+// freeFullDisk does nothing unless the store's disk is full. Cached files go first, since they can be sent again.
+func (c *cleaner) freeFullDisk(ctx context.Context) {
+	db := c.Storage.DB
+	if db.DiskProblem() == "" {
+		c.loggedAdvice = ""
+		c.clockStored = time.Now()
+		return
+	}
+
+	c.files.DropCacheIfFull(ctx)
+	pruneErr := c.pruneByAge(ctx)
+	shrinkErr := db.Shrink(ctx)
+	if call.CodeOf(pruneErr) == call.Unavailable { // It must not hide the other error.
+		pruneErr = nil
+	}
+	c.logFailure(ctx, errors.Join(pruneErr, shrinkErr))
+
+	c.storeClock(ctx)
+	if db.DiskProblem() == "" || ctx.Err() != nil {
+		return
+	}
+	if advice := c.adviseOnFullDisk(); advice != c.loggedAdvice {
+		c.loggedAdvice = advice
+		c.Log.Error("the disk is full, and the overlord can delete nothing more", "next", advice)
+	}
+}
+
+// storeClock is the write that shows whether the store has room again. Twice a day it may use the reserve: a start
+// that finds an old state doubts the clock, and so would delete nothing by age.
+func (c *cleaner) storeClock(ctx context.Context) {
+	if time.Since(c.clockStored) > wallclock.Rest/2 {
+		c.clockStored = time.Now()
+		ctx = store.Important(ctx)
+	}
+	c.MarkClock(ctx)
+}
+
+func (c *cleaner) adviseOnFullDisk() string {
+	if c.Storage.AuditProblem() != "" {
+		return "free some space; nothing is deleted while the audit log has a problem"
+	}
+	if _, sure := c.TrustedTime(); !sure {
+		return "free some space, or lower retention.outputs in overlord.yaml and restart the overlord; " +
+			"nothing is deleted by age for a day, because the clock may be wrong"
+	}
+	return "free some space, for example by moving old backups away, or lower retention.outputs, retention.results " +
+		"or retention.audit in overlord.yaml and restart the overlord; never delete store.db-wal"
+}
+
+func (c *cleaner) logFailure(ctx context.Context, err error) {
+	switch {
+	case err == nil:
+		c.loggedError = ""
+	case ctx.Err() != nil, call.CodeOf(err) == call.Unavailable: // the store reports its own outage
+	case err.Error() != c.loggedError:
+		c.loggedError = err.Error()
+		c.Log.Error("old data not pruned", "error", err)
 	}
 }

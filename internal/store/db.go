@@ -86,6 +86,8 @@ type DB struct {
 	rewriting sync.RWMutex    // Redact holds it, because Verify would take its changes for damage.
 	scrubs    chan chan error // The writer answers each request of Scrub.
 
+	shrinks chan chan error // The writer answers each request of Shrink.
+
 	keeping sync.Mutex // held while a checkpoint is kept outside
 
 	closing sync.RWMutex // held for reading while an op is put into queue
@@ -171,6 +173,7 @@ func open(ctx context.Context, e engine.Engine, opt Options) (_ *DB, err error) 
 	db := &DB{
 		Reader: Reader{log: opt.Log}, place: e.String(), engine: e, opt: opt, queue: make(chan *op, maxGroup),
 		latest: make(chan []byte, 1), fenced: make(chan struct{}), scrubs: make(chan chan error),
+		shrinks: make(chan chan error),
 	}
 	if db.sealKey, err = seal.NewKey(opt.LogKey); err != nil {
 		return nil, err
@@ -403,9 +406,15 @@ func (db *DB) outside(note []byte) error {
 	text := ""
 	if err != nil {
 		text = fmt.Sprintf("the newest audit checkpoint cannot be kept outside the database: %v", err)
+	}
+	isNew := false
+	db.report(func(p *problems) {
+		isNew = p.outside != text
+		p.outside = text
+	})
+	if err != nil && isNew {
 		db.log.Error("audit checkpoint not kept outside the database", "error", err)
 	}
-	db.report(func(p *problems) { p.outside = text })
 	return err
 }
 

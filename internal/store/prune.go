@@ -87,11 +87,12 @@ func (p *Pruner) RunAt(ctx context.Context, now time.Time) (did Pruned, err erro
 func (p *Pruner) steps(ctx context.Context, step func(tx *Tx) (did int64, more bool, err error)) (int64, error) {
 	for total := int64(0); ; {
 		began, did, more := time.Now(), int64(0), false
-		err := p.db.Update(ctx, func(tx *Tx) (err error) {
+		o := &op{deletes: true, done: make(chan struct{})}
+		o.fn = func(tx *Tx) (err error) {
 			did, more, err = step(tx)
 			return err
-		})
-		if err != nil {
+		}
+		if err := p.db.update(ctx, o); err != nil {
 			return total, err
 		}
 		if total += did; !more {

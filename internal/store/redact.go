@@ -213,15 +213,7 @@ func (r *Reader) isRedacted(ctx context.Context, num int64) (bool, error) {
 
 // Scrub removes the remains of deleted rows from the store's files. Its error tells an operator what may be left, and
 // how to remove it.
-func (db *DB) Scrub(ctx context.Context) error {
-	answer := make(chan error, 1) // the writer does not wait for a caller that has left
-	select {
-	case db.scrubs <- answer:
-		return <-answer
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
+func (db *DB) Scrub(ctx context.Context) error { return askWriter(ctx, db.scrubs) }
 
 // scrub rebuilds a SQLite file. secure_delete clears deleted rows, but not the copies that moving a row leaves behind.
 func (w *writer) scrub(ctx context.Context) error {

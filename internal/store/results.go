@@ -211,18 +211,30 @@ const oldestOutputs = `SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 
 	GROUP BY operator HAVING SUM(output_bytes) > CAST($1 AS BIGINT) ORDER BY SUM(output_bytes) DESC LIMIT 1
 ), operator) ORDER BY closed_ms LIMIT 64`
 
-// dropOldest removes the outputs of the oldest closed jobs until excess bytes are freed. The rows stay,
-// marked as dropped, and an audit record notes the removal.
-func (tx *Tx) dropOldest(ctx context.Context, excess int64) error {
+const outputSizes = `SELECT id, length(output) FROM results WHERE id >= $1 AND id < $2 AND length(output) > 0
+	ORDER BY id LIMIT $3`
+
+// dropOldest removes the outputs of the oldest closed jobs until excess bytes are freed or the budget is used up.
+// The rows stay, marked as dropped, and an audit record notes the removal.
+func (tx *Tx) dropOldest(ctx context.Context, excess int64, left pruneBudget) error {
 	jobs, err := scan.All(ctx, tx, scanJobOutputs, oldestOutputs, tx.w.db.opt.MaxOutput/2)
 	if err != nil {
 		return err
 	}
 	for _, j := range jobs {
-		if excess <= 0 {
+		if excess <= 0 || left.none() {
 			break
 		}
-		if err := tx.dropOutputs(ctx, j, "overlord/"+tx.w.db.opt.Overlord, "to make room"); err != nil {
+		from, to := j.num<<20, (j.num+1)<<20
+		before := left.bytes
+		end, err := left.take(ctx, tx, outputSizes, from, to)
+		if err != nil {
+			return err
+		}
+		if end < to { // The next transaction drops the rest.
+			j.size = before - left.bytes
+		}
+		if err := tx.dropOutputsBefore(ctx, j, end, "overlord/"+tx.w.db.opt.Overlord, "to make room"); err != nil {
 			return err
 		}
 		excess -= j.size
@@ -242,10 +254,17 @@ func scanJobOutputs(s scan.Row) (j jobOutputs, err error) {
 }
 
 func (tx *Tx) dropOutputs(ctx context.Context, j jobOutputs, actor, why string) error {
-	if err := tx.exec(ctx, "UPDATE results SET output = NULL, dropped = 1 WHERE id >= $1 AND id < $2 AND output IS NOT NULL", j.num<<20, (j.num+1)<<20); err != nil {
+	return tx.dropOutputsBefore(ctx, j, (j.num+1)<<20, actor, why)
+}
+
+// dropOutputsBefore drops those outputs of a job whose rows come before end. They have j.size bytes.
+func (tx *Tx) dropOutputsBefore(ctx context.Context, j jobOutputs, end int64, actor, why string) error {
+	const dropRows = "UPDATE results SET output = NULL, dropped = 1 WHERE id >= $1 AND id < $2 AND output IS NOT NULL"
+	if err := tx.exec(ctx, dropRows, j.num<<20, end); err != nil {
 		return err
 	}
-	if err := tx.exec(ctx, "UPDATE jobs SET output_bytes = 0, dropped = 1 WHERE num = $1", j.num); err != nil {
+	const markJob = "UPDATE jobs SET output_bytes = output_bytes - $1, dropped = 1 WHERE num = $2"
+	if err := tx.exec(ctx, markJob, j.size, j.num); err != nil {
 		return err
 	}
 	tx.outputBytes -= j.size

@@ -25,6 +25,7 @@ type op struct {
 	fn      func(*Tx) error
 	claimed atomic.Bool // by the writer, or by a caller that gave up
 	recover bool        // may append although the log has a problem
+	deletes bool        // It frees space, so it may borrow the reserve.
 	urgency urgency     // see Urgent and Important
 	lost    int         // how often the connection was lost during this op
 	err     error
@@ -95,8 +96,9 @@ type writer struct {
 
 	reserveFound int64 // reserveFound is the most bytes that the reserve has had when the disk was full.
 
-	reserved bool // the reserve is full
-	wiped    bool // no job was closed and no note redacted since wipeLog
+	isBorrowing bool // isBorrowing is set while borrowReserve runs.
+	reserved    bool // the reserve is full
+	wiped       bool // no job was closed and no note redacted since wipeLog
 
 	told     time.Time // when a fault was last logged
 	toldText string    // the text of that fault
@@ -132,6 +134,8 @@ func (w *writer) run(ctx context.Context) {
 			w.makeRoom(ctx)
 		case answer := <-w.db.scrubs:
 			answer <- w.scrub(ctx)
+		case answer := <-w.db.shrinks:
+			answer <- w.shrink(ctx)
 		case a := <-w.away.news():
 			w.handleReconnect(ctx, a)
 		case <-w.away.left(ctx):
@@ -143,6 +147,17 @@ func (w *writer) run(ctx context.Context) {
 				w.fillReserve()
 			}
 		}
+	}
+}
+
+// askWriter sends a request to the writer's goroutine, and returns its answer.
+func askWriter(ctx context.Context, requests chan<- chan error) error {
+	answer := make(chan error, 1) // the writer does not wait for a caller that has left
+	select {
+	case requests <- answer:
+		return <-answer
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
@@ -208,6 +223,9 @@ func (w *writer) carryOut(ctx context.Context, ops []*op) {
 		w.beginOutage(ctx, err, ops, tx, note)
 		return
 	}
+	if faultOf(err) == engine.FaultFull && w.retryDeletions(ctx, ops, err) {
+		return
+	}
 	if faultOf(err) == engine.FaultFull && w.retryUrgent(ctx, ops, err) {
 		return
 	}
@@ -258,7 +276,9 @@ func (w *writer) finish(ctx context.Context, ops []*op, tx *Tx, note []byte, err
 		refuse(ops, w.failed(ctx, err))
 		return
 	}
-	w.clearWriteProblem()
+	if len(ops) > 1 || !ops[0].deletes { // A deletion may have found nothing, and so have written nothing.
+		w.clearWriteProblem()
+	}
 	w.tree, w.epoch, w.nextJob = tx.tree, tx.epoch, tx.nextJob
 	w.outputBytes += tx.outputBytes
 	w.db.ChangedGroups.Add(tx.groups...)
@@ -377,7 +397,7 @@ func (w *writer) failed(ctx context.Context, err error) error {
 	f := faultOf(err)
 	switch f {
 	case engine.FaultFull:
-		text = fmt.Sprintf("the disk with the store %s is full; free some space", w.db.place)
+		text = w.db.describeFullDisk()
 	case engine.FaultFsync:
 		text = fmt.Sprintf("the disk with the store %s lost data (%v); check it, then restart the overlord", w.db.place, err)
 	case engine.FaultDamaged:
@@ -404,7 +424,10 @@ func (w *writer) failed(ctx context.Context, err error) error {
 
 // reportWriteProblem makes text the store's problem until a group is committed.
 func (w *writer) reportWriteProblem(text string, err error) {
-	if now := w.db.opt.Now(); text != w.toldText || now.Sub(w.told).Abs() >= tellFault {
+	now := w.db.opt.Now()
+	isStillFull := w.failing && faultOf(err) == engine.FaultFull
+	isReminderDue := now.Sub(w.told).Abs() >= tellFault && !isStillFull
+	if text != w.toldText || isReminderDue {
 		w.db.log.Error("store does not take writes", "problem", text, "error", err)
 		w.told, w.toldText, w.failing = now, text, true
 	}
@@ -414,24 +437,9 @@ func (w *writer) reportWriteProblem(text string, err error) {
 // clearWriteProblem clears the write problem.
 func (w *writer) clearWriteProblem() {
 	w.db.report(func(p *problems) { p.write = "" })
-	if w.failing {
+	if w.failing && w.db.hasFreeSpace() { // On a full disk, the next write may well fail again.
 		w.failing = false
 		w.db.log.Info("store takes writes again")
-	}
-}
-
-// makeRoom drops the outputs of old jobs while they exceed MaxOutput.
-func (w *writer) makeRoom(ctx context.Context) {
-	for w.away == nil && w.outputBytes > w.db.opt.MaxOutput && w.db.AuditProblem() == "" {
-		before := w.outputBytes
-		o := &op{fn: func(tx *Tx) error { return tx.dropOldest(ctx, before-w.db.opt.MaxOutput/10*9) }, done: make(chan struct{})}
-		w.group(ctx, []*op{o})
-		if o.err != nil {
-			w.db.log.Error("outputs of old jobs not dropped", "error", o.err)
-		}
-		if o.err != nil || w.outputBytes == before {
-			return // nothing more can be dropped now
-		}
 	}
 }
 

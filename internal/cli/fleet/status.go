@@ -129,6 +129,9 @@ func statusTable(d document.Status) ui.Table {
 	if d.Started != nil {
 		t = append(t, []string{"started", phrase.Stamp(d.Started.UnixMilli())})
 	}
+	if d.StoreBytes > 0 {
+		t = append(t, []string{"store size", ui.ShortSize(d.StoreBytes)})
+	}
 	if d.Nodes != nil {
 		t = append(t, []string{"nodes", d.Nodes.String()})
 	}

@@ -54,7 +54,7 @@ func askStatus(ctx context.Context, conn *client.Conn) ([]byte, error) {
 		plain: `name version started time minions connected pending_requests running_jobs log_id log_size
 			revocation_number root_key_here pin root_host parent address since nodes all held claimed delegate next_end
 			ending kind subject names count away ends text policy_warnings away_names cloned_names refusing
-			refusing_names notices level`,
+			refusing_names notices level store_bytes`,
 		free: "audit_problem store_problem store_warning",
 	}.encode(status)
 }

@@ -9,18 +9,15 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/overlord/backups"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/diskfree"
 )
 
-// maxMargin limits the space that a backup leaves free on a disk, which is otherwise a twentieth of it. The store
-// goes on growing meanwhile, and may be on the same disk.
-const maxMargin = 1 << 30
-
 // checkRoom fails unless the disk of dir can take more bytes and keep its margin.
 func checkRoom(dir string, more int64) error {
 	free, total, ok := diskfree.Of(dir)
-	if margin := min(total/20, maxMargin); ok && free-more < margin {
+	if margin := backups.Margin(total); ok && free-more < margin {
 		return fmt.Errorf("the disk of %s has too little room: %d MiB are free, %d are needed, and %d must stay free",
 			dir, free>>20, more>>20+1, margin>>20)
 	}

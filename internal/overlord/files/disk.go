@@ -1,9 +1,13 @@
 package files
 
 import (
+	"context"
 	"math"
 	"os"
+	"path/filepath"
+	"time"
 
+	"dominion/internal/store"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
 )
@@ -40,4 +44,20 @@ func (d blobDisk) computeSpare(free, total, used int64) int64 {
 		return free - d.keepFree
 	}
 	return min(free-keepFreeLeast, max(free-total/10, smallCache-used))
+}
+
+// DropCacheIfFull removes all cached files that no job or node needs, if their disk is full.
+func (sv *Service) DropCacheIfFull(ctx context.Context) {
+	free, _, ok := diskfree.Of(filepath.Join(sv.Dir.Path(), dirBlobs))
+	if !ok || free >= store.FullBelow {
+		return
+	}
+	// Jobs have no pins while they are held, and give them up when the overlord stops.
+	areJobsHeld := sv.Storage.Held() || sv.Storage.AuditProblem() != ""
+	if areJobsHeld || ctx.Err() != nil {
+		return
+	}
+	if files := sv.Blobs.DropUnused(time.Now()); files > 0 {
+		sv.Log.Warn("cached files removed, because the disk is full", "files", files)
+	}
 }

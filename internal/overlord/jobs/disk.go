@@ -18,18 +18,8 @@ func (jm *Manager) spareForOutputs() int64 {
 	return free - min(total/10, outputsLeave)
 }
 
-// fullBelow is the free space, in bytes, below which a disk is full. It exceeds what the store frees of its reserve.
-const fullBelow = 1 << 20
-
-// DiskProblem returns a text for status if the store's disk is full, or "". The store itself forgets that with each
-// write that succeeds, even with one that lives on the reserve.
-func (jm *Manager) DiskProblem() string {
-	place := jm.Config.StoreAddress()
-	if free, _, ok := diskfree.Of(place); !ok || free >= fullBelow {
-		return ""
-	}
-	return "the disk with the store " + place + " is full; free some space"
-}
+// DiskProblem returns a text for status if the store's disk is full, or "".
+func (jm *Manager) DiskProblem() string { return jm.Storage.DB.DiskProblem() }
 
 // DiskWarning returns a warning for status if the store's disk has no room for large outputs, or "".
 func (jm *Manager) DiskWarning() string {

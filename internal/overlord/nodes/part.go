@@ -19,6 +19,9 @@ func (ns *Service) Part() core.Part {
 			if ns.above.served, _, err = metaServed.Get(ctx, ns.Storage.DB); err != nil {
 				return err
 			}
+			if err := ns.above.pinServed(ctx); err != nil { // A full disk drops what has no pin.
+				return err
+			}
 			if err := ns.ReportBrokenCycles(ctx); err != nil {
 				return err
 			}

@@ -82,7 +82,7 @@ func (a *parentFiles) listServed() servedFiles {
 	return next
 }
 
-// keepServed stores the served files, and protects those from eviction that the nodes need for their next boot.
+// keepServed stores the served files, and pins them.
 func (a *parentFiles) keepServed(ctx context.Context) error {
 	db, next := a.ns.Storage.DB, a.listServed()
 	if !maps.Equal(next, a.served) {
@@ -93,11 +93,16 @@ func (a *parentFiles) keepServed(ctx context.Context) error {
 		a.served, a.pinned = next, time.Time{}
 		a.mu.Unlock()
 	}
-	if len(next) == 0 || time.Since(a.pinned) < pinEvery {
+	return a.pinServed(ctx)
+}
+
+// pinServed protects the served files from eviction that the nodes need for their next boot.
+func (a *parentFiles) pinServed(ctx context.Context) error {
+	if len(a.served) == 0 || time.Since(a.pinned) < pinEvery {
 		return nil
 	}
 
-	nodes, err := db.Nodes(ctx)
+	nodes, err := a.ns.Storage.DB.Nodes(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,7 +111,7 @@ func (a *parentFiles) keepServed(ctx context.Context) error {
 		isNeeded["vnfs/"+n.VNFS] = true
 	}
 	var digests []blob.Digest
-	for name, f := range next {
+	for name, f := range a.served {
 		if isNeeded[path.Dir(name)] || f.Size <= smallFile {
 			digests = append(digests, f.Sum)
 		}

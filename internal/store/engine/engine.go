@@ -21,6 +21,8 @@ type Engine interface {
 	TranslateDDL(text string) string
 	// ListTables returns the names of all tables.
 	ListTables(ctx context.Context, conn *sql.Conn) ([]string, error)
+	// SizeQuery returns a query for the bytes of all tables and their indexes.
+	SizeQuery() string
 	// Placeholders returns the placeholders for an INSERT's rows: "($1, $2), ($3, $4)".
 	Placeholders(rows, width int) string
 }

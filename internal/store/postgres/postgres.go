@@ -157,6 +157,12 @@ func (*Database) Placeholders(rows, width int) string {
 	return b.String()
 }
 
+// SizeQuery implements engine.Engine.
+func (*Database) SizeQuery() string {
+	return `SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)::bigint FROM pg_class c
+		JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind = 'r' AND n.nspname = current_schema()`
+}
+
 // ListTables implements engine.Engine, for the current schema.
 func (*Database) ListTables(ctx context.Context, conn *sql.Conn) ([]string, error) {
 	return scan.All(ctx, scan.On(conn), scan.Text,

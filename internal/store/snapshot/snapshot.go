@@ -98,13 +98,7 @@ func (s *Source) LogID(ctx context.Context) (string, error) {
 
 // Size estimates the bytes of a snapshot.
 func (s *Source) Size(ctx context.Context) (int64, error) {
-	query := "SELECT (page_count - freelist_count) * page_size " +
-		"FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
-	if s.side.escapes() {
-		query = `SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)::bigint FROM pg_class c
-			JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind = 'r' AND n.nspname = current_schema()`
-	}
-	return scan.One(ctx, s.side, scan.Int, "size", query)
+	return scan.One(ctx, s.side, scan.Int, "size", s.side.engine.SizeQuery())
 }
 
 // CarryRevocations copies the store's refusals into the snapshot that is about to replace it, in one transaction. See

@@ -41,6 +41,12 @@ func (File) ListTables(ctx context.Context, conn *sql.Conn) ([]string, error) {
 	return scan.All(ctx, scan.On(conn), scan.Text, "SELECT name FROM sqlite_master WHERE type = 'table'")
 }
 
+// SizeQuery implements engine.Engine. It leaves out the free pages.
+func (File) SizeQuery() string {
+	return "SELECT (page_count - freelist_count) * page_size " +
+		"FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+}
+
 // Connect implements engine.Engine.
 func (f File) Connect(ctx context.Context) (engine.Link, error) {
 	pool, err := sqlitePool(string(f), 1)
@@ -51,7 +57,9 @@ func (f File) Connect(ctx context.Context) (engine.Link, error) {
 	if err != nil {
 		return nil, errors.Join(err, pool.Close())
 	}
-	l := &sqliteLink{pool: pool, conn: conn, stmts: make(map[string]*sql.Stmt), inserts: engine.NewInserts(f)}
+	l := &sqliteLink{
+		path: string(f), pool: pool, conn: conn, stmts: make(map[string]*sql.Stmt), inserts: engine.NewInserts(f),
+	}
 	if err := checkPragmas(ctx, conn); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -141,12 +149,16 @@ func CreatePrivate(path string) error {
 
 // sqliteLink runs each statement at once, since there is no round trip to save.
 type sqliteLink struct {
+	path    string
 	pool    *sql.DB
 	conn    *sql.Conn
 	stmts   map[string]*sql.Stmt // prepared on conn
 	inserts engine.Inserts
 
 	releaseIndex func() // see holdIndex; nil until the file is open
+
+	// file is nil until ReleaseFreePages needs it. It then stays open; see CreatePrivate.
+	file *os.File
 }
 
 func (l *sqliteLink) Ready(context.Context) error             { return nil }
@@ -217,6 +229,9 @@ func (l *sqliteLink) Close() error {
 	err = errors.Join(err, l.conn.Close(), l.pool.Close())
 	if l.releaseIndex != nil {
 		l.releaseIndex()
+	}
+	if l.file != nil {
+		err = errors.Join(err, l.file.Close())
 	}
 	return err
 }

@@ -29,6 +29,7 @@ func SetTimes(f *os.File, t time.Time) error {
 }
 
 func Allocate(*os.File, int64) error               { return errors.ErrUnsupported }
+func PunchHole(*os.File, int64, int64) error       { return errors.ErrUnsupported }
 func MemoryFile(string) (int, error)               { return -1, errors.ErrUnsupported }
 func CloseOnExecFrom(uint) error                   { return errors.ErrUnsupported }
 func AwaitExit(int)                                {}

@@ -53,6 +53,11 @@ func SetTimes(f *os.File, t time.Time) error {
 // Allocate gives a file size bytes on the disk.
 func Allocate(f *os.File, size int64) error { return unix.Fallocate(int(f.Fd()), 0, 0, size) }
 
+// PunchHole gives the disk's blocks under a part of a file back. That part then reads as zeros.
+func PunchHole(f *os.File, offset, length int64) error {
+	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, length)
+}
+
 // MemoryFile returns the descriptor of a new file that needs no disk.
 func MemoryFile(name string) (int, error) { return unix.MemfdCreate(name, unix.MFD_CLOEXEC) }
 

@@ -1,0 +1,166 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+
+	"dominion/internal/store/scan"
+	"dominion/internal/store/sqlite"
+	"dominion/internal/sys/diskfree"
+)
+
+// FullBelow is the free space, in bytes, below which a disk is full. It exceeds a piece of the reserve.
+const FullBelow = 1 << 20
+
+// Size returns the bytes of the store's data, which a backup has to copy.
+func (db *DB) Size(ctx context.Context) (int64, error) {
+	return scan.One(ctx, db.q, scan.Int, "size", db.engine.SizeQuery())
+}
+
+// measureFreeSpace returns the free bytes of the disk with an SQLite store. PostgreSQL does not report them, so its
+// disk has no limit.
+func (db *DB) measureFreeSpace() int64 {
+	if file, isFile := db.engine.(sqlite.File); isFile {
+		if free, _, ok := diskfree.Of(string(file)); ok {
+			return free
+		}
+	}
+	return math.MaxInt64
+}
+
+func (db *DB) hasFreeSpace() bool { return db.measureFreeSpace() >= FullBelow }
+
+// DiskProblem says that the store's disk is full and what to do, or returns "". Unlike Problem, it outlasts a write
+// that succeeds on the reserve.
+func (db *DB) DiskProblem() string {
+	text := db.describeFullDisk()
+	if db.hasFreeSpace() && db.Problem() != text {
+		return ""
+	}
+	return text
+}
+
+func (db *DB) describeFullDisk() string {
+	return fmt.Sprintf("the disk with the store %s is full; free some space, or lower retention in overlord.yaml "+
+		"and restart the overlord", db.place)
+}
+
+// Shrink is for a full disk. It drops the outputs beyond MaxOutput, and gives the space of all deleted rows of an
+// SQLite store back to the disk.
+func (db *DB) Shrink(ctx context.Context) error { return askWriter(ctx, db.shrinks) }
+
+// A shrinker is a link that can give space back to its disk. Only SQLite's is one.
+type shrinker interface {
+	wiper
+	HoldsFreePages(ctx context.Context) bool
+	ReleaseFreePages(ctx context.Context) error
+}
+
+func (w *writer) shrink(ctx context.Context) (err error) {
+	for w.dropSomeOutputs(ctx) {
+		w.group(ctx, w.gather(nil)) // A stop must not wait for all of them.
+	}
+	if link, ok := w.link.(shrinker); ok && link.HoldsFreePages(ctx) {
+		err = w.borrowReserve(ctx, link, func() {})
+	}
+
+	w.db.mu.Lock()
+	isCheckpointMissing := w.db.problems.outside != ""
+	w.db.mu.Unlock()
+	if isCheckpointMissing && w.db.hasFreeSpace() {
+		w.db.publish(w.db.Checkpoint())
+	}
+	return err
+}
+
+// retryDeletions runs a group that hit a full disk again, if it has a write that deletes. Only that write gets room
+// from the reserve. It reports whether it took over the group.
+func (w *writer) retryDeletions(ctx context.Context, ops []*op, full error) bool {
+	link, canShrink := w.link.(shrinker)
+	at := slices.IndexFunc(ops, func(o *op) bool { return o.deletes })
+	if !canShrink || at < 0 || w.isBorrowing {
+		return false
+	}
+
+	w.rollbackGroup(ctx)
+	w.carryOut(ctx, slices.Concat(ops[:at], ops[at+1:]))
+
+	deletion := ops[at : at+1]
+	hasRun := false
+	err := w.borrowReserve(ctx, link, func() {
+		hasRun = true
+		w.carryOut(ctx, deletion)
+	})
+	if err != nil {
+		w.db.log.Debug("no space given back to the disk", "error", err)
+	}
+	if !hasRun {
+		refuse(deletion, w.failed(ctx, full))
+	}
+	return true
+}
+
+// borrowReserve runs work with an empty write-ahead log and most of the reserve's space, because even a deletion is
+// written to that log first. Then it frees the log and the deleted pages, and takes the reserve back. No other write
+// runs meanwhile, so stops lose nothing. They keep a quarter even if another program takes the space.
+func (w *writer) borrowReserve(ctx context.Context, link shrinker, work func()) error {
+	w.isBorrowing = true
+	defer func() { w.isBorrowing = false }()
+
+	path := w.reservePath()
+	if info, err := os.Stat(path); err == nil {
+		w.reserveFound = max(w.reserveFound, info.Size())
+		if err := os.Truncate(path, min(info.Size(), w.reserveFound/4)); err != nil {
+			return err
+		}
+		defer w.restoreReserve(info.Size())
+	}
+
+	if emptied, err := link.TryEmptyLog(ctx); !emptied {
+		return err // It is nil if a reader is in the way.
+	}
+	work()
+	return link.ReleaseFreePages(ctx)
+}
+
+// restoreReserve gives the reserve its former size, as far as the disk has room.
+func (w *writer) restoreReserve(size int64) {
+	if sqlite.AllocateReserve(w.reservePath(), size) != nil {
+		w.reserved = false
+	}
+}
+
+// makeRoom drops the outputs of old jobs while they exceed MaxOutput. On a full disk it leaves that to Shrink, which
+// is not repeated after every write.
+func (w *writer) makeRoom(ctx context.Context) {
+	for w.outputBytes > w.db.opt.MaxOutput && w.db.DiskProblem() == "" {
+		if !w.dropSomeOutputs(ctx) {
+			return
+		}
+	}
+}
+
+// dropSomeOutputs drops outputs in one transaction if they exceed MaxOutput, and reports whether it dropped any.
+func (w *writer) dropSomeOutputs(ctx context.Context) bool {
+	before := w.outputBytes
+	if w.away != nil || before <= w.db.opt.MaxOutput || w.db.AuditProblem() != "" {
+		return false
+	}
+
+	o := &op{deletes: true, done: make(chan struct{})}
+	o.fn = func(tx *Tx) error {
+		// The write-ahead log gets a page for each one that is cleared.
+		steps := max(w.db.measureFreeSpace()/4/pruneBytes, 1)
+		left := pruneBudget{rows: steps * pruneRows, bytes: steps * pruneBytes}
+		return tx.dropOldest(ctx, before-w.db.opt.MaxOutput/10*9, left)
+	}
+	w.group(ctx, []*op{o})
+
+	if o.err != nil && w.db.Problem() == "" { // Otherwise the problem is in the log already.
+		w.db.log.Error("outputs of old jobs not dropped", "error", o.err)
+	}
+	return o.err == nil && w.outputBytes < before
+}
