@@ -60,6 +60,12 @@ func TestSiteAloneServesTheLastWholePair(t *testing.T) {
 	clear(a.known)
 	a.served, _, err = metaServed.Get(t.Context(), s.Storage.DB)
 	s.must(err)
+
+	a.unpin() // A new process has no pins, and may find its disk full before any task has run.
+	a.unpin = func() {}
+	a.pinned = time.Time{}
+	s.must(s.Part().Load(t.Context()))
+	blobs.DropUnused(time.Now().Add(time.Hour))
 	for name, want := range map[string]string{
 		"boot/kernel": "old boot/kernel", "boot/initramfs": "old boot/initramfs",
 		"boot/absent": "does not exist", "vnfs/made-up/kernel": "cannot be asked now",
