@@ -3,6 +3,7 @@ package overlord
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"dominion/client"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
@@ -145,4 +147,15 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("nothing here moves dominion_%s", name)
 		}
 	}
+}
+
+func TestStatusAndMetricsShowTheSizeOfTheStore(t *testing.T) {
+	t.Parallel()
+	o := openIdle(t, freshConfig(t))
+	size := ask(t, fleetAPI{o.Overlord}.Status, &apipb.StatusRequest{}).StoreBytes
+	if size == 0 {
+		t.Error("the status has no size")
+	}
+	part := core.Part{Collect: o.collectStoreSize}
+	coretest.WantSeries(t, part, core.Scrape{}, fmt.Sprint("store_size_bytes ", size))
 }

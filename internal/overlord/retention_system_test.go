@@ -40,12 +40,13 @@ func TestClockIsTrustedAfterDaysOnAFullDisk(t *testing.T) {
 		o.MarkClock(t.Context())
 		c := cleaner{Overlord: o.Overlord, pruner: o.Storage.DB.Pruner(store.Retention{}), clockStored: time.Now()}
 		for range 3 * 24 {
+			time.Sleep(time.Hour)
 			leaveFree(0)
 			c.freeFullDisk(t.Context())
-			time.Sleep(time.Hour)
 		}
 
 		must(t, o.OpenClock(t.Context()))
+		time.Sleep(time.Second)
 		if _, sure := o.TrustedTime(); !sure {
 			t.Error("the next start doubts the clock, so a shorter retention would delete nothing")
 		}

@@ -269,3 +269,13 @@ func testPruneAnyMoment(t *testing.T, p Place) {
 		}
 	}
 }
+
+func testSizeGrowsWithResults(t *testing.T, p Place) {
+	s := newSite(t, p)
+	before, err := s.db.Size(t.Context())
+	s.order(2000)
+	after, errAfter := s.db.Size(t.Context())
+	if err := errors.Join(err, errAfter); err != nil || before <= 0 || after-before < 2000*100 {
+		t.Errorf("Size = %d, and %d after 2,000 outputs of 100 bytes (%v)", before, after, err)
+	}
+}

@@ -110,6 +110,7 @@ func Run(t *testing.T, fresh func(t *testing.T) Place) {
 		{"records go when they are too many", testPruneRecordSize},
 		{"a clock that is wrong removes nothing", testPruneClock},
 		{"old certificates go", testPruneCerts},
+		{"the size grows with results", testSizeGrowsWithResults},
 		{"pruned at any moment", testPruneAnyMoment},
 	} {
 		t.Run(tt.name, func(t *testing.T) { tt.test(t, fresh(t)) })

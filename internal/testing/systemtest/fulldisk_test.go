@@ -135,20 +135,20 @@ func TestFleetStoreGrowsWithEachDistinctOutput(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "overlord.yaml")
 	noError(t, os.WriteFile(config, []byte(withoutHooks(t, "")), 0o600))
 	s := startSite(t, program.Today(t), machines, "--config", config)
-	measureOrder := func(command ...string) int {
+	measureOrder := func(target string, command ...string) int {
 		before := s.status().StoreBytes
 		for range orders {
-			s.root.run(append([]string{"run", "*", "--"}, command...)...).exits(0)
+			s.root.run(append([]string{"run", target, "--"}, command...)...).exits(0)
 		}
 		return int(s.status().StoreBytes-before) / orders
 	}
 
-	quiet := measureOrder("true")
-	distinct := measureOrder("date", "+%s.%N")
-	eachResult := (distinct - quiet) / (machines - 1)
-	t.Logf("figure: an order for %d machines takes %d bytes if quiet, and %d if each prints the time: %d for a result",
-		machines, quiet, distinct, eachResult)
-	if eachResult < 100 || eachResult > 700 {
+	one := measureOrder("m01", "date", "+%s.%N")
+	all := measureOrder("*", "date", "+%s.%N")
+	eachResult := (all - one) / (machines - 1)
+	t.Logf("figure: an order that prints the time takes %d bytes for one machine and %d for %d: %d for a result",
+		one, all, machines, eachResult)
+	if eachResult < 200 || eachResult > 700 {
 		t.Errorf("a result with its own output takes %d bytes; update the page on sizing", eachResult)
 	}
 }
