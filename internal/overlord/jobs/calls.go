@@ -368,6 +368,9 @@ func (jm *Manager) newRunning(ctx context.Context, p *job.Plan, live chan<- *api
 		jm: jm, Signer: signer, Run: job.NewRun(p, &jm.shared, jm.Log), id: jm.CallID.Add(1), live: live,
 		copied: jm.files.BeginAll(ctx, p), gone: make(chan struct{}),
 	}
+	if jm.predatesRestore(p) {
+		r.Run.MarkRestored()
+	}
 	r.work = r.describeWork(ctx)
 	return r
 }

@@ -13,7 +13,9 @@ import (
 	"dominion/internal/overlord/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
+	"dominion/internal/text/errtext"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/job"
 )
 
 // After a restore, the open jobs of the store are held: they stay out of Table until root has decided about each.
@@ -54,6 +56,24 @@ func (jm *Manager) HoldOpen(ctx context.Context) error {
 func (jm *Manager) isHeld(id call.JobID) bool {
 	_, is := jm.held.Load(id)
 	return is
+}
+
+// predatesRestore reports whether the last restore may have lost results of a job. A parent may repeat an order that
+// this store has lost altogether, so for its orders the time of the signature counts.
+func (jm *Manager) predatesRestore(p *job.Plan) bool {
+	began := p.Created
+	if p.Part {
+		began = p.Order.IssuedAt
+	}
+	return jm.isHeld(p.ID) || began.Before(jm.Storage.Restore().Ended)
+}
+
+// CheckNotLost returns an error with the code Unknown if a restore may have lost the job of an order.
+func (jm *Manager) CheckNotLost(ctx context.Context, order call.JobID) error {
+	if isDoubted, err := jm.IsDoubted(ctx, order); !isDoubted {
+		return err
+	}
+	return call.Errorf(call.Unknown, "it has no record of the order%s", errtext.BeforeRestore)
 }
 
 // IsDoubted reports whether a restore may have lost the cancellation of an order.

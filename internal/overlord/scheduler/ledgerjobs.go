@@ -14,6 +14,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/store"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/job"
 	"dominion/internal/work/schedules"
@@ -42,6 +43,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 	next := e.copyBook()
 	results, total, missing := slices.Clone(reported), r.summary, []string(nil)
 	missedBefore, running := unfold(next.Missing), unfold(e.Machines)
+	wasRestored := p.Restore.Held() || r.Slot.Before(p.Restore.Ended) && !e.Restore.Equal(p.Restore.Ended)
 	var news []schedules.Run
 	for _, name := range r.awaited {
 		absent := schedules.Run{Slot: r.Slot, Machine: name, Code: call.NoAnswer, Detail: "no result has come"}
@@ -49,10 +51,15 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 		case e.State == replaced && l.findReported(e.Name, name).Finished >= r.Slot.UnixMilli():
 			total.Counts.Targeted-- // It has run the next version, so a rerun of this job must leave it out.
 			continue
+		case wasRestored && !hasBegun: // The machine may have reported its run after the backup.
+			absent.Code, absent.Detail = call.Unknown, absent.Detail+errtext.BeforeRestore
 		case l.isExcusedAsEphemeral(name, r.Slot) && !hasBegun:
 			absent.Code, absent.Detail = call.Stopped, whyAbsent
 		case hasBegun:
 			absent.Detail = "it has begun the run, and no result has come"
+			if wasRestored {
+				absent.Detail += errtext.BeforeRestore
+			}
 			missing, news = append(missing, name), append(news, absent)
 		case p.isResting(name), l.isSkipped(p, schedules.AnyName, e, name, r.Slot):
 			absent.Code, absent.Detail = call.Stopped, schedules.InMaintenance
@@ -161,9 +168,9 @@ func (l *ledger) addLate(ctx context.Context, e *entry, all []schedules.Run) err
 		if err != nil {
 			return err
 		}
+		isStandIn := g.Code == call.NoAnswer || g.Code == call.Stopped || errtext.IsBeforeRestore(g.Detail)
 		fresh = slices.DeleteFunc(fresh, func(r schedules.Run) bool {
-			return target.Contains(g.Folded, r.Machine) &&
-				(g.Code == r.Code || g.Code != call.NoAnswer && g.Code != call.Stopped)
+			return target.Contains(g.Folded, r.Machine) && (g.Code == r.Code || !isStandIn)
 		})
 	}
 	if err := l.raiseEvents(ctx, e, fresh); err != nil {

@@ -1,6 +1,7 @@
 package uplink
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -184,9 +185,9 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 		case call.CodeOf(err) != call.NotFound:
 			return nil, j, nil, err
 		case jobs.CheckExpiry(p.Order) != nil:
-			return nil, j, nil, jobs.CheckExpiry(p.Order)
+			return nil, j, nil, cmp.Or(l.Jobs.CheckNotLost(ctx, p.Order.Job), jobs.CheckExpiry(p.Order))
 		case cancelled:
-			return nil, j, nil, jobs.ErrNotBegun
+			return nil, j, nil, cmp.Or[error](l.Jobs.CheckNotLost(ctx, p.Order.Job), jobs.ErrNotBegun)
 		}
 		if err := l.checkPolicy(ctx, parent, p); err != nil {
 			return nil, j, nil, err

@@ -3,7 +3,11 @@
 // errkind, and no entry here.
 package errtext
 
-import "dominion/internal/text/lazyregexp"
+import (
+	"strings"
+
+	"dominion/internal/text/lazyregexp"
+)
 
 // Overlords up to 0.3.0 send these errors without their kind.
 const (
@@ -50,7 +54,12 @@ const (
 	Undecided = "its sub-overlord did not say whether the target includes it" // after 0.5.0: a whole detail
 	RanBut    = "ran, but "                                                   // after 0.5.0: the start for bad health
 	OfService = ".service"                                                    // after 0.5.0: such a detail names one
+
+	BeforeRestore = "; it may have run before the overlord was restored" // after 0.5.0: the end; reruns leave it out
 )
+
+// IsBeforeRestore reports whether the detail of a result says that a restore may have lost its run.
+func IsBeforeRestore(detail string) bool { return strings.HasSuffix(detail, BeforeRestore) }
 
 // Since 0.3.0, an overlord knows these two refusals of its parent by their whole text.
 const (

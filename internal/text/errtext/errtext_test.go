@@ -22,6 +22,7 @@ func TestWordsStayAsReleased(t *testing.T) {
 		{CancelledBefore, "cancelled before "},
 		{Withdrawn, "withdrawn by the operator"},
 		{NeverStarted, "; it never started"},
+		{BeforeRestore, "; it may have run before the overlord was restored"},
 		{NoSuchFile, "no such file"},
 		{Vetoed, "a hook refuses it: "},
 		{BeforeKey, ", key "},

@@ -101,6 +101,7 @@ func (r *Run) DeliverAnswer(machine string, a Answer) {
 	}
 	if a.Err == nil && a.State == Finished {
 		a.Result.Machine = machine
+		r.vouch(int32(i))
 		r.deliver(i, a.Result)
 		return
 	}

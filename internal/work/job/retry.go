@@ -180,11 +180,18 @@ func (d *driver) answered(i int, l *retryState, a Answer) {
 // handleUnknownCall handles a machine that has no record of the call.
 func (d *driver) handleUnknownCall(i int, l *retryState, birth time.Time) {
 	p, name, now := d.r.Plan, d.r.name(i), time.Now()
+	if p.mustRemember(birth) {
+		d.r.vouch(int32(i))
+	}
+
 	res := call.Result{Machine: name}
 	switch {
 	case !p.Read && birth.After(p.Created):
 		res.Code = call.Unknown
 		res.Detail = "its journal was lost and began again after the order; whether the call ran is not known"
+		if d.r.restored != nil {
+			res = asUnknown(res)
+		}
 	case !d.cancelled.IsZero():
 		res.Code, res.Detail = call.Cancelled, errtext.CancelledBefore+"it had the call"
 	case !now.Before(d.r.expiry):

@@ -113,6 +113,7 @@ func (b *batch) run(ctx context.Context) {
 			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" had the order: "+why)
 			return
 		case code == call.Cancelled:
+			b.r.vouch(rest...)
 			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" had the order")
 			return
 		case code == call.NoAnswer:
@@ -371,5 +372,6 @@ func (b *batch) take(ctx context.Context, g HopResults) {
 	if len(left) < len(at) {
 		g.Took = nil
 	}
+	b.r.vouch(left...)
 	b.r.Routes.finishAll(left, res, g.Took)
 }

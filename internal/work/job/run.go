@@ -98,6 +98,8 @@ type Run struct {
 	expiry time.Time
 	// earlier is set before Do. Only its field resumed changes later, under mu and between stages.
 	earlier earlierProcess
+	// restored is set before Do. It is nil unless a restore has interrupted the job.
+	restored *restoredJob
 
 	// state holds each call's call.State, by position in Plan.Machines. It is atomic so that the sender
 	// does not contend for mu with the goroutines that deliver results.
@@ -237,8 +239,11 @@ func (r *Run) addLocked(place int, res call.Result) {
 
 // addAllLocked records one result for the machines at several places. The caller has set their times.
 func (r *Run) addAllLocked(at []int32, res call.Result) {
+	at = r.addDoubtsLocked(at, res)
+	isSurveying := r.restored != nil && r.restored.isSurveying
 	switch {
-	case !r.Plan.checksHealth():
+	case len(at) == 0:
+	case !r.Plan.checksHealth(), isSurveying:
 		r.addFinalLocked(at, res)
 	case res.Code == call.OK:
 		r.holdSuccessLocked(at, res)
@@ -316,6 +321,7 @@ func (r *Run) Cancel() (running, skipped []string) {
 
 func (r *Run) markCancelledLocked() {
 	if !r.Cancelled() {
+		r.suspectLaterStagesLocked()
 		close(r.cancelled)
 	}
 }

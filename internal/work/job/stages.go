@@ -219,6 +219,9 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		now, running := r.readStage()
 		expiry := r.expiry
 		switch {
+		case r.restored != nil && r.Cancelled():
+			r.surveyStages(ctx, w)
+			return
 		case now.Step == rollout.Stopped || await.Closed(r.rolling.exceeded):
 			r.leaveOut(r.leftOut())
 			if running { // the stage began before the restart
@@ -232,7 +235,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			}
 		case now.Step == rollout.Done:
 			return
-		case await.Closed(r.cancelled):
+		case await.Closed(r.cancelled) && r.restored == nil:
 			r.leaveOut(call.Result{Code: call.Cancelled, Detail: detailNeverSent})
 			return
 		case now.Stage == 1 && r.lacksCanary():
