@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -40,6 +41,8 @@ type Client struct {
 	except *target.Expr // nil: nothing is excluded
 
 	onSigned func(*Job) // onSigned runs just before an order is sent. It may be nil.
+
+	tellLeftOut *sync.Once // tellLeftOut guards the notice about the machines that Rerun leaves out.
 }
 
 // New connects to an overlord to give orders to target, an expression such as
@@ -62,7 +65,7 @@ func New(ctx context.Context, target string, opt Options) (*Client, error) {
 // Target returns a client on an existing connection. It ignores opt.Endpoint, and closing the client
 // leaves the connection open.
 func (c *Conn) Target(expr string, opt Options) (*Client, error) {
-	cl := &Client{conn: c, target: expr, opt: opt}
+	cl := &Client{conn: c, target: expr, opt: opt, tellLeftOut: new(sync.Once)}
 	var err error
 	if cl.expr, err = target.Parse(expr); err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)

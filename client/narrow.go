@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/input"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
@@ -62,9 +63,12 @@ func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
 		}
 	}
 	if c.opt.Rerun != "" {
-		left, err := c.conn.Unanswered(ctx, c.opt.Rerun)
+		left, unknown, err := c.conn.SelectRerun(ctx, c.opt.Rerun, c.opt.IncludeUnknown)
 		if err != nil {
 			return n, err
+		}
+		if len(unknown) > 0 {
+			c.tellLeftOut.Do(func() { c.conn.notify("%s", phrase.LeftOutOfRerun(unknown)) })
 		}
 		if c.opt.Narrow {
 			n.names = slices.DeleteFunc(n.names, func(name string) bool { _, is := slices.BinarySearch(left, name); return !is })
@@ -110,6 +114,9 @@ func (c *Client) described() string {
 	if c.opt.Rerun != "" {
 		text += " --rerun " + c.opt.Rerun
 	}
+	if c.opt.Rerun != "" && c.opt.IncludeUnknown {
+		text += " --include-unknown"
+	}
 	if c.opt.Sample.on() {
 		text += fmt.Sprintf(" --sample %s --seed %d", c.opt.Sample, c.opt.Sample.Seed)
 	}
@@ -132,40 +139,57 @@ func (c *Client) explainNoMatch(r Resolved) (text string) {
 	return text
 }
 
-// Unanswered returns the machines of a closed job that failed, were unreachable or were skipped, sorted.
-// word is the job's id, or a unique prefix or suffix.
+// Unanswered returns the machines of a closed job that failed, were unreachable or were skipped, sorted. It leaves out
+// those that may have run the job before a restore; see SelectRerun. word is the job's id, or a unique prefix or
+// suffix.
 func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
+	names, _, err := c.SelectRerun(ctx, word, false)
+	return names, err
+}
+
+// SelectRerun is Unanswered, and also returns the sorted machines that it leaves out because they may have run the job
+// before the overlord was restored. With includeUnknown it leaves out none.
+func (c *Conn) SelectRerun(ctx context.Context, word string, includeUnknown bool) (names, leftOut []string, _ error) {
 	info, err := c.FindJob(ctx, word)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if info.Open() {
-		return nil, call.Errorf(call.Conflict, "job %s is open and may still be answered; wait for its end with: dominion job watch %[1]s, or end it with: dominion job cancel %[1]s", info.ID)
+		return nil, nil, call.Errorf(call.Conflict, "job %s is open and may still be answered; "+
+			"wait for its end with: dominion job watch %[1]s, or end it with: dominion job cancel %[1]s", info.ID)
 	}
 	job, err := c.Watch(ctx, info.ID, WatchOptions{Now: true})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer job.Close() // the job has ended
-	var names []string
+
 	for e, err := range job.Events() {
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		if g, ok := e.(*Group); ok && g.Status != call.Answered {
-			names = append(names, g.Names...)
+		g, ok := e.(*Group)
+		if !ok || g.Status == call.Answered {
+			continue
+		}
+		names = append(names, g.Names...)
+		if !includeUnknown && errtext.IsBeforeRestore(g.Detail) {
+			leftOut = append(leftOut, g.Names...)
 		}
 	}
+
 	late, err := c.LateResults(ctx, &info)
-	var answered []string
+	var answered, known []string
 	for _, g := range late {
 		if g.Status == call.Answered {
 			answered = append(answered, g.Names...)
 		}
+		if !errtext.IsBeforeRestore(g.Detail) {
+			known = append(known, g.Names...)
+		}
 	}
-	slices.Sort(names)
-	slices.Sort(answered)
-	return nameset.Subtract(names, answered), err
+	leftOut = nameset.Subtract(nameset.Sort(leftOut), nameset.Sort(known))
+	return nameset.Subtract(nameset.Sort(names), nameset.Sort(slices.Concat(answered, leftOut))), leftOut, err
 }
 
 const (

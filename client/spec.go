@@ -36,6 +36,9 @@ type Options struct {
 	// Rerun restricts the target to the machines that did not answer a closed job. It is the job's id, or
 	// a unique prefix or suffix. Empty: no restriction.
 	Rerun string
+	// IncludeUnknown lets Rerun keep the machines that may have run that job before the overlord was restored.
+	// Otherwise they are left out, and the function of Conn.OnNotice gets their names.
+	IncludeUnknown bool
 	// Connected leaves out the machines that are offline, also those that the target names.
 	Connected bool
 	// Sample picks some of the machines that pass the filters above. The zero value picks all.

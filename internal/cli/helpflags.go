@@ -14,7 +14,10 @@ import (
 // flagGroups sorts the flags of commands that take a target or give an order. It knows them by name, so
 // a new command gets the groups with the flags. Its other flags come first, under "Flags".
 var flagGroups = []struct{ title, flags string }{
-	{"Which machines (see: dominion help targets):", "exclude where connected as-of hosts-from rerun sample seed max-machines delegate map"},
+	{
+		"Which machines (see: dominion help targets):",
+		"exclude where connected as-of hosts-from rerun include-unknown sample seed max-machines delegate map",
+	},
 	{
 		"Stages (see: dominion help rollouts):",
 		"canary batch order-by healthy-for pause confirm max-failures ignore-unreachable no-turn",

@@ -18,6 +18,9 @@ import (
 const TargetHelp = `TARGET is a name, a glob web*, a range web[01-20] or a @group. For more forms,
 see: dominion help targets`
 
+// IncludeUnknownHelp describes the flag --include-unknown.
+const IncludeUnknownHelp = "rerun also where the job may have run before a restore"
+
 const MaxHosts = 16 << 20 // bytes of --hosts-from
 
 // TargetFlags are the flags that narrow a command's TARGET.
@@ -30,6 +33,8 @@ type TargetFlags struct {
 	sample    string
 	seed      uint64
 	asOf      string
+
+	includeUnknown bool
 
 	AsOfTime  time.Time // Set fills it in.
 	ShowsPast bool      // The command itself uses AsOfTime.
@@ -49,6 +54,7 @@ func (f *TargetFlags) Register(cmd *cobra.Command) {
 			"(default: now)")
 	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines listed in `FILE`; - is standard input")
 	fl.StringVar(&f.rerun, "rerun", "", "only machines that failed, were unreachable or were skipped in `JOB`")
+	fl.BoolVar(&f.includeUnknown, "include-unknown", false, IncludeUnknownHelp)
 	fl.StringVar(&f.sample, "sample", "", "only `N` random machines, or a share such as 10%")
 	fl.Uint64Var(&f.seed, "seed", 0,
 		"random seed `N` for --sample, to pick the same machines again (default: a new seed, which is printed)")
@@ -59,6 +65,7 @@ func (f *TargetFlags) Register(cmd *cobra.Command) {
 func (f *TargetFlags) Set(cmd *cobra.Command, o *client.Options) error {
 	given := cmd.Flags().Changed
 	o.Exclude, o.Limit, o.Where, o.Rerun = f.Exclude, f.limit, f.where, f.rerun
+	o.IncludeUnknown = f.includeUnknown
 	switch {
 	case f.limit < 0 || f.limit == 0 && given("max-machines"):
 		return Usagef("--max-machines %d: give a number of machines", f.limit)
@@ -66,6 +73,8 @@ func (f *TargetFlags) Set(cmd *cobra.Command, o *client.Options) error {
 		return Usagef(`--where: give a condition, such as 'facts.os == "debian"'`)
 	case given("rerun") && f.rerun == "":
 		return Usagef("--rerun: give a job's id; list them with: dominion job list")
+	case f.includeUnknown && f.rerun == "":
+		return Usagef("--include-unknown needs --rerun JOB")
 	case given("seed") && f.sample == "":
 		return Usagef("--seed %d: it needs --sample", f.seed)
 	}

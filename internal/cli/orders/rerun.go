@@ -32,7 +32,8 @@ func (a *app) jobRerunCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rerun ID [VALUE | name=value]... [-- COMMAND...]", Short: "Repeat a job where it did not succeed",
 		Long: `Rerun repeats a finished job on the machines that failed, were unreachable or
-were skipped.
+were skipped. It leaves out and names the machines that may have run the job
+before the overlord was restored, unless you give --include-unknown.
 
 You must give the arguments again, because the overlord keeps those of a
 finished job only as text with secrets masked ("dominion job show" prints it).
@@ -69,7 +70,7 @@ it would skip, and asks for confirmation.`,
 		ValidArgsFunction: a.CompleteRerun,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		opt := client.Options{Timeout: timeout}
+		opt := client.Options{Timeout: timeout, IncludeUnknown: r.includeUnknown}
 		if err := how.Set(cmd, &opt); err != nil {
 			return err
 		}
@@ -111,6 +112,7 @@ it would skip, and asks for confirmation.`,
 		"send the arguments as given, even if the job had further ones")
 	cmd.Flags().BoolVar(&r.terms.NoStages, "no-stages", false,
 		"run on all machines at once, even if the job had stages")
+	cmd.Flags().BoolVar(&r.includeUnknown, "include-unknown", false, cli.IncludeUnknownHelp)
 	cmd.Flags().StringVar(&r.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
@@ -128,6 +130,8 @@ type rerun struct {
 	run     runFlags
 	terms   order.RerunOptions
 	cmd     *cobra.Command
+
+	includeUnknown bool
 
 	steps      string
 	fromFailed bool

@@ -277,7 +277,7 @@ func (f *ttyFlags) register(cmd *cobra.Command) {
 
 // ttyCompatible lists the flags of dominion run that go with -t.
 const ttyCompatible = "tty record login shell dir user env timeout comment private delegate map " +
-	"exclude limit where hosts-from rerun sample seed state overlord context output"
+	"exclude limit where hosts-from rerun include-unknown sample seed state overlord context output"
 
 // runOnTerminal is dominion run -t.
 func (a *app) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFlags, how *jobview.OrderFlags, f *runFlags, tty ttyFlags, words []string) error {

@@ -111,7 +111,7 @@ func (r *rerun) prepareSteps(ctx context.Context, sender *order.Sender) ([]byte,
 	if args, err := sender.UploadSteps(ctx, list); err != nil || !r.fromFailed {
 		return args, err
 	}
-	if err := sender.StartAtFailures(ctx, r.job, list); err != nil {
+	if err := sender.StartAtFailures(ctx, r.job, list, r.includeUnknown); err != nil {
 		return nil, err
 	}
 	return sender.UploadSteps(ctx, list) // The overlord has the files by now.

@@ -78,7 +78,7 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	if err != nil {
 		return nil, nil, err
 	}
-	names, err := order.ListRerunMachines(ctx, c.conn, &info)
+	names, leftOut, err := order.ListRerunMachines(ctx, c.conn, &info, false)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -98,8 +98,12 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	if info.Line != "" { // A redaction has removed it otherwise.
 		lacking, known = c.sent.fillIn(info.ID, form)
 	}
+	if len(leftOut) > 0 {
+		told.Tell("The target leaves out %s, where that job may have run before the overlord was restored. "+
+			"Check there, and add a machine to the target only if the job may run again.", phrase.FoldedNames(leftOut))
+	}
 	switch {
-	case len(names) == 0:
+	case len(names)+len(leftOut) == 0:
 		told.Tell("Every machine has answered that job.")
 	case len(lacking) > 0:
 		told.Tell("The console does not store secrets. Fill in again: %s.", strings.Join(lacking, ", "))

@@ -48,11 +48,17 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	if err := opt.Check(&info); err != nil {
 		return Outcome{}, err
 	}
-	names, err := ListRerunMachines(ctx, s.Conn, &info)
+	names, leftOut, err := ListRerunMachines(ctx, s.Conn, &info, r.Options.IncludeUnknown)
 	if err != nil {
 		return Outcome{}, err
 	}
-	if len(names) == 0 {
+	if len(leftOut) > 0 {
+		s.Face.Tell("%s", phrase.LeftOutOfRerun(leftOut))
+	}
+	switch {
+	case len(names) == 0 && len(leftOut) > 0:
+		return Outcome{}, NoMachineError("no machine is left; nothing is ordered")
+	case len(names) == 0:
 		s.Face.Tell("the other machines answered job %s late; nothing is ordered", info.ID)
 		return Outcome{}, nil
 	}
@@ -105,19 +111,21 @@ func needsStages(job *client.JobInfo, machines int) bool {
 
 var excludesGroup = lazyregexp.New(`(!|\^| -x ).*@`)
 
-// ListRerunMachines returns the machines that have not answered a job. It fails if the job's target may exclude some of
-// them, because their sub-overlord did not answer.
-func ListRerunMachines(ctx context.Context, conn *client.Conn, job *client.JobInfo) ([]string, error) {
+// ListRerunMachines is Conn.SelectRerun. It fails if the job's target may exclude some of the machines, because their
+// sub-overlord did not answer.
+func ListRerunMachines(
+	ctx context.Context, conn *client.Conn, job *client.JobInfo, includeUnknown bool,
+) (names, leftOut []string, _ error) {
 	if job.Delegate && job.Unknown != "" && excludesGroup().MatchString(job.Target) {
-		return nil, call.Errorf(call.Invalid, "%s may be in a group that the job excludes; repeat your command with "+
-			"--rerun %s", job.Unknown, job.ID)
+		return nil, nil, call.Errorf(call.Invalid, "%s may be in a group that the job excludes; repeat your command "+
+			"with --rerun %s", job.Unknown, job.ID)
 	}
 	if job.Delegate && job.Unknown != "" {
 		if err := refuseUndecided(ctx, conn, job); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	return conn.Unanswered(ctx, job.ID.String())
+	return conn.SelectRerun(ctx, job.ID.String(), includeUnknown)
 }
 
 // refuseUndecided fails if a job has results of machines that its target may not have included.

@@ -22,9 +22,21 @@ func (s *Sender) UploadSteps(ctx context.Context, list *client.Steps) ([]byte, e
 	return s.Conn.SendSteps(ctx, list, opt)
 }
 
-// StartAtFailures lets each machine begin at the step that failed in a closed job.
-func (s *Sender) StartAtFailures(ctx context.Context, info *client.JobInfo, list *client.Steps) error {
-	groups, err := s.findProgress(ctx, info, nil)
+// StartAtFailures lets each machine begin at the step that failed in a closed job. includeUnknown is the option of
+// the rerun.
+func (s *Sender) StartAtFailures(
+	ctx context.Context, info *client.JobInfo, list *client.Steps, includeUnknown bool,
+) error {
+	names, _, err := s.Conn.SelectRerun(ctx, info.ID.String(), includeUnknown)
+	if err != nil {
+		return err
+	}
+	selected := make(map[string]bool)
+	for _, name := range names {
+		selected[name] = true
+	}
+
+	groups, err := s.findProgress(ctx, info, selected)
 	if err != nil {
 		return err
 	}
