@@ -80,9 +80,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.notices(),
 	}
 	out.OneFleet = brief.OneFleet
-	if size, err := o.Storage.DB.Size(ctx); err == nil { // StoreProblem tells of a store that does not answer.
-		out.StoreBytes = uint64(size)
-	}
+	out.StoreBytes = o.measureStore(ctx)
 	out.Notices = append(out.Notices, o.events.NoticesFromBelow(ctx)...)
 	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
 	o.Fleet.AddRefusals(out)
@@ -97,6 +95,17 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		out.Census = o.countMachines(ctx, r.Msg.Census, began)
 	}
 	return connect.NewResponse(out), nil
+}
+
+// measureStore returns the size of the store, or 0 if the store does not tell it in time.
+func (o *Overlord) measureStore(ctx context.Context) uint64 {
+	ctx, stop := context.WithTimeout(ctx, sizeWait)
+	defer stop()
+	size, err := o.Storage.DB.Size(ctx)
+	if err != nil {
+		o.Log.Debug("store not measured", "error", err)
+	}
+	return uint64(size)
 }
 
 func (o *Overlord) delegatesByDefault(request http.Header) bool {
@@ -123,6 +132,7 @@ func (o *Overlord) countMachines(ctx context.Context, r *apipb.CensusRequest, be
 const (
 	storeWait     = 15 * time.Second
 	awayStoreWait = time.Second // It applies once the outage is known.
+	sizeWait      = 3 * time.Second
 	censusWait    = 25 * time.Second
 )
 

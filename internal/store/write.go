@@ -425,7 +425,7 @@ func (w *writer) failed(ctx context.Context, err error) error {
 // reportWriteProblem makes text the store's problem until a group is committed.
 func (w *writer) reportWriteProblem(text string, err error) {
 	now := w.db.opt.Now()
-	isStillFull := w.failing && faultOf(err) == engine.FaultFull
+	isStillFull := w.failing && !w.db.hasFreeSpace()
 	isReminderDue := now.Sub(w.told).Abs() >= tellFault && !isStillFull
 	if text != w.toldText || isReminderDue {
 		w.db.log.Error("store does not take writes", "problem", text, "error", err)

@@ -27,10 +27,9 @@ type Status struct {
 	RunningJobs  uint64           `json:"running_jobs"`
 	LogID        string           `json:"log_id"`
 	LogSize      uint64           `json:"log_size"`
-	AuditProblem string           `json:"audit_problem"`         // empty: none known
-	StoreProblem string           `json:"store_problem"`         // empty: the store takes writes
-	StoreWarning string           `json:"store_warning"`         // a coming problem with the store or with renewals; empty: none known
-	StoreBytes   uint64           `json:"store_bytes,omitempty"` // the size of its data; absent: not known
+	AuditProblem string           `json:"audit_problem"` // empty: none known
+	StoreProblem string           `json:"store_problem"` // empty: the store takes writes
+	StoreWarning string           `json:"store_warning"` // a coming problem with the store or with renewals; empty: none known
 	Revocations  uint64           `json:"revocation_number"`
 	RootKeyHere  bool             `json:"root_key_here"`
 	Pin          string           `json:"pin"`
@@ -46,6 +45,8 @@ type Status struct {
 	AwayNames    string           `json:"away_names,omitempty"`   // folded; at most 10
 	Cloned       string           `json:"cloned_names,omitempty"` // folded
 	Refusals
+
+	StoreBytes uint64 `json:"store_bytes,omitempty"` // the size of the store's data; absent: not known
 
 	Versions []Version `json:"versions,omitempty"` // of the agents
 	Notices  []Notice  `json:"notices,omitempty"`
@@ -65,9 +66,9 @@ func StatusOf(s *apipb.StatusResponse) Status {
 		LogID: s.GetLogId(), LogSize: s.GetLogSize(), AuditProblem: s.GetAuditProblem(), StoreProblem: s.GetStoreProblem(), StoreWarning: s.GetStoreWarning(),
 		Revocations: s.GetRevocationNumber(), RootKeyHere: s.GetRootKeyHere(), Pin: s.GetPin(), RootHost: s.GetRootHost(),
 		Delegate: s.GetDelegate(), OneFleet: s.GetOneFleet(), Policy: s.GetPolicyWarnings(),
-		StoreBytes: s.GetStoreBytes(),
-		Away:       s.GetAway(), AwayNames: s.GetAwayNames(), Cloned: s.GetClonedNames(), Refusals: Refusals{s.GetRefusing(), s.GetRefusingNames()},
+		Away: s.GetAway(), AwayNames: s.GetAwayNames(), Cloned: s.GetClonedNames(), Refusals: Refusals{s.GetRefusing(), s.GetRefusingNames()},
 	}
+	d.StoreBytes = s.GetStoreBytes()
 	if p := s.GetParent(); p != nil {
 		d.Parent = &Parent{Name: p.GetName(), Address: p.GetAddress(), Connected: p.GetConnected(), Since: TimeOfMs(p.GetSinceMs())}
 	}
