@@ -15,19 +15,23 @@ import (
 
 // A historyPart is one kind of activity in the random history around a backup.
 type historyPart interface {
-	// start prepares the part on the running site.
-	start(s *site)
 	// act causes one random event, before or after the backup.
 	act(random *rand.Rand)
 	// check compares the recovered overlord with what has really happened.
 	check()
 }
 
-func newHistoryParts() []historyPart {
-	return []historyPart{
-		new(randomOrders),
-		new(randomSchedules),
-	}
+// startHistory starts the site, and returns the parts of its history.
+func startHistory(s *site) []historyPart {
+	servers := new(installations)
+	servers.start(s)
+	s.start(0)
+
+	orders := new(randomOrders)
+	orders.start(s)
+	schedules := new(randomSchedules)
+	schedules.start(s)
+	return []historyPart{servers, orders, schedules}
 }
 
 func TestRestoreAtRandomMomentRepeatsNothing(t *testing.T) {
@@ -49,11 +53,7 @@ func TestRestoreAtRandomMomentRepeatsNothing(t *testing.T) {
 
 // playRestoredHistory restores a backup after a history with one quiet time of that delay.
 func playRestoredHistory(s *site, random *rand.Rand, delay time.Duration) {
-	parts := newHistoryParts()
-	s.start(0)
-	for _, part := range parts {
-		part.start(s)
-	}
+	parts := startHistory(s)
 	play := func(rounds int) {
 		for range rounds {
 			for _, part := range parts {
