@@ -27,7 +27,9 @@ func (u *unit) confirmInitScript(ctx context.Context, w *watch) error {
 
 	// These statuses are those of the Linux Standard Base.
 	const deadWithPIDFile, deadWithLockFile, notRunning = 1, 2, 3
-	_, err := process.Output(ctx, nil, script, "status")
+	ask := process.Tool(nil, script, "status")
+	ask.Env = append(ask.Env, "SYSTEMCTL_SKIP_REDIRECT=1") // Otherwise the usual scripts only ask systemd.
+	_, err := process.System.Output(ctx, ask)
 	switch status, _ := process.Status(err); status {
 	case deadWithPIDFile, deadWithLockFile:
 		return call.Errorf(call.Failed, "%s %s: it is active, but %s status says that its daemon is dead; "+

@@ -117,7 +117,7 @@ func (u *unit) checkOtherParts(ctx context.Context, w *watch, parts []*unit) err
 }
 
 // confirmActive returns an error if a start or reload finds a unit active only in name: nothing of it runs, although a
-// part should.
+// part should. If another part runs, it only warns.
 func (u *unit) confirmActive(ctx context.Context, w *watch) error {
 	findsUnitActive := w.action.method == start.method || w.action.method == reload.method
 	if !findsUnitActive || w.settle == 0 || u.hasProcess() {
@@ -129,14 +129,22 @@ func (u *unit) confirmActive(ctx context.Context, w *watch) error {
 	}
 
 	parts, err := u.listRelated(ctx, "ConsistsOf")
-	if err != nil || slices.ContainsFunc(parts, func(part *unit) bool { return !part.idle(stop) }) {
+	if err != nil {
 		return err
 	}
+
+	hasRunningPart := slices.ContainsFunc(parts, func(part *unit) bool { return !part.idle(stop) })
 	for _, part := range parts {
-		if part.text("ActiveState") == "failed" || u.wantsDaemon(ctx, part) {
-			return call.Errorf(call.Failed, "%s %s: it is active, but its part %s is %s; call service.restart %[2]s; %[5]s",
-				w.action.verb, u.name, part.name, part.text("ActiveState"), settleHint)
+		state := part.text("ActiveState")
+		isMissing := state == "failed" || (part.idle(stop) && u.wantsDaemon(ctx, part))
+		if !isMissing {
+			continue
 		}
+		if !hasRunningPart {
+			return call.Errorf(call.Failed, "%s %s: it is active, but its part %s is %s; call service.restart %[2]s; %[5]s",
+				w.action.verb, u.name, part.name, state, settleHint)
+		}
+		w.warn("its part " + part.name + " is " + state)
 	}
 	return nil
 }

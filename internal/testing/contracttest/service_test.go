@@ -657,6 +657,24 @@ func listDebianServiceRows() []row {
 			says: "its daemon is dead",
 		},
 		{
+			name: "a dead daemon behind Debian's functions for init scripts",
+			given: `daemon_script; sed -i '1a . /lib/lsb/init-functions' /etc/init.d/app; systemctl daemon-reload
+				systemctl start app; kill "$(cat /run/app.pid)"; await not start-stop-daemon -T -p /run/app.pid -x /bin/sleep
+				/etc/init.d/app status`,
+			call: `service.start app`,
+			want: refused,
+			says: "its daemon is dead",
+		},
+		{
+			name: "one of two parts has failed earlier",
+			given: `whole; part a ExecStart='sleep 1d'; part b ExecStart=false
+				systemctl start app; await systemctl is-failed app-b`,
+			call:    `service.start app`,
+			want:    unchanged,
+			says:    "its part app-b.service is failed",
+			witness: `systemctl is-active app-a`,
+		},
+		{
 			name:    "an init script with a daemon",
 			given:   `daemon_script`,
 			call:    `service.start app`,
