@@ -37,6 +37,7 @@ func (m machine) askSSHD(ctx context.Context, env *module.Env, u account.User) (
 	if err != nil {
 		// Debian has this directory only while sshd runs. It stays, because sshd may start at any moment.
 		_ = os.Mkdir("/run/sshd", 0o755) //nolint:gosec // sshd's own unit gives it this mode.
+
 		text, err = process.Output(ctx, env, sshd, "-T", "-C", connection) // OpenSSH before 7.7 has no rdomain.
 	}
 	if err != nil {

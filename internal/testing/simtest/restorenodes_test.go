@@ -130,7 +130,7 @@ func (v *server) send(method, url string, body []byte) (status int, answer strin
 	defer process.Exit()
 	transport := &http.Transport{
 		DisableKeepAlives: true,
-		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // The network is simulated.
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, // The network is simulated.
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			return process.Dial(ctx, &net.Dialer{}, network, address)
 		},
