@@ -263,7 +263,7 @@ generate:
 	$(GO) test ./api/apipb -run TestAPIPages -count=1 -update
 	$(GO) test ./cmd/dominion -run TestCommandPages -count=1 -update
 	$(GO) test ./internal/work/builtin -count=1 -update
-	$(GO) test ./internal/overlord/settings -run TestConfigurationPage -count=1 -update
+	$(GO) test ./internal/overlord/shared/settings -run TestConfigurationPage -count=1 -update
 	$(GO) test ./internal/overlord/overlordtest -run TestRightsPage -count=1 -update
 	$(GO) test ./internal/testing/repotest -run TestMetaKeys -count=1 -update
 	$(GO) test ./internal/minion -run TestFilesPage -count=1 -update

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/testing/fleettest/delay"
 	"dominion/internal/wire/compress"
 )

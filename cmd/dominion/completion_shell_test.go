@@ -13,7 +13,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 )
 

@@ -25,7 +25,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"

@@ -15,7 +15,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/oldsite"

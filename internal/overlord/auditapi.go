@@ -15,7 +15,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/store/auditindex"
 )
 

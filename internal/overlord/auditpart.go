@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/wire/session"
 )
 

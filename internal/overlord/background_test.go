@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/sys/wallclock"
 )

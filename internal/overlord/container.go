@@ -4,8 +4,8 @@ import (
 	"log/slog"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/volume"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/volume"
 	"dominion/internal/trust/pki"
 )
 

@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/statedir"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/trust/pki"

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // opened is an overlord that does not serve.

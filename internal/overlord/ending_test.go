@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"

@@ -13,11 +13,11 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/reading"
 	"dominion/internal/overlord/routes"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/input"
 	"dominion/internal/text/owners"

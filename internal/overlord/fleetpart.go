@@ -11,8 +11,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/wire/session"
 )
 

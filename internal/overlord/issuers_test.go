@@ -10,8 +10,8 @@ import (
 	"slices"
 	"testing"
 
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 )
 

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // portWait is how long a port may stay in use after this process has closed it. A child process has a copy of each

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/freeport"
 )
 

@@ -11,7 +11,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

@@ -11,7 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

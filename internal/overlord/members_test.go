@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/trust/pki"
 )
 

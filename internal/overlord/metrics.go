@@ -12,8 +12,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/trust/policy"
 )
 

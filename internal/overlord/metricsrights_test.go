@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 )

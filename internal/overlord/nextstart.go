@@ -13,8 +13,8 @@ import (
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/postgres"
 )
 

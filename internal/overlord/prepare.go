@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/target"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // Node scripts and files must not be where the keys are, by whatever name.

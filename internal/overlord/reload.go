@@ -15,8 +15,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/reload"
 	"dominion/internal/text/config"
 )

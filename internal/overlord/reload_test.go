@@ -9,9 +9,9 @@ import (
 	"sync"
 	"testing"
 
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/reload"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"

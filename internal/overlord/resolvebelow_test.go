@@ -12,8 +12,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 )

@@ -16,7 +16,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/wait"

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/sys/await"
 )
 

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"dominion/internal/overlord/backups"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/hosts"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/freeport"

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/statedir"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 )
 
 // redoStop gives a stop that an earlier process could not store to its part. The stop was admitted back then.

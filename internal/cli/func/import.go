@@ -23,7 +23,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/cli"
 	"dominion/internal/cli/nodes"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"

@@ -16,7 +16,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/minion/agent"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
 	"dominion/internal/overlord/backup"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/text/errkind"

@@ -13,8 +13,8 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/text/config"
 )
 

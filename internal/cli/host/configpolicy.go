@@ -18,8 +18,8 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/modules/site"
 	"dominion/internal/overlord/hosts"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/policy"
 	"dominion/module"
 )

@@ -11,8 +11,8 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/overlord/backup"
-	"dominion/internal/overlord/health"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/health"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 // healthTimeout ends a probe that no container engine ends.

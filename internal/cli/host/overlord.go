@@ -12,7 +12,7 @@ import (
 	"dominion/internal/deploy/upgrade"
 	"dominion/internal/overlord"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/tuning"
 	"dominion/internal/text/config"
 )

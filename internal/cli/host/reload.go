@@ -18,8 +18,8 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/deploy/setup"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/reload"
 )

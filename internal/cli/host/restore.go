@@ -15,7 +15,7 @@ import (
 	"dominion/internal/front/ui"
 	"dominion/internal/overlord/backup"
 	"dominion/internal/overlord/backups"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/text/errkind"

@@ -23,8 +23,8 @@ import (
 	"dominion/internal/cli/access"
 	"dominion/internal/deploy/setup"
 	"dominion/internal/front/admin"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/text/errkind"
 	"dominion/internal/wire/enrol"
 )

@@ -19,7 +19,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/machine/notify"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/preview"
 )
 

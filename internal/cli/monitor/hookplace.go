@@ -20,7 +20,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/machine/notify"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/hook"
 	"dominion/internal/text/errkind"
 	"dominion/internal/work/mistake"

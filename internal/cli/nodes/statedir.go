@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // statedirFlag names the directory that holds nodescripts/ and vnfs/.

@@ -10,7 +10,7 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
 )

@@ -9,7 +9,7 @@ import (
 
 	"dominion/internal/deploy/setup"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/config"
 	"dominion/packaging"
 )

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/text/config"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/trust/pki"
 )

@@ -9,7 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/delivery"
+	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/wire/session"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dominion/api/fleetpb"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
 )

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"dominion/audit"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 )

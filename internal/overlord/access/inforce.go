@@ -1,8 +1,8 @@
 package access
 
 import (
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"

@@ -3,8 +3,8 @@ package access
 import (
 	"net/http"
 
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/serving"
 )
 
 // limitRoutes refuses and audits the requests that Caller.MayUse forbids.

@@ -7,7 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/site"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store/auditindex"
 	"dominion/internal/text/errkind"
 	"dominion/internal/trust/policy"

@@ -15,7 +15,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/trust/policy"

@@ -11,9 +11,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/audit"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/policy"
 )

@@ -3,7 +3,7 @@ package access
 import (
 	"context"
 
-	"dominion/internal/overlord/membership"
+	"dominion/internal/overlord/shared/membership"
 	"dominion/internal/trust/policy"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"dominion/api/apierr"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/stream"
 )

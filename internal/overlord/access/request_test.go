@@ -20,8 +20,8 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 )

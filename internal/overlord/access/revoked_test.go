@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dominion/api/fleetpb"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"

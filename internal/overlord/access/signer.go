@@ -7,7 +7,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store/auditindex"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"

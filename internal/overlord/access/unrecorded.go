@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 )

@@ -16,8 +16,8 @@ import (
 
 	"dominion/internal/machine/notify"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"
 )

@@ -9,8 +9,8 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/nameset"

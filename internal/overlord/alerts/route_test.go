@@ -16,7 +16,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/sys/wallclock"

@@ -6,8 +6,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targets"
 )
 

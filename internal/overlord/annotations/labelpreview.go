@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/preview"
 	"dominion/internal/trust/policy"

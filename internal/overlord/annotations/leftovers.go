@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/membership"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/membership"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"

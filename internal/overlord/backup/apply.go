@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"dominion/internal/overlord/backups"
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/sys/fileop"

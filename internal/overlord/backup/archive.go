@@ -23,7 +23,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 // format grows when an older program would restore an archive wrongly.

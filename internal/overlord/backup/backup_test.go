@@ -23,7 +23,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord"
 	"dominion/internal/overlord/backup"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 )
 

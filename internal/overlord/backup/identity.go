@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"io/fs"
 
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/trust/pki"

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 	"dominion/internal/text/lazyregexp"

@@ -15,8 +15,8 @@ import (
 	"dominion/internal/modules/site"
 	"dominion/internal/overlord/backups"
 	"dominion/internal/overlord/groupsource"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/hook"
 )
 

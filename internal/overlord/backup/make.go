@@ -16,9 +16,9 @@ import (
 	"filippo.io/age"
 
 	"dominion/internal/overlord/backups"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/sys/fileop"

@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dominion/internal/deploy/setup"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"

@@ -10,8 +10,8 @@ import (
 
 	"filippo.io/age"
 
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/trust/pki"
 )

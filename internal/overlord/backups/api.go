@@ -8,8 +8,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/text/truncate"
 )
 

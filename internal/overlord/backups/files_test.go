@@ -13,10 +13,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/audit"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/trust/pki"
 )
 

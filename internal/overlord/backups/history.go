@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )

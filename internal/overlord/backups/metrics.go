@@ -3,7 +3,7 @@ package backups
 import (
 	"context"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // collectMetrics adds nothing before the first backup, or if the history is damaged. Notices reports the damage.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/coretest"
 )
 
 func TestOnlyASuccessfulBackupHasATimestamp(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // Part adds the record of backups to the daemon.

@@ -12,7 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/trust/pki"
 )

@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/wire/session"
 )
 

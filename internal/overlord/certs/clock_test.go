@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/sys/wallclock"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"

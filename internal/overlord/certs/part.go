@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
 )

@@ -8,8 +8,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"

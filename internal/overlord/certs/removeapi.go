@@ -11,8 +11,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/owners"

@@ -8,8 +8,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"

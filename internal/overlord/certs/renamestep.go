@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"

@@ -14,8 +14,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"

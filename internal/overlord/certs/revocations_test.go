@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // However many nodes boot, sessions are sent a revocation list once in three seconds, the

@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/input"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/shellword"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 )
 

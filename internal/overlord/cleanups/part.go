@@ -14,9 +14,9 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/directory"
 )
 
 // Keeper serves dominion.v1.CleanupService.

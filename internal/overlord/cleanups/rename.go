@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 )
 

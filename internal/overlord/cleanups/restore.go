@@ -8,7 +8,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/target"

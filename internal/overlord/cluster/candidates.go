@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/truncate"

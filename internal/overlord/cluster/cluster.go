@@ -18,7 +18,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/cluster"

@@ -18,9 +18,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/cluster"

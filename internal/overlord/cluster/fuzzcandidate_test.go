@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/cluster"
 	"dominion/internal/wire/session"

@@ -18,9 +18,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/cluster"
 )

@@ -15,7 +15,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/wire/cluster"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"

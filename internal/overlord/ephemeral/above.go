@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/records"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"

@@ -14,9 +14,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/certs"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/records"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/session"
 )
 

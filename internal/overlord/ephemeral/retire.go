@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/sessiontable"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"

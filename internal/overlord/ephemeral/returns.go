@@ -3,7 +3,7 @@ package ephemeral
 import (
 	"time"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 )
 
 // returns follows the machines that were connected when the overlord stopped listening. Until they have had the time to

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 )
 
 func TestPoolIsWarnedBeforeItsTokenStopsWorking(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/target"
 )

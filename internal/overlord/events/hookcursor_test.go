@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/testing/fleettest/wait"

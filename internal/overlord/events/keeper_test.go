@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/sys/wallclock"

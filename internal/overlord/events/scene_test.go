@@ -10,7 +10,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"

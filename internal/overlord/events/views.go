@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
 	"dominion/target"

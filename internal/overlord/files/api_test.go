@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/trust/pki"
 )
 

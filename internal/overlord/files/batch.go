@@ -12,7 +12,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/wire/bundle"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dominion/blob"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/wire/bundle"
 )
 

@@ -20,7 +20,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/sys/limit"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/bundle"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"dominion/blob"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // A job can end while a machine still asks for a file of it. What it pinned makes room

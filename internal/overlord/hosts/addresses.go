@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dominion/internal/deploy/install"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/trust/pki"
 )
 

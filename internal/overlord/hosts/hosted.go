@@ -13,9 +13,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/serving"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/serving"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"

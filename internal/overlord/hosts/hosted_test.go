@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"dominion/api/fleetpb"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/serving"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/serving"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )

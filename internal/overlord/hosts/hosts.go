@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/methods"
 )
 
 // Host is the local host of an overlord that may have several.

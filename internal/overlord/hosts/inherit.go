@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/serving"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/serving"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // startWith loads a host's settings as a start does. text is its overlord.yaml.

@@ -13,8 +13,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/deploy/install"
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/text/lazyregexp"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"dominion/internal/deploy/install"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/wire/enrol"
 )
 

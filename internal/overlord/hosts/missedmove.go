@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/nameset"

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // Part adds the sharing of keys and the announcement of a new address to the daemon.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/metatest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/text/errtext"

@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/settings"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 )
 

@@ -16,7 +16,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/minion/observer"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/testing/fleettest/wait"
 )

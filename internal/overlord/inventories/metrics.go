@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/inventory"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // These are the values of the label state.

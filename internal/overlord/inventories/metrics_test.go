@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dominion/internal/machine/inventory"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/wire/enrol"

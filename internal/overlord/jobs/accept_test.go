@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/text/errkind"
 	"dominion/internal/trust/pki"

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/shared/coretest"
 )
 
 func opened(t *testing.T) *Manager {

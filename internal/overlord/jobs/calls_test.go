@@ -7,10 +7,10 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 	"dominion/module"
 )

@@ -9,9 +9,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/pki"

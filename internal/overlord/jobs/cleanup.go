@@ -6,7 +6,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/cleanups"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 )

@@ -8,9 +8,9 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/stream"

@@ -8,7 +8,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/machine/probe"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/errtext"
 	"dominion/internal/trust/policy"
 	"dominion/target"

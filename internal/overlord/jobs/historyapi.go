@@ -15,7 +15,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/schedules"

@@ -12,7 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/pki"

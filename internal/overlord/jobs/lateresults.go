@@ -12,8 +12,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/storage"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/store"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/errtext"

@@ -8,8 +8,8 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/wire/session"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/policy"
 )
 

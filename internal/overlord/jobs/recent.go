@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"

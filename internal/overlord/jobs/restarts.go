@@ -8,7 +8,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/reboot"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"

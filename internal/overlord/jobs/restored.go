@@ -10,7 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/overlord/lostorders"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/errtext"

@@ -10,8 +10,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/trust/pki"

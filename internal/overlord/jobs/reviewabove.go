@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/wire/session"
 )
 

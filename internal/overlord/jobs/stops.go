@@ -11,7 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/wire/session"

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/work/job"
 )
 

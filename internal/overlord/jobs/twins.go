@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"

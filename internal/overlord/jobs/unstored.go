@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/sessiontable"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 )

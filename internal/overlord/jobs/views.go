@@ -7,7 +7,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/auditindex"
 	"dominion/internal/trust/policy"

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 )

@@ -8,10 +8,10 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
-	"dominion/internal/overlord/statedir"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"

@@ -7,7 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"

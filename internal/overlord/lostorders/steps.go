@@ -3,7 +3,7 @@ package lostorders
 import (
 	"context"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/wire/session"
 )
 

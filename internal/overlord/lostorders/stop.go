@@ -13,7 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

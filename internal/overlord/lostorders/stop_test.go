@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
 )

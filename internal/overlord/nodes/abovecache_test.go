@@ -13,7 +13,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/provision"
 	"dominion/internal/wire/session"
 )

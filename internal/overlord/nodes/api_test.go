@@ -16,9 +16,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/provision"
 	"dominion/internal/store"
 )

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/serving"
 )
 
 // fileLegacyAddress holds the address of the old protocol while the overlord runs.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision"
 )
 

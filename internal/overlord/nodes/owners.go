@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/input"
 	"dominion/internal/text/owners"
 	"dominion/internal/text/shellword"

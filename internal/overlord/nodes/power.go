@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/provision"
 	"dominion/internal/provision/bmc"
 	"dominion/internal/text/truncate"

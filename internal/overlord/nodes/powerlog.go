@@ -9,9 +9,9 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
 	"dominion/internal/provision/bmc"
 	"dominion/internal/store"

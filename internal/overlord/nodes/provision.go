@@ -16,8 +16,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/serving"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/serving"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/trust/pki"

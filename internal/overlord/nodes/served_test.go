@@ -8,8 +8,8 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/shared/core"
 )
 
 func TestSiteAloneServesTheLastWholePair(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
 	"dominion/internal/sys/wallclock"
 	"dominion/internal/trust/pki"

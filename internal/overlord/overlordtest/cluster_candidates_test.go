@@ -16,7 +16,7 @@ import (
 	"dominion/confd"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/freeport"
 )

@@ -13,8 +13,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/testing/fleettest/wait"

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

@@ -17,7 +17,7 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/text/config"
 	"dominion/internal/wire/session"

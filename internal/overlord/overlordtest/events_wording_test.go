@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/shared/coretest"
 )
 
 func TestEventOfANoticeFollowsItsNamesWithoutAStorm(t *testing.T) {

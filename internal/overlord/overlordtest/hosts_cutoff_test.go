@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"

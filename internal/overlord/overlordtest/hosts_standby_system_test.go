@@ -20,7 +20,7 @@ import (
 	"dominion/client"
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"

@@ -15,7 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"

@@ -14,7 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"

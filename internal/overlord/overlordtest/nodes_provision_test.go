@@ -15,7 +15,7 @@ import (
 
 	"dominion/internal/minion"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/wire"
 	"dominion/internal/testing/fleettest"
 )

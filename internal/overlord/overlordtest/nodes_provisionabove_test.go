@@ -21,7 +21,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/wire"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/freeport"

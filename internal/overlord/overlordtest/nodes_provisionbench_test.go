@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/wire"
 	"dominion/internal/testing/fleettest/budget"
 	"dominion/internal/testing/fleettest/freeport"

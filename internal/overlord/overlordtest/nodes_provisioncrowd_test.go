@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/wire"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"

@@ -10,7 +10,7 @@ import (
 	"dominion/call"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 )
 

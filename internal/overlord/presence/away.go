@@ -11,7 +11,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/target"

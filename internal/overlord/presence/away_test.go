@@ -8,8 +8,8 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/work/job"
 	"dominion/internal/work/maintenance"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // These are the values of the label reason.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/work/maintenance"
 )

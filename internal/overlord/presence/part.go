@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/session"
 )
 

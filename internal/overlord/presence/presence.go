@@ -12,9 +12,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 )

@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 )

@@ -12,10 +12,10 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/alerts"
 	"dominion/internal/overlord/annotations"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/rights"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targets"
 )
 

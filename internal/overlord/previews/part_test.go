@@ -8,9 +8,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/trust/pki"
 )
 

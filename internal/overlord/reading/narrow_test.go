@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/module"
 )
 

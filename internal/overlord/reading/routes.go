@@ -11,8 +11,8 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/stream"
 )

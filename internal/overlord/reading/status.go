@@ -2,7 +2,7 @@ package reading
 
 import (
 	"dominion/api/apipb"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )

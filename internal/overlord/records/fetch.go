@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"dominion/call"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/phrase"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/storage"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

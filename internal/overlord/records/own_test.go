@@ -8,10 +8,10 @@ import (
 
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/groupsource"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/wire/session"
 )

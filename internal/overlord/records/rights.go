@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/membership"
+	"dominion/internal/overlord/shared/membership"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"

@@ -9,7 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/pki"

@@ -10,8 +10,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/sessiontable"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/delivery"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/delivery"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/wire/session"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )

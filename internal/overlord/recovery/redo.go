@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/maintenance"

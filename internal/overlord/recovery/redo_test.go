@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/work/maintenance"
 )
 

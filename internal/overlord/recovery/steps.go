@@ -7,7 +7,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/lostorders"
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )

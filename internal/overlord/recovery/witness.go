@@ -9,7 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
 )

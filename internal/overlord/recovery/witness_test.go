@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )

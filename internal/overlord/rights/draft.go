@@ -9,7 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/policy"
 )
 

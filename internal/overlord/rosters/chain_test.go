@@ -10,8 +10,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/trust/roster"

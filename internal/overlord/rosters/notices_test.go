@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 )

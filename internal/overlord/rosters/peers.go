@@ -12,9 +12,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/sessiontable"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"

@@ -12,10 +12,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"

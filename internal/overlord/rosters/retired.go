@@ -3,7 +3,7 @@ package rosters
 import (
 	"context"
 
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 )
 
 // forgetPeers drops the last known roster of machines that are gone.

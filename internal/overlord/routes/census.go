@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/internal/overlord/sessiontable"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"

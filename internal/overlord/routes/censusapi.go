@@ -10,8 +10,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"

@@ -9,7 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"

@@ -9,7 +9,7 @@ import (
 	"dominion/api/apimap"
 	"dominion/api/apipb"
 	"dominion/delegation"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 )
 
 func TestOrderByTheMapNamesWhatItMisses(t *testing.T) {

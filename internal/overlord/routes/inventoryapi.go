@@ -14,9 +14,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/inventories"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/errtext"
 	"dominion/internal/trust/policy"

@@ -20,8 +20,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/target"

@@ -18,7 +18,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/mapchoice"
 )

@@ -10,7 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

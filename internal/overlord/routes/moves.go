@@ -10,7 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 )

@@ -7,8 +7,8 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

@@ -10,8 +10,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/mapchoice"

@@ -8,7 +8,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"

@@ -7,7 +7,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/nameset"
 )
 

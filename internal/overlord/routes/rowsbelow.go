@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/delegation"
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/nameset"
 )

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"

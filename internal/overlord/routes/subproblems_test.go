@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/delegation"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/wire/session"
 )
 

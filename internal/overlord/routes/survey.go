@@ -13,8 +13,8 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/directory"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/target"

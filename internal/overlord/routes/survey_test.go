@@ -16,7 +16,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/wire/session"
 )

@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"

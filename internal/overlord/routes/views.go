@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/trust/policy"
 )

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/delivery"
+	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"

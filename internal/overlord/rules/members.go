@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/groupsource"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"

@@ -11,7 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/delivery"
+	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/text/nameset"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"

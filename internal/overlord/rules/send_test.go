@@ -10,7 +10,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"

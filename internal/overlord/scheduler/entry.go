@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/schedules"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/call"
-	"dominion/internal/overlord/delivery"
+	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"dominion/call"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/work/schedules"
 )

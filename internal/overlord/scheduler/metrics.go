@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 )
 
 // measured is what /metrics says about one schedule.

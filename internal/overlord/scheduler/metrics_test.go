@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/core"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/work/maintenance"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/delivery"
+	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"

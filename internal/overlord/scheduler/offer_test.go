@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

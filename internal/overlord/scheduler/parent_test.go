@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/work/schedules"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"

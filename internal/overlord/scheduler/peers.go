@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"sync"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/directory"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 func TestPlanDependsOnlyOnItsArguments(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/call"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/schedules"
 )

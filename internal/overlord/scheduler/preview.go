@@ -8,8 +8,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/private"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/schedules"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"maps"
 
-	"dominion/internal/overlord/directory"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/work/schedules"
 )
 

@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/schedules"
 	"dominion/internal/work/steps"

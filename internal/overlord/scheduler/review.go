@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/work/schedules"

@@ -11,7 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"

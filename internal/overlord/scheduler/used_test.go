@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/statedir"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

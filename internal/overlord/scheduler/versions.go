@@ -6,7 +6,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/work/schedules"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/schedules"
 	"dominion/target"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"dominion/call"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/trust/openid"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"

@@ -9,7 +9,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"dominion/call"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/config"
 	"dominion/internal/trust/openid"
 	"dominion/internal/trust/policy"

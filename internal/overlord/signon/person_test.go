@@ -13,7 +13,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/config"
 	"dominion/internal/trust/openid"
 )

@@ -9,7 +9,7 @@ import (
 	"dominion/api/apierr"
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/job"

@@ -17,7 +17,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"

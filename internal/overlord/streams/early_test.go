@@ -13,7 +13,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"

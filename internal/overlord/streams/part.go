@@ -1,7 +1,7 @@
 package streams
 
 import (
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/session"
 )
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/batch"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/membership"
+	"dominion/internal/overlord/shared/membership"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"

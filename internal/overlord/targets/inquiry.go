@@ -13,8 +13,8 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/membership"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )

@@ -13,7 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/wire/session"
 	"dominion/target"

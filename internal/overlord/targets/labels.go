@@ -7,7 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/policy"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/target"
 )

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/partial"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/target"

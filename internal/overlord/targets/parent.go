@@ -10,7 +10,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/where"
 	"dominion/internal/overlord/groupsource"
-	"dominion/internal/overlord/subquery"
+	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )

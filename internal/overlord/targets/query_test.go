@@ -10,8 +10,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/access"
-	"dominion/internal/overlord/coretest"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/target"
 )

@@ -12,7 +12,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/machine/partial"
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/membership"
+	"dominion/internal/overlord/shared/membership"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"

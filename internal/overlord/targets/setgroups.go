@@ -7,8 +7,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/target"
 )

@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
 	"dominion/internal/store"
 )

@@ -12,7 +12,7 @@ import (
 
 	"dominion/internal/minion"
 	"dominion/internal/minion/agent"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/trust/pki"

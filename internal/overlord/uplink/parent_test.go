@@ -10,7 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/judge"
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"

@@ -3,7 +3,7 @@ package uplink
 import (
 	"context"
 
-	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/session"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/sessiontable"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/sessiontable"
+	"dominion/internal/overlord/shared/sessiontable"
 )
 
 func TestPassing(t *testing.T) {

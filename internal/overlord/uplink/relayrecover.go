@@ -10,7 +10,7 @@ import (
 	"dominion/api/canonical"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

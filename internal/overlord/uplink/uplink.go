@@ -8,17 +8,17 @@ import (
 
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/certs"
-	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/rosters"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
-	"dominion/internal/overlord/storage"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/streams"
 )
 

@@ -12,7 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/bmc/bmctest"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/testing/fleettest"

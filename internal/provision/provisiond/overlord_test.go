@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/memnet"
 	"dominion/internal/testing/fleettest/wait"
 )

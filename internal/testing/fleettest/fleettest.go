@@ -24,7 +24,7 @@ import (
 	"dominion/client"
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/sys/sockets"

@@ -23,7 +23,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/tuning"
 	"dominion/internal/testing/fleettest/wait"
 )

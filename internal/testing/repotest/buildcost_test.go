@@ -38,7 +38,7 @@ func listTestPrograms(t *testing.T) map[string][]string {
 // isHeavyPackage matches the packages that bring the whole API into a program, which then takes seconds to link.
 func isHeavyPackage(pkg string) bool {
 	path, _, _ := strings.Cut(pkg, " ")
-	return path == "dominion/client" || path == "dominion/internal/overlord/core"
+	return path == "dominion/client" || path == "dominion/internal/overlord/shared/core"
 }
 
 func TestFirstTierStaysCheapToBuild(t *testing.T) {

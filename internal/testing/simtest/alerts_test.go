@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/inbox"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/memnet"
 	"dominion/internal/testing/fleettest/wait"
 )

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/wire"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/night"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 )
 
 // period is the time between two slots. It is short, because each idle minute costs CPU time.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"dominion/internal/minion"
-	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/hook"
 	"dominion/internal/testing/fleettest"
 )

@@ -28,7 +28,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"dominion/internal/overlord/reading"
-	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/wire/stream"
 )

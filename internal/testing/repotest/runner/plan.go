@@ -17,7 +17,7 @@ var concurrentPackages = []string{
 	"blob", "client", "internal/work/job", "internal/minion", "internal/minion/candidate", "internal/work/journal",
 	"internal/sys/process", "internal/wire/session", "internal/minion/agent", "internal/minion/events",
 	"internal/minion/funcface", "internal/minion/gatherer", "internal/minion/identity", "internal/minion/monitor",
-	"internal/minion/timetable", "internal/minion/upgrader", "internal/overlord/delivery",
+	"internal/minion/timetable", "internal/minion/upgrader", "internal/overlord/shared/delivery",
 }
 
 // isExemptFromRace matches the tests that even the night runs without the race detector.

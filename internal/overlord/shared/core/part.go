@@ -1,0 +1,92 @@
+package core
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/wire/session"
+)
+
+// Part is what one capability adds to the daemon. Every field is optional. A Part is built before the store is open.
+type Part struct {
+	// Load reads the stored state, once policy, revocations and machines are known. An error stops the start.
+	Load func(context.Context) error
+	// Run works until its context ends.
+	Run func(context.Context)
+	// Tasks are repeated while the daemon serves.
+	Tasks []Task
+
+	// Mount adds services of the API, each with the given options. Only operators reach them.
+	Mount func(mux *http.ServeMux, options connect.HandlerOption)
+	// FromMachines has the session methods that machines and sub-overlords call.
+	FromMachines []session.Route
+	// FromParent has the session methods that a sub-overlord's parent calls.
+	FromParent []session.Route
+	// Admit may refuse a new session. It runs before the session gets any call, and must be quick for most.
+	Admit func(context.Context, *session.Session) error
+	// Arrived is told of each new session. It must not block.
+	Arrived func(*session.Session)
+	// Life says what the part does when a machine at any level arrives, is renamed, leaves or has a successor.
+	Life directory.Hooks
+
+	// Notices returns the lines for dominion status; a problem also opens an event. It is called every second, so
+	// it answers from memory or from a small file. After a start it may lack a problem until each of the Tasks has
+	// run, and for a minute after the machines have connected: the event stays open until Core.IsSettled.
+	Notices func() []*apipb.Notice
+	// Collect adds the part's gauges to a request for /metrics. It takes no lock that is held while the store is used,
+	// and returns when its context ends.
+	Collect func(context.Context, *Scrape)
+	// RestoreEffects returns the lines for dominion recover: what the end of the hold will do to the part's state. It
+	// is called only during the hold, and may wait a few seconds for the connected machines.
+	RestoreEffects func(context.Context) ([]*apipb.RestoreEffect, error)
+}
+
+// Task is work that is repeated, on a goroutine of its own.
+type Task struct {
+	Pause time.Duration // Pause precedes each run.
+	What  string        // What names the work in the log, which gets the first of a series of failures.
+	Do    func(context.Context) error
+}
+
+// Every returns a Task.
+func Every(pause time.Duration, what string, do func(context.Context) error) Task {
+	return Task{Pause: pause, What: what, Do: do}
+}
+
+// AnswerParent is session.Handle for Part.FromParent, where only one peer can call.
+func AnswerParent[R any](method string, answer func(ctx context.Context, args []byte) (R, error)) session.Route {
+	return session.Handle(method, func(ctx context.Context, s *session.Session, args []byte) (R, error) {
+		return answer(context.WithValue(ctx, parentKey{}, s), args)
+	})
+}
+
+type parentKey struct{}
+
+// ParentOf returns the session of the parent whose question ctx belongs to, or nil.
+func ParentOf(ctx context.Context) *session.Session {
+	s, _ := ctx.Value(parentKey{}).(*session.Session)
+	return s
+}
+
+// ReceiveFromParent is AnswerParent for a method whose answer is an empty object.
+func ReceiveFromParent(method string, receive func(ctx context.Context, args []byte) error) session.Route {
+	return session.HandleReport(method, func(ctx context.Context, _ *session.Session, args []byte) error {
+		return receive(ctx, args)
+	})
+}
+
+// RefuseWhileHeld guards a route that issues certificates. During a hold, a new certificate would escape a revocation
+// that is not back yet.
+func (co *Core) RefuseWhileHeld(route session.Route) session.Route {
+	return session.Handle(route.Name, func(ctx context.Context, s *session.Session, args []byte) (any, error) {
+		if err := co.Storage.CheckNotHeld(); err != nil {
+			return nil, err
+		}
+		return route.Answer(ctx, s, args)
+	})
+}

@@ -1,0 +1,223 @@
+package directory
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/text/nameset"
+	"dominion/internal/trust/pki"
+	"dominion/internal/wire/session"
+)
+
+// Keeper makes each directory from the one before. Reading never waits for the store or the network.
+type Keeper struct {
+	config  *settings.Config
+	fleet   *sessiontable.Fleet
+	storage *storage.Storage
+	hooks   []Hooks
+
+	// Outdated has a value when the sub-overlords should be asked for their machines.
+	Outdated chan struct{}
+
+	telling sync.Map // telling has the start of the session in which each sub-overlord has last sent news.
+
+	last atomic.Pointer[Directory]
+
+	mu    sync.Mutex
+	stamp stamp                // stamp is that of last.
+	asked map[string]time.Time // asked says when each site was asked for what last has.
+
+	settling sync.Mutex
+	settled  *Directory // settled is stored and announced.
+}
+
+// stamp identifies the sources that the keeper reads by itself.
+type stamp struct {
+	members, ephemeral, groups, labels uint64
+	maintenance                        *storage.Maintenance
+}
+
+// NewKeeper returns a Keeper that knows only the own machines until Load.
+func NewKeeper(cfg *settings.Config, f *sessiontable.Fleet, s *storage.Storage) *Keeper {
+	k := &Keeper{config: cfg, fleet: f, storage: s, Outdated: make(chan struct{}, 1)}
+	k.restart(sources{})
+	s.OnStripped = func(ctx context.Context, names nameset.Set) error {
+		return k.Announce(ctx, Change{Kind: Succeeded, Names: names})
+	}
+	return k
+}
+
+// restart forgets all but some sources.
+func (k *Keeper) restart(src sources) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.asked = make(map[string]time.Time)
+	k.settled = new(*k.publishLocked(&Directory{sources: src}, src))
+	k.settled.record = src.record
+}
+
+// Last returns the newest directory at no cost. It may lack the changes of the own machines in the last second.
+func (k *Keeper) Last() *Directory { return k.last.Load() }
+
+// Now returns the present directory.
+func (k *Keeper) Now() *Directory { return k.update(func(*sources) bool { return false }) }
+
+// update builds the next directory if edit reports a change, or another source has one.
+func (k *Keeper) update(edit func(*sources) bool) *Directory {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	d, now := k.Last(), k.readStamp()
+	if len(d.holders)+len(d.refused) == 0 { // No decision rests on a pin.
+		k.stamp.groups, k.stamp.labels, k.stamp.maintenance = now.groups, now.labels, now.maintenance
+	}
+	if src := d.sources; edit(&src) || now != k.stamp {
+		return k.publishLocked(d, src)
+	}
+	return d
+}
+
+func (k *Keeper) readStamp() stamp {
+	s := k.storage
+	return stamp{k.fleet.MemberVersion(), s.Ephemeral.Version(), s.Groups.Version(), s.Labels.Version(), s.Maintenance()}
+}
+
+func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
+	k.stamp = k.readStamp()
+	src.self, src.isLive = k.config.Name, k.config.LiveMap
+	src.own, src.subs = nameset.Of(k.fleet.Names()...), nameset.Of(k.fleet.Subs()...)
+
+	src.reports = maps.Clone(src.reports)
+	maps.DeleteFunc(src.reports, func(at string, _ session.EphemeralMachine) bool {
+		return !src.subs.Has(findBranch(at))
+	})
+	src.pools = make(map[string][]Machine)
+	for _, m := range src.reports {
+		src.pools[m.Via] = append(src.pools[m.Via], Machine{
+			Name: m.Name, Via: m.Via, IsEphemeral: true, SinceMs: m.SinceMs, IsSuccessor: m.IsSuccessor,
+			IsOffline: m.IsOffline, HasStopped: m.HasStopped,
+		})
+	}
+	for _, name := range src.own.List() {
+		if m, ok := k.findOwnEphemeral(name); ok {
+			src.pools[""] = append(src.pools[""], m)
+		}
+	}
+	for _, pool := range src.pools {
+		slices.SortFunc(pool, compareMachines)
+	}
+
+	d := k.ReadClaims(last).buildNext(src, time.Now())
+	k.last.Store(d)
+	return d
+}
+
+func (k *Keeper) findOwnEphemeral(name string) (Machine, bool) {
+	m, ok := k.storage.Ephemeral.Own(name)
+	return Machine{Name: name, IsEphemeral: true, SinceMs: m.Since.UnixMilli(), IsSuccessor: m.IsSuccessor}, ok
+}
+
+// FindEphemeral returns the ephemeral machine of a name at any level, with its presence, or else the zero value.
+func (k *Keeper) FindEphemeral(name string) Machine {
+	if m, ok := k.findOwnEphemeral(name); ok {
+		state, _ := k.fleet.State(name)
+		m.IsOffline, m.HasStopped = state.Session == nil, state.HasStopped()
+		return m
+	}
+	if places := k.Last().Find(name); len(places) == 1 && places[0].IsEphemeral {
+		return places[0]
+	}
+	return Machine{}
+}
+
+// HasEphemeral reports whether any machine of the tree is ephemeral.
+func (k *Keeper) HasEphemeral() bool {
+	return len(k.Last().reports) > 0 || !k.storage.Ephemeral.IsEmpty()
+}
+
+// IsTakenBelow reports whether a new machine of this overlord may not claim a name.
+func (k *Keeper) IsTakenBelow(name string, isEphemeral bool) bool {
+	return !k.ReadClaims(k.Last()).mayClaim(Machine{Name: name, IsEphemeral: isEphemeral})
+}
+
+// SetFile names the map's file, which may be nil.
+func (k *Keeper) SetFile(file *Routes) *Directory {
+	return k.update(func(src *sources) bool {
+		hasChanged := src.File != file
+		src.File = file
+		return hasChanged
+	})
+}
+
+// NoteBuild gives the machines that have the names of departed ones their labels and groups for good.
+func (k *Keeper) NoteBuild() {
+	k.update(func(src *sources) bool {
+		src.builds++
+		return true
+	})
+}
+
+// SetSites takes the answers of overlords that were asked at one time. The others keep their last word.
+func (k *Keeper) SetSites(sites []Site, asked time.Time, revoked *pki.RevocationList) *Directory {
+	return k.update(func(src *sources) bool {
+		maps.DeleteFunc(k.asked, func(via string, _ time.Time) bool { return src.sites[via].Via != via })
+		last := *src
+		src.sites = maps.Clone(src.sites)
+		for _, site := range sites {
+			if !asked.Before(k.asked[site.Via]) {
+				src.sites[site.Via] = last.keepAwaited(site, revoked)
+				k.asked[site.Via] = asked
+			}
+		}
+		src.followSites(revoked)
+		src.dropAwaited(src.hasReturned)
+		return !maps.EqualFunc(last.sites, src.sites, Site.equal)
+	})
+}
+
+// ListReports returns a copy of what the sub-overlords have reported.
+func (k *Keeper) ListReports() Reports { return maps.Collect(maps.All(k.Last().reports)) }
+
+// SetReports replaces that.
+func (k *Keeper) SetReports(reports Reports) {
+	k.update(func(src *sources) bool {
+		hasChanged := !maps.Equal(src.reports, reports)
+		src.reports = reports
+		return hasChanged
+	})
+}
+
+// Refresh has the sub-overlords asked for their machines soon.
+func (k *Keeper) Refresh() {
+	select {
+	case k.Outdated <- struct{}{}:
+	default:
+	}
+}
+
+// NoteNews is Refresh at the word of a sub-overlord.
+func (k *Keeper) NoteNews(s *session.Session) {
+	k.telling.Store(s.Peer().Name, s.Since())
+	k.Refresh()
+}
+
+// HearsAllNews reports whether each connected sub-overlord says when its machines change. No released one does.
+func (k *Keeper) HearsAllNews() bool {
+	return !slices.ContainsFunc(k.fleet.SessionsOf(k.fleet.Subs()), func(s *session.Session) bool {
+		since, _ := k.telling.Load(s.Peer().Name)
+		return since != s.Since()
+	})
+}
+
+// HasSamePermanent reports whether two directories agree in all that the parent asks for.
+func (d *Directory) HasSamePermanent(other *Directory) bool {
+	isOwn := func(m Machine) bool { return m.Via == "" && !m.IsEphemeral }
+	return d == other || maps.EqualFunc(d.sites, other.sites, Site.equal) &&
+		d.accepted.selectNames(isOwn).Equal(other.accepted.selectNames(isOwn))
+}

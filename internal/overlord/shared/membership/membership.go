@@ -1,0 +1,129 @@
+// Package membership finds out which machines below sub-overlords are in a group, or meet a condition. It reads the
+// directory's records and the answers that it is given, and never waits. Targets and the policy both use it.
+package membership
+
+import (
+	"maps"
+	"slices"
+
+	"dominion/internal/machine/label"
+	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/text/nameset"
+)
+
+// Route is the way to some machines of one sub-overlord.
+type Route struct {
+	Via      string
+	Machines []string // Machines is sorted.
+	// IsSecond reports whether orders take another route to these machines. This one can then only exclude them.
+	IsSecond bool
+}
+
+// Verdicts is one overlord's result of a condition for its own machines. Its lists are sorted.
+type Verdicts struct {
+	Fit, Unjudged []string
+}
+
+// Finder decides for the machines of some routes.
+type Finder struct {
+	Directory *directory.Directory // Directory is required.
+	Storage   *storage.Storage     // Storage is required.
+	Routes    []Route
+
+	// IsSilent has the names of the sub-overlords that were asked in vain.
+	IsSilent map[string]bool
+	// HasAskedForMembers reports whether the caller adds the members that released sub-overlords and sources have named.
+	HasAskedForMembers bool
+	// GroupVerdicts has the answers for the conditions of dynamic groups, by the condition's text and then by Via.
+	GroupVerdicts map[string]map[string]Verdicts
+}
+
+// NewFinder returns a Finder that follows the last records, for those of some machines that are below sub-overlords.
+func NewFinder(d *directory.Directory, s *storage.Storage, machines []string) *Finder {
+	routes := make(RouteTable)
+	if len(d.ListSites()) > 0 {
+		for _, name := range nameset.Of(machines...).List() {
+			for i, m := range d.Find(name) {
+				routes.Add(name, m.Via, i > 0)
+			}
+		}
+	}
+	return &Finder{Directory: d, Storage: s, Routes: routes.List()}
+}
+
+// RouteTable collects machines by their route.
+type RouteTable map[routeKey][]string
+
+type routeKey struct {
+	via      string
+	isSecond bool
+}
+
+// Add takes the machines in their order. It skips those that are enrolled here.
+func (t RouteTable) Add(name, via string, isSecond bool) {
+	if key := (routeKey{via: via, isSecond: isSecond}); via != "" {
+		t[key] = append(t[key], name)
+	}
+}
+
+// List returns the routes in any order.
+func (t RouteTable) List() (routes []Route) {
+	for key, machines := range t {
+		routes = append(routes, Route{Via: key.via, Machines: machines, IsSecond: key.isSecond})
+	}
+	return routes
+}
+
+// ListMachines returns the sorted machines of all routes.
+func (f *Finder) ListMachines() []string {
+	return f.selectMachines(func(Route) bool { return true }).List()
+}
+
+// ListBelow returns the machines whose orders go through a sub-overlord.
+func (f *Finder) ListBelow() nameset.Set {
+	return f.selectMachines(func(r Route) bool { return !r.IsSecond })
+}
+
+// ListBehindSilent returns the machines whose orders go through a silent sub-overlord.
+func (f *Finder) ListBehindSilent() nameset.Set {
+	return f.selectMachines(func(r Route) bool { return f.isStale(r, f.Directory.ListWords(r.Via)) })
+}
+
+func (f *Finder) selectMachines(fits func(Route) bool) nameset.Set {
+	var names []string
+	for _, r := range f.Routes {
+		if fits(r) {
+			names = append(names, r.Machines...)
+		}
+	}
+	return nameset.Of(names...)
+}
+
+// isStale reports whether the last of some words of a route may be out of date. On a second route the last records
+// count as they are.
+func (f *Finder) isStale(r Route, words directory.Words) bool {
+	return !r.IsSecond && slices.ContainsFunc(words, func(w directory.Word) bool { return f.IsSilent[w.Site] })
+}
+
+// VisitLabels implements policy.Sites.
+func (f *Finder) VisitLabels(visit func(machine string, labels label.Set, isComplete bool)) {
+	for _, r := range f.Routes {
+		words := f.Directory.ListWords(r.Via)
+		for _, name := range r.Machines {
+			below, isKnown := words.FindLabels(name)
+			visit(name, label.Merge(below, f.Storage.Labels.Of(name)), isKnown)
+		}
+	}
+}
+
+// ListSites returns the sorted paths of the sub-overlords on all routes.
+func (f *Finder) ListSites() []string {
+	isOnARoute := make(map[string]bool)
+	for _, r := range f.Routes {
+		for _, w := range f.Directory.ListWords(r.Via) {
+			isOnARoute[w.Path] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(isOnARoute))
+}
