@@ -14,7 +14,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/store/auditindex"
 )

@@ -17,7 +17,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"

@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/permissions/reading"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/sessiontable"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/permissions/reading"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"

@@ -12,7 +12,7 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/postgres"

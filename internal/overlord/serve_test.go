@@ -15,7 +15,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"

@@ -11,7 +11,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/deploy/upgrade"
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/tuning"
 	"dominion/internal/text/config"

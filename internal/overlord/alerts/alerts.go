@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"

@@ -17,7 +17,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"

@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targets"
 )

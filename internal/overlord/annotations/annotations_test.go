@@ -9,9 +9,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"

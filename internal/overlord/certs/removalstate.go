@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/pki"

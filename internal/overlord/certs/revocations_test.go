@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/settings"
 )

@@ -13,8 +13,8 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
 )

@@ -17,7 +17,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"

@@ -17,7 +17,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"

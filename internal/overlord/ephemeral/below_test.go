@@ -12,7 +12,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"

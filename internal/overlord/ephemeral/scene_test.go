@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targets"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/store"

@@ -11,7 +11,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/wire/bundle"
 )

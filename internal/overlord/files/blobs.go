@@ -19,7 +19,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/sys/limit"
 	"dominion/internal/trust/pki"

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 )

@@ -12,7 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/store"

@@ -3,8 +3,8 @@ package jobs
 import (
 	"testing"
 
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 )
 

@@ -16,7 +16,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/private"
 	"dominion/internal/trust/pki"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"

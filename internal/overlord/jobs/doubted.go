@@ -9,8 +9,8 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/wire/session"

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"

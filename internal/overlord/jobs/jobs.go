@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/call"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/cleanups"
 	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/permissions/access"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"

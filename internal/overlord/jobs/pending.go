@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/policy"
 )

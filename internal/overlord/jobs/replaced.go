@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"

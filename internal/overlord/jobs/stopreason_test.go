@@ -3,7 +3,7 @@ package jobs
 import (
 	"testing"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 )
 
 func TestFinalReasonOverrulesCleanupInEitherOrder(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 )
 
 var (

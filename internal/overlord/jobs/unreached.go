@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"

@@ -10,10 +10,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/storage"

@@ -12,10 +12,10 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"

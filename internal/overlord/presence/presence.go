@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"

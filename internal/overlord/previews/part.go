@@ -9,9 +9,9 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/alerts"
 	"dominion/internal/overlord/annotations"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/rights"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"

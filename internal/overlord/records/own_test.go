@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"

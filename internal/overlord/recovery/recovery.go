@@ -16,11 +16,11 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/nodes"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/presence"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/delivery"

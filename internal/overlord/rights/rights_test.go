@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"

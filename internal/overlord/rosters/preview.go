@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/caller"

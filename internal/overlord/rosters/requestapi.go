@@ -17,7 +17,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/phrase"

@@ -22,7 +22,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"

@@ -23,7 +23,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/targets"

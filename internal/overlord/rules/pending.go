@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 )
 
 // ListPending returns the rules in force, by group. below has the machines of the sub-overlords.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/trust/policy"
 )
 

@@ -15,10 +15,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/cleanups"
 	"dominion/internal/overlord/events"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/access"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/delivery"

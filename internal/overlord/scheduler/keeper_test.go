@@ -12,8 +12,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/work/schedules"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"

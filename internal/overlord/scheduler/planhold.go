@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/schedules"
 )

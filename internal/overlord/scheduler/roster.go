@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 )
 
 // admitApproval keeps an approval from before a removal from bringing a schedule back. old may be nil.

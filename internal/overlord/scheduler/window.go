@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/roster"

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apierr"
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

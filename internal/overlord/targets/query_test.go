@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/wait"

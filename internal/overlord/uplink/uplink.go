@@ -6,12 +6,12 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/rosters"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"

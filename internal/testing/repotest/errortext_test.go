@@ -155,7 +155,7 @@ func TestSearchedWordsAreStillWritten(t *testing.T) {
 		"internal/front/document/":   {"|unknown: "},
 		"internal/front/order/":      {"|left out %s"},
 		"internal/machine/where/":    {"|no machine is known ", "|version %s lacks "},
-		"internal/overlord/access/":  {" may not call "},
+		"internal/overlord/permissions/access/":  {" may not call "},
 		"internal/overlord/routes/":  {"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate"},
 		"internal/overlord/rules/":   {"|serial %d; %s|"},
 		"internal/overlord/targets/": {"|no machine has the label ", "|left out, "},

@@ -27,7 +27,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"dominion/internal/overlord/reading"
+	"dominion/internal/overlord/permissions/reading"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/wire/stream"

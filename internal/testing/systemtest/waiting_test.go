@@ -15,7 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/sys/await"
 	rt "dominion/internal/trust/roster/rostertest"
 	"dominion/target"

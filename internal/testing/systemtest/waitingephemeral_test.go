@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"

@@ -15,7 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"

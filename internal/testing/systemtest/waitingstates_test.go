@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/judge"
+	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"

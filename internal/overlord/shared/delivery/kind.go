@@ -2,7 +2,7 @@
 //
 // A part describes its state as a Kind, makes a Sender with New, and passes its core.Part through Sender.AddTo. At a
 // sub-overlord the same part receives the state in Part.FromParent; its version changes, and so the state travels on.
-// internal/overlord/access/above.go is the smallest example, and internal/overlord/DESIGN.md has the guarantees.
+// internal/overlord/permissions/access/above.go is the smallest example, and internal/overlord/DESIGN.md has the guarantees.
 package delivery
 
 import (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/trust/policy"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"

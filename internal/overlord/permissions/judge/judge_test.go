@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"dominion/call"
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/statedir"

@@ -10,7 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/trust/policy"

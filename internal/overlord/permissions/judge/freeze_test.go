@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/statedir"
