@@ -18,7 +18,7 @@ import (
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 )
 

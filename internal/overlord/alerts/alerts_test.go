@@ -26,7 +26,7 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
 	"dominion/internal/testing/fleettest/inbox"

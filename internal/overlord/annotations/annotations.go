@@ -8,7 +8,7 @@ import (
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 )
 
 // Service serves dominion.v1.LabelService and dominion.v1.MaintenanceService.

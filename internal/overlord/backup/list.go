@@ -14,9 +14,9 @@ import (
 	"dominion/internal/minion/agent"
 	"dominion/internal/modules/site"
 	"dominion/internal/overlord/backups"
-	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/sys/hook"
 )
 

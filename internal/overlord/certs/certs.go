@@ -11,11 +11,11 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/wire/session"
 )
 

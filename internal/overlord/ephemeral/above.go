@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/records"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/targeting/records"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"

@@ -15,8 +15,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/presence"
-	"dominion/internal/overlord/records"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/targeting/records"
 	"dominion/internal/wire/session"
 )
 

@@ -13,7 +13,7 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/serving"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
 	"dominion/target"

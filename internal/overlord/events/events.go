@@ -20,7 +20,7 @@ import (
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/sys/hook"

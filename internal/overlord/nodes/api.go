@@ -17,7 +17,7 @@ import (
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/provision"
 	"dominion/internal/store"
 	"dominion/internal/sys/limit"

@@ -20,7 +20,7 @@ import (
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/settings"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/provision"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"

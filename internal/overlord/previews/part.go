@@ -16,7 +16,7 @@ import (
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 )
 
 // API joins the previews of all settings.

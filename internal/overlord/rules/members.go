@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/groupsource"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"

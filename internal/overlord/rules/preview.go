@@ -10,7 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"

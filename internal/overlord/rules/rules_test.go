@@ -22,7 +22,7 @@ import (
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/statedir"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/store/metatest"

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/shared/delivery"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )

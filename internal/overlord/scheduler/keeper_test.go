@@ -14,11 +14,11 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/routes"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/schedules"
 )

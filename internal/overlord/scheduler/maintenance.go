@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/steps"
 )

@@ -13,13 +13,13 @@ import (
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/rosters"
-	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/streams"
+	"dominion/internal/overlord/targeting/routes"
 )
 
 // Link connects this overlord to its parent, and passes the requests of sub-overlords on to it.

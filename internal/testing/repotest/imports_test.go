@@ -28,7 +28,7 @@ var boundaries = []struct{ of, only, never, why string }{
 	},
 	{of: "func", never: "wire/enrol", why: "the agent enrols"},
 	{of: "store", never: "minion", why: "only the overlord has a store"},
-	{of: "overlord/groupsource", never: "overlord store minion wire/session", why: "it only runs programs"},
+	{of: "overlord/targeting/groupsource", never: "overlord store minion wire/session", why: "it only runs programs"},
 	{of: "front", never: "github.com/spf13", why: "flags belong to the commands"},
 	{
 		of: "front/order front/document text/phrase", never: "github.com/spf13 golang.org/x/term os/signal front/ui",

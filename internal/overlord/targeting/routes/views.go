@@ -6,7 +6,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/trust/policy"
 )
 

@@ -14,10 +14,10 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/inventories"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/subquery"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/inventories"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/text/errtext"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"

@@ -8,7 +8,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"

@@ -27,7 +27,7 @@ import (
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/serving"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/nameset"

@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 )
 

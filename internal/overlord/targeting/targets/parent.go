@@ -9,8 +9,8 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/shared/subquery"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/groupsource"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/testing/fleettest/wait"
 )
 

@@ -12,7 +12,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 )
 
 func opened(t *testing.T) *Router {

@@ -12,12 +12,12 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/membership"
 	"dominion/internal/overlord/shared/subquery"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"

@@ -16,7 +16,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/shared/subquery"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/groupsource"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/wire/session"
 )

@@ -9,7 +9,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/targets"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
