@@ -14,7 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/reload"

@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/cli"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 	"dominion/internal/sys/process"

@@ -19,7 +19,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/hook"
 	"dominion/internal/text/errkind"

@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"

@@ -12,7 +12,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/text/mask"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 )

@@ -7,7 +7,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"

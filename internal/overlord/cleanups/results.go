@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/steps"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"

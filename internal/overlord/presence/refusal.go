@@ -8,7 +8,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"

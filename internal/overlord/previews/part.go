@@ -9,11 +9,11 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/alerts"
 	"dominion/internal/overlord/annotations"
+	"dominion/internal/overlord/monitoring/alerts"
+	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/rights"
-	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"

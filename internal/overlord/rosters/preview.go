@@ -12,8 +12,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/permissions/judge"
-	"dominion/internal/overlord/rules"
 	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/phrase"

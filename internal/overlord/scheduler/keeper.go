@@ -16,7 +16,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/internal/overlord/cleanups"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/core"

@@ -9,7 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 )
 

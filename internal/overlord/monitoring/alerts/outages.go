@@ -12,7 +12,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"

@@ -9,7 +9,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"

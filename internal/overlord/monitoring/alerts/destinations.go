@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 )
 

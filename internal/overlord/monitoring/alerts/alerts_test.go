@@ -22,7 +22,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
