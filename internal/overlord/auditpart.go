@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/wire/session"

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/statedir"

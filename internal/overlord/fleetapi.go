@@ -13,7 +13,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/reading"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/sessiontable"

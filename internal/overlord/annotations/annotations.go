@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"dominion/internal/overlord/hosts"
-	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
+	"dominion/internal/overlord/orders/jobs"
+	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"

@@ -10,9 +10,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/files"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"

@@ -12,9 +12,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/files"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"

@@ -8,7 +8,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/shared/core"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"

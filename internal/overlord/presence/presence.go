@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"

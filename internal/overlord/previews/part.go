@@ -12,9 +12,9 @@ import (
 	"dominion/internal/overlord/annotations"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/rules"
+	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/rights"
-	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"dominion/call"
-	"dominion/internal/overlord/jobs"
-	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/orders/jobs"
+	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"

@@ -16,7 +16,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/minion/agent"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/auditindex"

@@ -22,7 +22,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/minion/agent"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/statedir"

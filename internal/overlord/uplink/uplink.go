@@ -7,18 +7,18 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/internal/overlord/certs"
-	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/hosts"
-	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
+	"dominion/internal/overlord/orders/files"
+	"dominion/internal/overlord/orders/jobs"
+	"dominion/internal/overlord/orders/rosters"
+	"dominion/internal/overlord/orders/scheduler"
+	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/rosters"
-	"dominion/internal/overlord/scheduler"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/overlord/streams"
 	"dominion/internal/overlord/targeting/routes"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/store"
 	"dominion/internal/sys/retry"
 	"dominion/internal/trust/pki"

@@ -37,7 +37,7 @@ var mayMatchErrorTexts = map[string]string{
 	"internal/front/support/overlord.go":      "no error, but the stored form of an audit record",
 	"internal/store/auditindex/block.go":      "no error, but the stored form of an audit record",
 	"internal/overlord/recovery/redo.go":      "no error, but the stored form of an audit record",
-	"internal/overlord/scheduler/redact.go":   "no error, but the stored form of an audit record",
+	"internal/overlord/orders/scheduler/redact.go":   "no error, but the stored form of an audit record",
 	"internal/machine/where/packagedoubts.go": "no error, but a part of a version",
 }
 

@@ -139,7 +139,7 @@ func TestImportRuleRefuses(t *testing.T) {
 		{"confd/query.go", "golang.org/x/sync/errgroup", true},
 		{"confd/query.go", "net/netip", false},
 		{"internal/work/steps/run.go", "dominion/internal/modules/copy", true},
-		{"internal/overlord/jobs/api.go", "dominion/client", true},
+		{"internal/overlord/orders/jobs/api.go", "dominion/client", true},
 		{"client/conn.go", "dominion/internal/modules/command", true},
 		{"target/parse.go", "dominion/internal/trust/pki", true},
 		{"cmd/dominion/main.go", "dominion/internal/testing/fleettest", true},

@@ -15,8 +15,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
-	"dominion/internal/overlord/cleanups"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/core"

@@ -9,7 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"

@@ -17,7 +17,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"

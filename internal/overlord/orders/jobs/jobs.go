@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/call"
-	"dominion/internal/overlord/cleanups"
-	"dominion/internal/overlord/files"
-	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/orders/cleanups"
+	"dominion/internal/overlord/orders/files"
+	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/core"

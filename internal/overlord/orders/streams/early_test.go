@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"

@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"

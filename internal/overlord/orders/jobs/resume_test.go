@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/lostorders"
+	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/store"
 	"dominion/internal/sys/wallclock"
 	"dominion/internal/wire/session"

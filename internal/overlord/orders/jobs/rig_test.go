@@ -23,7 +23,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"

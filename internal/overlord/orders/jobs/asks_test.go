@@ -3,7 +3,7 @@ package jobs
 import (
 	"testing"
 
-	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 )

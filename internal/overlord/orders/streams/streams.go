@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/batch"
 	"dominion/internal/wire/session"

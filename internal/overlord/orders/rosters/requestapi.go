@@ -16,7 +16,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/judge"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/mask"

@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"

@@ -3,7 +3,7 @@ package scheduler
 import (
 	"time"
 
-	"dominion/internal/overlord/cleanups"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/work/schedules"
 )
 

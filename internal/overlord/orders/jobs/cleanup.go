@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/cleanups"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/cleanups"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/text/nameset"
 )
 
