@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/annotations"
+	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/scheduler"

@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/nodes"
+	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"

@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"dominion/internal/overlord/certs"
 	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/files"

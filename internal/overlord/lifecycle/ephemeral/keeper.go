@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/certs"
-	"dominion/internal/overlord/presence"
+	"dominion/internal/overlord/lifecycle/certs"
+	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/records"
 	"dominion/internal/wire/session"

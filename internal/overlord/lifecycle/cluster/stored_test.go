@@ -31,7 +31,7 @@ func sqlOf(t testing.TB, dir string) *sql.DB {
 
 func labData(t testing.TB) []byte {
 	t.Helper()
-	b, err := os.ReadFile("../../../confd/testdata/config.data")
+	b, err := os.ReadFile("../../../../confd/testdata/config.data")
 	if err != nil {
 		t.Fatal(err)
 	}
