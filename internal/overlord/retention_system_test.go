@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/internal/overlord/backups"
+	"dominion/internal/overlord/server/backups"
 	"dominion/internal/store"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/testing/fleettest/smalldisk"

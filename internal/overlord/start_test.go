@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/backups"
-	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"

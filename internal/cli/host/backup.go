@@ -20,7 +20,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
-	"dominion/internal/overlord/backup"
+	"dominion/internal/overlord/server/backup"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"

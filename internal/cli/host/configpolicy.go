@@ -17,7 +17,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/minion"
 	"dominion/internal/modules/site"
-	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/policy"

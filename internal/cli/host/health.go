@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/overlord/backup"
+	"dominion/internal/overlord/server/backup"
 	"dominion/internal/overlord/shared/health"
 	"dominion/internal/overlord/shared/statedir"
 )

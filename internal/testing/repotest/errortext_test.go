@@ -36,7 +36,7 @@ var mayMatchErrorTexts = map[string]string{
 	"audit/record.go":                         "no error, but the stored form of an audit record",
 	"internal/front/support/overlord.go":      "no error, but the stored form of an audit record",
 	"internal/store/auditindex/block.go":      "no error, but the stored form of an audit record",
-	"internal/overlord/recovery/redo.go":      "no error, but the stored form of an audit record",
+	"internal/overlord/server/recovery/redo.go":      "no error, but the stored form of an audit record",
 	"internal/overlord/orders/scheduler/redact.go":   "no error, but the stored form of an audit record",
 	"internal/machine/where/packagedoubts.go": "no error, but a part of a version",
 }

@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
+	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/rights"
+	"dominion/internal/overlord/server/rights"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"
 )

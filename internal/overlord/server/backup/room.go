@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dominion/internal/overlord/backups"
+	"dominion/internal/overlord/server/backups"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/diskfree"
 )

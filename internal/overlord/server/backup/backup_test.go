@@ -22,7 +22,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/backup"
+	"dominion/internal/overlord/server/backup"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 )

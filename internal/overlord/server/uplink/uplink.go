@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
@@ -16,6 +15,7 @@ import (
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
+	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/storage"

@@ -13,7 +13,7 @@ import (
 
 	"dominion/internal/minion/agent"
 	"dominion/internal/modules/site"
-	"dominion/internal/overlord/backups"
+	"dominion/internal/overlord/server/backups"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/targeting/groupsource"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/backups"
+	"dominion/internal/overlord/server/backups"
 	"dominion/internal/text/lazyregexp"
 )
 

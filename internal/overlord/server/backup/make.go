@@ -15,7 +15,7 @@ import (
 
 	"filippo.io/age"
 
-	"dominion/internal/overlord/backups"
+	"dominion/internal/overlord/server/backups"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/shared/storage"

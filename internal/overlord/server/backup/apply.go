@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/backups"
+	"dominion/internal/overlord/server/backups"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"

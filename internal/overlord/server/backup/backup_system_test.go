@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/backup"
+	"dominion/internal/overlord/server/backup"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/sys/diskfree"
