@@ -15,7 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/sys/await"
 	rt "dominion/internal/trust/roster/rostertest"
 	"dominion/target"
@@ -24,12 +24,12 @@ import (
 // change is a column of the table: one way in which a ground changes.
 type change struct {
 	title  string
-	ground judge.Ground
+	ground recheck.Ground
 	// apply makes the change while the machines are in their places. It returns the commands that it gave with
 	// -o json, which must name the machines that they did not reach.
 	apply func(f *waitingFleet) []*command
 	// hits reports whether the change forbids a kind of work on a machine.
-	hits func(k judge.Kind, m *member) bool
+	hits func(k recheck.Kind, m *member) bool
 	code string // code is in the result of a call that it ends.
 	// cancels reports whether it also ends commands that have started.
 	cancels bool
@@ -37,8 +37,8 @@ type change struct {
 	restarts bool
 }
 
-func hitsAll(judge.Kind, *member) bool          { return true }
-func hitsSubjects(_ judge.Kind, m *member) bool { return !m.bystander }
+func hitsAll(recheck.Kind, *member) bool          { return true }
+func hitsSubjects(_ recheck.Kind, m *member) bool { return !m.bystander }
 
 func once(line string) func(*waitingFleet) []*command {
 	return func(f *waitingFleet) []*command { return []*command{f.root.do(line + " -o json")} }
@@ -60,39 +60,39 @@ func (f *waitingFleet) bystanders() string {
 
 var changes = []change{
 	{
-		title: "operator revoked", ground: judge.OperatorRevoked, code: "revoked",
+		title: "operator revoked", ground: recheck.OperatorRevoked, code: "revoked",
 		hits: hitsAll, apply: once("cert revoke operator/bob"),
 	},
 	{
-		title: "operator removed", ground: judge.OperatorRevoked, code: "revoked",
+		title: "operator removed", ground: recheck.OperatorRevoked, code: "revoked",
 		hits: hitsAll, apply: once("operator remove bob"), cancels: true,
 	},
 	{
-		title: "machine revoked", ground: judge.MachineRevoked, code: "revoked",
+		title: "machine revoked", ground: recheck.MachineRevoked, code: "revoked",
 		hits: hitsSubjects, apply: onSubjects("cert revoke"),
 	},
 	{
-		title: "machine removed", ground: judge.MachineRevoked, code: "revoked",
+		title: "machine removed", ground: recheck.MachineRevoked, code: "revoked",
 		hits: hitsSubjects, apply: onSubjects("minions remove"),
 	},
 	{
-		title: "sub-overlord revoked or removed", ground: judge.OverlordRevoked, code: "revoked",
-		hits: func(_ judge.Kind, m *member) bool { return !strings.HasPrefix(m.name, "a-") },
+		title: "sub-overlord revoked or removed", ground: recheck.OverlordRevoked, code: "revoked",
+		hits: func(_ recheck.Kind, m *member) bool { return !strings.HasPrefix(m.name, "a-") },
 		apply: func(f *waitingFleet) []*command {
 			return append(once("cert revoke overlord/low")(f), once("minions remove far")(f)...)
 		},
 	},
 	{
-		title: "policy", ground: judge.RightWithdrawn, code: "denied",
-		hits: func(k judge.Kind, m *member) bool { return k == judge.Rule || !m.bystander },
+		title: "policy", ground: recheck.RightWithdrawn, code: "denied",
+		hits: func(k recheck.Kind, m *member) bool { return k == recheck.Rule || !m.bystander },
 		apply: func(f *waitingFleet) []*command {
 			f.setPolicy("- {operators: bob, methods: '*', targets: '" + f.bystanders() + "'}\n")
 			return nil
 		},
 	},
 	{
-		title: "team", ground: judge.RightWithdrawn, code: "denied",
-		hits: func(k judge.Kind, m *member) bool { return k == judge.Rule || !m.bystander },
+		title: "team", ground: recheck.RightWithdrawn, code: "denied",
+		hits: func(k recheck.Kind, m *member) bool { return k == recheck.Rule || !m.bystander },
 		apply: func(f *waitingFleet) []*command {
 			const lines = "- {operators: bob, methods: '*', targets: '*by*'}\n- {teams: ops, methods: '*', targets: '*'}\n"
 			f.setPolicy(lines + "- {team: ops, members: bob}")
@@ -101,8 +101,8 @@ var changes = []change{
 		},
 	},
 	{
-		title: "a freeze begins", ground: judge.Freeze, code: "denied",
-		hits: func(k judge.Kind, m *member) bool { return k != judge.Rule && !m.bystander },
+		title: "a freeze begins", ground: recheck.Freeze, code: "denied",
+		hits: func(k recheck.Kind, m *member) bool { return k != recheck.Rule && !m.bystander },
 		apply: func(f *waitingFleet) []*command {
 			begins := time.Now().Add(8 * time.Second).Format(time.RFC3339)
 			f.setPolicy("- {operators: bob, methods: '*', targets: '*by*'}\n" +
@@ -111,15 +111,15 @@ var changes = []change{
 		},
 	},
 	{
-		title: "static group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
+		title: "static group", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command { f.root.do("group set web " + f.bystanders()); return nil },
 	},
 	{
-		title: "dynamic group", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
+		title: "dynamic group", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command { f.root.do("group set web *by* --live"); return nil },
 	},
 	{
-		title: "label", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
+		title: "label", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command {
 			f.root.do("label set " + listOf(f.members) + " team=web")
 			f.root.do(`group set web * --live --where labels.team=="web"`)
@@ -128,7 +128,7 @@ var changes = []change{
 		},
 	},
 	{
-		title: "roster", ground: judge.RosterChanged, code: "denied", hits: hitsSubjects,
+		title: "roster", ground: recheck.RosterChanged, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command {
 			const lines = "[{operators: bob, methods: '*', targets: '*by*'}, {operators: alice, methods: '*', targets: '*'}]"
 			f.publish(rt.Next(rt.First(f.pin, openLine), "policy", lines))
@@ -136,14 +136,14 @@ var changes = []change{
 		},
 	},
 	{
-		title: "maintenance", ground: judge.Maintenance, code: "denied",
-		hits:  func(k judge.Kind, m *member) bool { return k != judge.Rule && !k.Interactive() && !m.bystander },
+		title: "maintenance", ground: recheck.Maintenance, code: "denied",
+		hits:  func(k recheck.Kind, m *member) bool { return k != recheck.Rule && !k.Interactive() && !m.bystander },
 		apply: once("maintenance --delegate *-* -x *by* --for 1h"),
 	},
 	{
-		title: "job cancelled", ground: judge.Cancellation, code: "cancelled", cancels: true,
-		hits: func(k judge.Kind, m *member) bool {
-			return k != judge.Rule && k != judge.Schedule && (!m.streams || !m.bystander)
+		title: "job cancelled", ground: recheck.Cancellation, code: "cancelled", cancels: true,
+		hits: func(k recheck.Kind, m *member) bool {
+			return k != recheck.Rule && k != recheck.Schedule && (!m.streams || !m.bystander)
 		},
 		apply: func(f *waitingFleet) (given []*command) {
 			for _, j := range f.openJobs("bob") {
@@ -155,8 +155,8 @@ var changes = []change{
 		},
 	},
 	{
-		title: "restore, then `recover`", ground: judge.Cancellation, code: "cancelled", cancels: true, restarts: true,
-		hits: func(k judge.Kind, _ *member) bool { return k != judge.Rule },
+		title: "restore, then `recover`", ground: recheck.Cancellation, code: "cancelled", cancels: true, restarts: true,
+		hits: func(k recheck.Kind, _ *member) bool { return k != recheck.Rule },
 		apply: func(f *waitingFleet) []*command {
 			busy := f.openJobs("root")[0].Job // Its end would let the queued calls of a machine that is away begin.
 			f.copyByHand()
@@ -174,7 +174,7 @@ var changes = []change{
 
 // work is a row of the table: one kind of work of bob's, on all machines that can have it.
 type work struct {
-	kind judge.Kind
+	kind recheck.Kind
 	on   []*member
 	job  string  // job is empty for streams and rules.
 	ran  *ledger // ran is nil for them too.
@@ -224,18 +224,18 @@ func (f *waitingFleet) openStreams(method string, open func(m *member) func() bo
 
 // works begins each kind of work, in this order. It is called before the machines leave, or with away after that.
 var works = []struct {
-	kind  judge.Kind
+	kind  recheck.Kind
 	away  bool
 	begin func(f *waitingFleet) *work
 }{
-	{kind: judge.LaterStage, begin: func(f *waitingFleet) *work {
+	{kind: recheck.LaterStage, begin: func(f *waitingFleet) *work {
 		on := f.where(takesOrders)
 		w := f.order(on, "--canary 1,50% --confirm")
 		f.until("the canary has run", func() bool { return len(w.ran.lines()) == 1 })
 		w.on = slices.DeleteFunc(on, func(m *member) bool { return m.runs(w.ran) > 0 })
 		return w
 	}},
-	{kind: judge.QueuedCall, begin: func(f *waitingFleet) *work {
+	{kind: recheck.QueuedCall, begin: func(f *waitingFleet) *work {
 		on, busy := f.where(takesOrders), f.ledger("busy")
 		f.admin.do("run --delegate --async --timeout 1h --shell "+listOf(on)+" --", busy.held())
 		f.until("the machines are busy", func() bool { return len(busy.lines()) == len(on) })
@@ -243,8 +243,8 @@ var works = []struct {
 		w.held = true
 		return w
 	}},
-	{kind: judge.TimedOrder, begin: func(f *waitingFleet) *work { return f.orderTimed(f.where(takesOrders)) }},
-	{kind: judge.Terminal, begin: func(f *waitingFleet) *work {
+	{kind: recheck.TimedOrder, begin: func(f *waitingFleet) *work { return f.orderTimed(f.where(takesOrders)) }},
+	{kind: recheck.Terminal, begin: func(f *waitingFleet) *work {
 		return f.openStreams("terminal.open", func(m *member) func() bool {
 			nap, sleeping := naps(f.t, 1000)
 			f.bob.onTerminal("run", "--delegate", "-t", m.name, "--shell", "--",
@@ -254,7 +254,7 @@ var works = []struct {
 			return func() bool { return slices.Contains(sleeping(), pid) }
 		})
 	}},
-	{kind: judge.Tunnel, begin: func(f *waitingFleet) *work {
+	{kind: recheck.Tunnel, begin: func(f *waitingFleet) *work {
 		port := tcpServer(f.t, func(c *net.TCPConn) { io.WriteString(c, "hello"); <-f.t.Context().Done() })
 		return f.openStreams("tunnel.connect", func(m *member) func() bool {
 			c := f.bob.start("connect", "--delegate", m.name+":"+port)
@@ -262,7 +262,7 @@ var works = []struct {
 			return func() bool { return !await.Closed(c.done) }
 		})
 	}},
-	{kind: judge.Rule, begin: func(f *waitingFleet) *work {
+	{kind: recheck.Rule, begin: func(f *waitingFleet) *work {
 		f.bob.do("rule set @web never --when false")
 		w := &work{on: f.where(takesOrders), goesOn: (*member).hasRules}
 		for _, m := range w.on {
@@ -270,7 +270,7 @@ var works = []struct {
 		}
 		return w
 	}},
-	{kind: judge.LaterStep, begin: func(f *waitingFleet) *work {
+	{kind: recheck.LaterStep, begin: func(f *waitingFleet) *work {
 		w := &work{on: f.where(func(m *member) bool { return m.steps }), ran: f.ledger("second"), held: true}
 		first := f.ledger("first")
 		file := f.write("steps.yaml", "- {timeout: 1h, run: '"+first.held()+"'}\n- run: "+w.ran.command(0))
@@ -278,7 +278,7 @@ var works = []struct {
 		f.until("the first steps run", func() bool { return len(first.lines()) == len(w.on) })
 		return w
 	}},
-	{kind: judge.Schedule, begin: func(f *waitingFleet) *work {
+	{kind: recheck.Schedule, begin: func(f *waitingFleet) *work {
 		w := &work{on: f.where(takesOrders), goesOn: func(m *member) bool { return m.at.keepsSchedule(m.name) }}
 		f.bob.do("schedule set rare " + listOf(w.on) + " --every 300d -- true")
 		for _, m := range w.on {
@@ -286,19 +286,19 @@ var works = []struct {
 		}
 		return w
 	}},
-	{kind: judge.WaitingCall, away: true, begin: func(f *waitingFleet) *work {
+	{kind: recheck.WaitingCall, away: true, begin: func(f *waitingFleet) *work {
 		return f.order(f.where(func(m *member) bool { return takesOrders(m) && m.place != connected }), "--wait-for 1h")
 	}},
 }
 
 // outcome is the cell of the manual's table.
-func (c change) outcome(k judge.Kind) string {
+func (c change) outcome(k recheck.Kind) string {
 	switch {
 	case !c.hits(k, &member{}):
 		return "goes on"
-	case k == judge.Schedule && c.code == "denied":
+	case k == recheck.Schedule && c.code == "denied":
 		return "pauses"
-	case k == judge.Rule, k == judge.Schedule, k.Interactive() && (c.code == "revoked" || c.restarts):
+	case k == recheck.Rule, k == recheck.Schedule, k.Interactive() && (c.code == "revoked" || c.restarts):
 		return "stops"
 	}
 	return "`" + c.code + "`"
@@ -321,18 +321,18 @@ func TestFleetWaitingWork(t *testing.T) {
 
 func TestFleetWaitingTableIsWhole(t *testing.T) {
 	t.Parallel()
-	for _, g := range judge.Grounds() {
+	for _, g := range recheck.Grounds() {
 		hasColumn := slices.ContainsFunc(changes, func(c change) bool { return c.ground == g })
 		if !hasColumn && !slices.Contains(ephemeralGrounds, g) {
 			t.Errorf("the ground %q has no column", g)
 		}
 	}
-	begun := make(map[judge.Kind]bool)
+	begun := make(map[recheck.Kind]bool)
 	for _, w := range works {
 		begun[w.kind] = true
 	}
 	page, err := os.ReadFile("../../../docs/reference/waiting.md")
-	for kinds := range slices.Chunk(judge.Kinds(), 7) { // A page has no room for more.
+	for kinds := range slices.Chunk(recheck.Kinds(), 7) { // A page has no room for more.
 		table, rule := "| change |", "|---|"
 		for _, k := range kinds {
 			if table, rule = table+" "+string(k)+" |", rule+"---|"; !begun[k] {
@@ -364,7 +364,7 @@ type trial struct {
 }
 
 func (x *trial) begin() {
-	if x.ground == judge.RosterChanged {
+	if x.ground == recheck.RosterChanged {
 		x.admin = x.loginPerson("alice")
 		x.publish(rt.First(x.pin, openLine))
 		x.admin.do("roster adopt --delegate * -x *old*")
@@ -375,7 +375,7 @@ func (x *trial) begin() {
 				continue
 			}
 			w := row.begin(x.waitingFleet)
-			if w.kind = row.kind; w.kind == judge.TimedOrder {
+			if w.kind = row.kind; w.kind == recheck.TimedOrder {
 				x.timed = w
 			}
 			x.rows = append(x.rows, w)
@@ -398,9 +398,9 @@ func (x *trial) begin() {
 // missesAt returns the overlord at which the change was made for a machine, if that one cannot reach the machine.
 func (x *trial) missesAt(m *member) *site {
 	switch {
-	case !x.hits(judge.TimedOrder, m) || m.place == connected:
+	case !x.hits(recheck.TimedOrder, m) || m.place == connected:
 		return nil
-	case x.ground != judge.MachineRevoked:
+	case x.ground != recheck.MachineRevoked:
 		return x.site
 	case m.place == subCutOff:
 		return nil
@@ -458,11 +458,11 @@ func (x *trial) bringBack() {
 		x.switchOn(m)
 	}
 	x.awaitDropped(switchedOff)
-	x.awaitSessions(x.where(func(m *member) bool { return !x.hits(judge.TimedOrder, m) }), true)
-	if x.ground != judge.OverlordRevoked { // A stage that begins without far would fail, and stop the rollout.
+	x.awaitSessions(x.where(func(m *member) bool { return !x.hits(recheck.TimedOrder, m) }), true)
+	if x.ground != recheck.OverlordRevoked { // A stage that begins without far would fail, and stop the rollout.
 		x.until("far is back", func() bool { return x.machine("far").GetConnected() })
 	}
-	overdue := func(m *member) bool { return m.place == switchedOff && !x.hits(judge.TimedOrder, m) }
+	overdue := func(m *member) bool { return m.place == switchedOff && !x.hits(recheck.TimedOrder, m) }
 	if slices.ContainsFunc(x.timed.on, overdue) {
 		x.clock.Pass(15 * time.Second) // An agent waits so long after its start before it runs an overdue order.
 	}
@@ -472,7 +472,7 @@ func (x *trial) bringBack() {
 func (x *trial) awaitDropped(p place) {
 	for _, w := range x.rows {
 		for _, m := range w.on {
-			lost := w.kind == judge.QueuedCall && p == switchedOff // An agent keeps its queue in memory.
+			lost := w.kind == recheck.QueuedCall && p == switchedOff // An agent keeps its queue in memory.
 			if m.place == p && w.held && x.hits(w.kind, m) && !lost {
 				x.until(m.name+" drops the "+string(w.kind), func() bool {
 					return m.dropped(w.job) || m.runs(w.ran) > 0
@@ -482,7 +482,7 @@ func (x *trial) awaitDropped(p place) {
 	}
 	for _, m := range x.released.on {
 		// A revoked machine gets no session, and an older agent does not ask why.
-		if m.place == p && x.hits(judge.TimedOrder, m) && (p == connected || x.ground != judge.MachineRevoked) {
+		if m.place == p && x.hits(recheck.TimedOrder, m) && (p == connected || x.ground != recheck.MachineRevoked) {
 			x.until(m.name+" drops the timed order", func() bool { return !x.keepsTimed(m.name, x.released.job) })
 		}
 	}
@@ -513,7 +513,7 @@ func (x *trial) checkOutcomes() {
 	}
 	x.checkReleased()
 	x.checkRunning()
-	if x.ground != judge.MachineRevoked && x.ground != judge.OverlordRevoked {
+	if x.ground != recheck.MachineRevoked && x.ground != recheck.OverlordRevoked {
 		x.until("status names nobody", func() bool { return x.noticesOf("unreached") == "" })
 	}
 }
@@ -555,7 +555,7 @@ func (x *trial) checkOrder(w *work) {
 	}
 }
 
-func (x *trial) checkReason(k judge.Kind, m *member, r row) {
+func (x *trial) checkReason(k recheck.Kind, m *member, r row) {
 	x.t.Helper()
 	lost := strings.HasPrefix(r.Reason, "session lost")
 	switch {
@@ -570,7 +570,7 @@ func (x *trial) checkReason(k judge.Kind, m *member, r row) {
 // checkReleased looks at the older agents. Their clocks do not move, so they keep an order that is to run.
 func (x *trial) checkReleased() {
 	for _, m := range x.released.on {
-		hit, has := x.hits(judge.TimedOrder, m), x.keepsTimed(m.name, x.released.job) || m.runs(x.released.ran) > 0
+		hit, has := x.hits(recheck.TimedOrder, m), x.keepsTimed(m.name, x.released.job) || m.runs(x.released.ran) > 0
 		if named := x.namesUnreached(m.name, x.released.job); hit && has && !named || !hit && !has {
 			x.t.Errorf("%s (%s) has the order: %t; it is forbidden: %t; status names it: %t", m.name, m.place, has, hit,
 				named)
@@ -579,8 +579,8 @@ func (x *trial) checkReleased() {
 	x.root.run("job", "cancel", "--no-wait", x.released.job) // It may be closed.
 	results := x.resultsOf(x.released.job)
 	for _, m := range x.released.on {
-		if x.hits(judge.TimedOrder, m) {
-			x.checkReason(judge.TimedOrder, m, results[m.name])
+		if x.hits(recheck.TimedOrder, m) {
+			x.checkReason(recheck.TimedOrder, m, results[m.name])
 		}
 	}
 }

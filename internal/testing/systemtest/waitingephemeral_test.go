@@ -9,26 +9,26 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
 // ephemeralGrounds concern only machines that are offline, so they have a table of their own.
-var ephemeralGrounds = []judge.Ground{judge.MachineRetired, judge.NameReused}
+var ephemeralGrounds = []recheck.Ground{recheck.MachineRetired, recheck.NameReused}
 
 // retiredOutcomes is that table. The work runs neither on a machine that returns, nor on a successor.
-var retiredOutcomes = map[judge.Kind]string{
-	judge.WaitingCall: "`denied`", judge.QueuedCall: "`session lost`", judge.TimedOrder: "`session lost`",
-	judge.LaterStage: "`denied`", judge.Terminal: "stops", judge.Tunnel: "stops", judge.Rule: "stops",
-	judge.LaterStep: "`session lost`", judge.Schedule: "stops",
+var retiredOutcomes = map[recheck.Kind]string{
+	recheck.WaitingCall: "`denied`", recheck.QueuedCall: "`session lost`", recheck.TimedOrder: "`session lost`",
+	recheck.LaterStage: "`denied`", recheck.Terminal: "stops", recheck.Tunnel: "stops", recheck.Rule: "stops",
+	recheck.LaterStep: "`session lost`", recheck.Schedule: "stops",
 }
 
 func TestFleetWaitingTableHasRetiredMachines(t *testing.T) {
 	t.Parallel()
 	table := "| kind | machine retired |\n|---|---|\n"
-	for _, k := range judge.Kinds() {
+	for _, k := range recheck.Kinds() {
 		table += "| " + string(k) + " | " + retiredOutcomes[k] + " |\n"
 	}
 	page, err := os.ReadFile("../../../docs/reference/waiting.md")
@@ -129,7 +129,7 @@ func (f *waitingFleet) checkRetired(w *work, hasSuccessor bool) {
 	for _, m := range w.on {
 		switch {
 		case m.bystander:
-		case (w.kind == judge.Schedule || w.kind == judge.Rule) && !hasSuccessor: // It returns with its groups.
+		case (w.kind == recheck.Schedule || w.kind == recheck.Rule) && !hasSuccessor: // It returns with its groups.
 			f.until(m.name+" has the "+string(w.kind)+" again", func() bool { return w.goesOn(m) })
 		case w.goesOn != nil:
 			f.until("the "+string(w.kind)+" has stopped on "+m.name, func() bool { return !w.goesOn(m) })

@@ -15,7 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
@@ -98,7 +98,7 @@ func newWaitingFleet(t *testing.T, column int) *waitingFleet {
 	for level, s := range []*site{f.low, f.site} {
 		f.networks[s] = newNetwork(t, s.address)
 		// Only the machines at the top can show that a revoked sub-overlord does not affect them.
-		if !night.Samples(level, 2, column, len(changes)) && changes[column].ground != judge.OverlordRevoked {
+		if !night.Samples(level, 2, column, len(changes)) && changes[column].ground != recheck.OverlordRevoked {
 			continue
 		}
 		prefix := []string{"low", "a"}[level]

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
@@ -24,29 +24,29 @@ type fleetState struct {
 	isBelow bool // isBelow puts the machines below a sub-overlord.
 	// enter reaches the state, and gives the stop at the worst moment. It returns the way out.
 	enter func(x *stateTrial) (leave func())
-	stops []judge.Kind // stops has the work that the state itself takes away.
+	stops []recheck.Kind // stops has the work that the state itself takes away.
 }
 
 var fleetStates = []fleetState{
 	{
 		title: "machine cloned", enter: (*stateTrial).cloneMachines,
-		stops: []judge.Kind{judge.TimedOrder, judge.Schedule},
+		stops: []recheck.Kind{recheck.TimedOrder, recheck.Schedule},
 	},
 	{
 		title: "machine reverted", enter: (*stateTrial).revertMachines,
-		stops: []judge.Kind{judge.Terminal, judge.Tunnel, judge.LaterStep},
+		stops: []recheck.Kind{recheck.Terminal, recheck.Tunnel, recheck.LaterStep},
 	},
 	{
 		title: "overlord on hold", enter: (*stateTrial).holdOverlord,
-		stops: []judge.Kind{judge.QueuedCall, judge.Terminal, judge.Tunnel},
+		stops: []recheck.Kind{recheck.QueuedCall, recheck.Terminal, recheck.Tunnel},
 	},
 	{
 		title: "sub-overlord on hold", enter: (*stateTrial).holdOverlord, isBelow: true,
-		stops: []judge.Kind{judge.QueuedCall, judge.Terminal, judge.Tunnel, judge.LaterStep},
+		stops: []recheck.Kind{recheck.QueuedCall, recheck.Terminal, recheck.Tunnel, recheck.LaterStep},
 	},
 	{
 		title: "overlord reverted", enter: (*stateTrial).revertOverlord,
-		stops: []judge.Kind{judge.QueuedCall, judge.Terminal, judge.Tunnel},
+		stops: []recheck.Kind{recheck.QueuedCall, recheck.Terminal, recheck.Tunnel},
 	},
 }
 
@@ -54,7 +54,7 @@ var fleetStates = []fleetState{
 type brake struct {
 	title  string
 	apply  func(*waitingFleet)
-	spares []judge.Kind
+	spares []recheck.Kind
 }
 
 var brakes = []brake{
@@ -65,10 +65,10 @@ var brakes = []brake{
 		f.root.do("rule remove @web never")
 		f.root.do("schedule stop rare")
 	}},
-	{title: "none", spares: judge.Kinds(), apply: func(f *waitingFleet) { f.root.do("group set other " + f.bystanders()) }},
+	{title: "none", spares: recheck.Kinds(), apply: func(f *waitingFleet) { f.root.do("group set other " + f.bystanders()) }},
 	{title: "operator removed", apply: func(f *waitingFleet) { f.root.do("operator remove bob") }},
 	{
-		title: "maintenance", spares: []judge.Kind{judge.Terminal, judge.Tunnel, judge.Rule},
+		title: "maintenance", spares: []recheck.Kind{recheck.Terminal, recheck.Tunnel, recheck.Rule},
 		apply: func(f *waitingFleet) { f.root.do("maintenance --delegate @web --for 1h") },
 	},
 }
@@ -103,13 +103,13 @@ func TestFleetWaitingTableHasEachState(t *testing.T) {
 	}
 
 	table += "\n" + rule + "\n"
-	for _, k := range judge.Kinds() {
+	for _, k := range recheck.Kinds() {
 		table += "| " + string(k) + " |"
 		for _, state := range fleetStates {
 			switch {
 			case !slices.Contains(state.stops, k):
 				table += " stays |"
-			case k == judge.Schedule:
+			case k == recheck.Schedule:
 				table += " pauses |"
 			default:
 				table += " stops |"
@@ -185,9 +185,9 @@ func (x *stateTrial) beginWork() {
 	}
 }
 
-func (x *stateTrial) isBraked(k judge.Kind) bool { return !slices.Contains(x.brake.spares, k) }
+func (x *stateTrial) isBraked(k recheck.Kind) bool { return !slices.Contains(x.brake.spares, k) }
 
-func (x *stateTrial) isStopped(k judge.Kind) bool {
+func (x *stateTrial) isStopped(k recheck.Kind) bool {
 	return x.isBraked(k) || slices.Contains(x.fault.stops, k)
 }
 
@@ -205,7 +205,7 @@ func (x *stateTrial) cloneMachines() (leave func()) {
 	return func() {
 		twin := x.subjects[0].name + "-clone"
 		x.until("the clone has heard the same", func() bool {
-			return !x.at.keepsSchedule(twin) && x.at.keepsRules(twin) != x.isBraked(judge.Rule)
+			return !x.at.keepsSchedule(twin) && x.at.keepsRules(twin) != x.isBraked(recheck.Rule)
 		})
 		for _, clone := range clones {
 			clone.kill()
@@ -250,7 +250,7 @@ func (x *stateTrial) revertOverlord() (leave func()) {
 	x.awaitStops(x.isBraked)
 	x.revertToHold()
 	x.awaitSessions(x.subjects, true)
-	return func() { x.endHold(!x.isBraked(judge.WaitingCall)) }
+	return func() { x.endHold(!x.isBraked(recheck.WaitingCall)) }
 }
 
 func (x *stateTrial) endHold(keepsJobs bool) {
@@ -274,16 +274,16 @@ func (x *stateTrial) isOnMachine(w *work) bool {
 	switch m := w.on[0]; {
 	case w.goesOn != nil:
 		return w.goesOn(m)
-	case w.kind == judge.TimedOrder:
+	case w.kind == recheck.TimedOrder:
 		return x.at.keepsTimed(m.name, w.job)
-	case w.kind == judge.LaterStep && !hasFiles(x.at.dir, m.name+"/steps/"+w.job):
+	case w.kind == recheck.LaterStep && !hasFiles(x.at.dir, m.name+"/steps/"+w.job):
 		return false
 	default:
 		return w.held && !m.dropped(w.job)
 	}
 }
 
-func (x *stateTrial) awaitStops(isStopped func(judge.Kind) bool) {
+func (x *stateTrial) awaitStops(isStopped func(recheck.Kind) bool) {
 	for _, w := range x.rows {
 		if isStopped(w.kind) {
 			x.until("the "+string(w.kind)+" stops", func() bool { return !x.isOnMachine(w) })

@@ -12,7 +12,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
@@ -132,9 +132,9 @@ func TestSuccessorGetsNoOrderThatIsOlder(t *testing.T) {
 	inScene(t, func(s *scene) {
 		enrolled := time.Now()
 		s.addSub("low").tell(enrolled, "e1")
-		j := judge.New(s.access)
-		for signed, want := range map[time.Duration]*call.Error{-time.Second: judge.ErrSuccessor, time.Second: nil} {
-			w := &judge.Work{Kind: judge.WaitingCall, Machines: []string{"e1"}, Signed: enrolled.Add(signed)}
+		j := recheck.New(s.access)
+		for signed, want := range map[time.Duration]*call.Error{-time.Second: recheck.ErrSuccessor, time.Second: nil} {
+			w := &recheck.Work{Kind: recheck.WaitingCall, Machines: []string{"e1"}, Signed: enrolled.Add(signed)}
 			if got := j.Why(w, "e1"); got != want {
 				s.t.Errorf("an order from %s after the enrolment: %v; want %v", signed, got, want)
 			}

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/trust/policy"
 )
 
@@ -27,15 +27,15 @@ func (k *Keeper) checkReplacement(ctx context.Context, doc rules.Opened, members
 		members = protected // They include the machines of sub-overlords.
 	}
 	const fix = "a person of the roster who may call " + rules.Right + " there without an approval can make this change"
-	return k.judge.CheckReplacement(ctx, judge.Replacement{
+	return k.judge.CheckReplacement(ctx, recheck.Replacement{
 		Old: workOf(docs[at]), New: workOf(doc), Machines: members,
 		ListProtected: func(context.Context) []string { return protected },
 	}, "the rules for "+doc.Group, fix)
 }
 
 // workOf returns rules as a roster sees them.
-func workOf(d rules.Opened) *judge.Work {
-	return &judge.Work{
-		Kind: judge.Rule, Operator: d.Signer.Identity.Name, Claim: d.Claim, Rights: policy.CallsOf(rules.Right),
+func workOf(d rules.Opened) *recheck.Work {
+	return &recheck.Work{
+		Kind: recheck.Rule, Operator: d.Signer.Identity.Name, Claim: d.Claim, Rights: policy.CallsOf(rules.Right),
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/policy"
@@ -16,7 +16,7 @@ import (
 
 // whyNot returns why a group's rules are not in force, or nil. Inherited rules answer to the parent's policy.
 func (k *Keeper) whyNot(d groupRules, own bool) error {
-	w := &judge.Work{Kind: judge.Rule, Operator: d.Signer.Identity.Name, Signer: d.Signer.Leaf}
+	w := &recheck.Work{Kind: recheck.Rule, Operator: d.Signer.Identity.Name, Signer: d.Signer.Leaf}
 	if own && w.Operator != caller.Root {
 		w.Rights = policy.CallsOf(policy.RulesSet.Rights()...)
 	}
@@ -26,7 +26,7 @@ func (k *Keeper) whyNot(d groupRules, own bool) error {
 	if d.deleted {
 		return errDeleted
 	}
-	if why := k.judge.Why(w, judge.Anywhere); why != nil {
+	if why := k.judge.Why(w, recheck.Anywhere); why != nil {
 		return why
 	}
 	return nil

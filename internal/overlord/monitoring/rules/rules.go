@@ -21,7 +21,7 @@ import (
 	"dominion/call"
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/delivery"
@@ -55,7 +55,7 @@ type Keeper struct {
 	ListProtected func(context.Context) []string
 
 	access  *access.Control
-	judge   *judge.Judge
+	judge   *recheck.Judge
 	targets *targets.Resolver
 	sender  *delivery.Sender
 	changes atomic.Uint64 // changes counts the calls of Resend.
@@ -72,7 +72,7 @@ type Keeper struct {
 
 // New returns a Keeper. Load reads its rules.
 func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Keeper {
-	k := &Keeper{Core: co, access: ac, judge: judge.New(ac), targets: tr, own: make(map[string]groupRules)}
+	k := &Keeper{Core: co, access: ac, judge: recheck.New(ac), targets: tr, own: make(map[string]groupRules)}
 	k.sender = delivery.New(co, delivery.Kind{
 		Method: session.MethodRules, Subject: "rules", Version: k.readVersion, Prepare: k.prepareMessages,
 		DuringHold: true,

@@ -16,7 +16,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/orders/files"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/private"
 	"dominion/internal/trust/pki"
@@ -44,7 +44,7 @@ type Running struct {
 	id  uint64 // of its calls, on every session
 
 	Signer  *x509.Certificate // nil: the certificate cannot be parsed
-	work    *judge.Work
+	work    *recheck.Work
 	sending sync.Mutex // held from the judge's answer until the call is written
 
 	redactedBy atomic.Pointer[redactor] // This is set if audit redact met the job open.

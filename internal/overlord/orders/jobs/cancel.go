@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
@@ -130,7 +130,7 @@ func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error
 		running, skipped = slices.Sorted(slices.Values(slices.Concat(running, skipped))), nil
 	}
 	if r.review(); again && r.Run.Plan.Steps != nil {
-		r.refuse(judge.Refusal{Machines: r.work.Machines, Why: judge.ErrHalted})
+		r.refuse(recheck.Refusal{Machines: r.work.Machines, Why: recheck.ErrHalted})
 	}
 	if err = awaitStored(r.jm.Life); err == nil {
 		running = slices.Concat(running, r.stopGivenUp())

@@ -10,7 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/overlord/orders/lostorders"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/wire/session"
@@ -20,7 +20,7 @@ import (
 
 // StopAfterRestore lets only the running calls and the cleanup of steps go on, because the parent doubts the order.
 func (r *Running) StopAfterRestore() {
-	r.refuse(judge.Refusal{Machines: r.Run.Plan.Machines(), Why: lostorders.ErrDoubted, AllowsCleanup: true})
+	r.refuse(recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: lostorders.ErrDoubted, AllowsCleanup: true})
 	r.jm.keepStops()
 }
 
@@ -106,16 +106,16 @@ func (jm *Manager) cancelHeld(id call.JobID, halts bool) bool {
 		return false
 	}
 
-	f := judge.Refusal{Machines: r.Run.Plan.Machines(), Why: judge.ErrCancelled}
+	f := recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: recheck.ErrCancelled}
 	if halts {
-		f.Why = judge.ErrHalted
+		f.Why = recheck.ErrHalted
 	}
 	r.refuseHeld(f)
 	return true
 }
 
 // refuseHeld is refuse for the copy of a held job. Any of its machines may have got the order since the backup.
-func (r *Running) refuseHeld(f judge.Refusal) {
+func (r *Running) refuseHeld(f recheck.Refusal) {
 	holders := make(map[string]string)
 	for _, m := range f.Machines {
 		if r.Run.Pending(m) {

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
@@ -29,7 +29,7 @@ func (r *Running) RefuseUnstarted(parent string) {
 			return r.Run.Awaits(m) && !r.unsent.has(r.Run.NextHop(m))
 		})
 	}
-	r.refuse(judge.Refusal{Machines: machines, Why: why})
+	r.refuse(recheck.Refusal{Machines: machines, Why: why})
 	r.jm.keepStops()
 }
 
@@ -86,8 +86,8 @@ func (jm *Manager) tellGivenUp(j store.Job, machines []string) error {
 			holders[m] = branches[i].Name
 		}
 	}
-	w := &judge.Work{Kind: kindOf(o, false, j.Wait), Operator: j.Operator}
-	cancelled := judge.Refusal{Machines: machines, Why: judge.ErrCancelled}
+	w := &recheck.Work{Kind: kindOf(o, false, j.Wait), Operator: j.Operator}
+	cancelled := recheck.Refusal{Machines: machines, Why: recheck.ErrCancelled}
 	news := jm.stops.add(newStopHead(j.ID, o, w, IsFromParent(nil, j)), cancelled, holders)
 	if jm.Table.job(j.ID) == nil && !j.Closed.IsZero() {
 		jm.stops.markClosed(j.ID)

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"
@@ -40,7 +40,7 @@ type Manager struct {
 	Cleanups *cleanups.Keeper
 
 	access  *access.Control
-	judge   *judge.Judge
+	judge   *recheck.Judge
 	targets *targets.Resolver
 	routes  *routes.Router
 	files   *files.Service
@@ -76,7 +76,7 @@ func New(co *core.Core, ac *access.Control, m *methods.Catalogue, tr *targets.Re
 		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, finishing: semaphore.NewWeighted(maxFinishing),
 		strays:       semaphore.NewWeighted(maxStrays),
 		fetching:     semaphore.NewWeighted(maxFetching),
-		judge:        judge.New(ac),
+		judge:        recheck.New(ac),
 		ordersTotal:  co.Counter("dominion_orders_total", "Orders accepted."),
 		resultsTotal: co.Counter("dominion_results_total", "Answers of minions received."),
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -33,7 +33,7 @@ func (jm *Manager) StopReplaced(id pki.Identity) {
 		held := slices.DeleteFunc(r.Run.Waiting(call.MaxMachines), func(m string) bool {
 			return r.Run.NextHop(m) != id.Name || !r.Run.Awaits(m)
 		})
-		r.refuse(judge.Refusal{Machines: held, Why: errReplaced, Unreachable: true})
+		r.refuse(recheck.Refusal{Machines: held, Why: errReplaced, Unreachable: true})
 	}
 	jm.stops.markReplaced(id.Name)
 	jm.keepStops()

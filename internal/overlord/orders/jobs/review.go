@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
@@ -31,22 +31,22 @@ import (
 )
 
 // kindOf returns the kind of work that the calls of an order are while they wait.
-func kindOf(o *call.Order, staged, waits bool) judge.Kind {
+func kindOf(o *call.Order, staged, waits bool) recheck.Kind {
 	switch {
 	case o.Method == stream.MethodTunnel:
-		return judge.Tunnel
+		return recheck.Tunnel
 	case stream.Opens(o.Method):
-		return judge.Terminal
+		return recheck.Terminal
 	case staged:
-		return judge.LaterStage
+		return recheck.LaterStage
 	case o.Timed():
-		return judge.TimedOrder
+		return recheck.TimedOrder
 	case o.Method == steps.Method:
-		return judge.LaterStep
+		return recheck.LaterStep
 	case waits:
-		return judge.WaitingCall
+		return recheck.WaitingCall
 	}
-	return judge.QueuedCall
+	return recheck.QueuedCall
 }
 
 // rightsOf returns the rights that an order needs. Root on this host needs none, since it could edit the policy.
@@ -58,10 +58,10 @@ func rightsOf(calls []policy.Call, operator string, fromParent bool) []policy.Ca
 }
 
 // describeWork returns the job as the judge sees it.
-func (r *Running) describeWork(ctx context.Context) *judge.Work {
+func (r *Running) describeWork(ctx context.Context) *recheck.Work {
 	p := r.Run.Plan
 	reads := p.Read || p.Steps != nil && p.Steps.Yielding == ""
-	return &judge.Work{
+	return &recheck.Work{
 		Kind: kindOf(p.Order, p.Rollout != nil, p.Wait), Operator: p.Operator, Signer: r.Signer, HasSteps: p.Steps != nil,
 		Rights: rightsOf(p.PolicyRequest().Calls, p.Operator, p.Part), Count: p.Order.Count, Machines: p.Machines(),
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
@@ -148,14 +148,14 @@ func (r *Running) refuseAgain() {
 	by := make(map[stopReason][]string)
 	r.jm.stops.with(r.Run.Plan.ID, func(st *stop) {
 		for m, why := range st.why {
-			if why.Code != call.Cancelled || why.Error == *judge.ErrHalted {
+			if why.Code != call.Cancelled || why.Error == *recheck.ErrHalted {
 				by[why] = append(by[why], m)
 			}
 		}
 	})
 	for why, machines := range by {
 		slices.Sort(machines)
-		r.refuse(judge.Refusal{Machines: machines, Why: &why.Error, AllowsCleanup: why.cleanup})
+		r.refuse(recheck.Refusal{Machines: machines, Why: &why.Error, AllowsCleanup: why.cleanup})
 	}
 }
 
@@ -205,7 +205,7 @@ func (r *Running) whyNot(machine string) error {
 
 // refuse ends the calls that nobody else has, and has the other machines told. The job's remaining machines go on.
 // A refusal stays, even if its ground is gone before the machine hears of it.
-func (r *Running) refuse(f judge.Refusal) {
+func (r *Running) refuse(f recheck.Refusal) {
 	if r.isHeldCopy {
 		r.refuseHeld(f)
 		return
@@ -264,7 +264,7 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 	if len(rights) == 0 {
 		rights = []string{o.Method}
 	}
-	w := &judge.Work{
+	w := &recheck.Work{
 		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer,
 		Claim:  roster.Bind(spec.Evidence, roster.Order, j.Order, signer),
 		Rights: rightsOf(policy.CallsOf(rights...), j.Operator, fromParent), Count: o.Count,
@@ -287,7 +287,7 @@ func (r *Running) Inherit(refusals []*fleetpb.Refusal) {
 	for _, f := range refusals {
 		at, _, err := r.Run.Plan.Find(f.Machines)
 		code := call.Code(f.Code)
-		if err != nil || code == call.Cancelled && f.Detail != judge.ErrHalted.Detail && !f.Cleanup {
+		if err != nil || code == call.Cancelled && f.Detail != recheck.ErrHalted.Detail && !f.Cleanup {
 			continue
 		}
 		if code != call.Revoked && code != call.Cancelled {
@@ -298,7 +298,7 @@ func (r *Running) Inherit(refusals []*fleetpb.Refusal) {
 			machines[k] = r.Run.Plan.Machines()[i]
 		}
 		why := &call.Error{Code: code, Detail: truncate.Line(f.Detail, maxReason)}
-		r.refuse(judge.Refusal{Machines: machines, Why: why, AllowsCleanup: f.Cleanup})
+		r.refuse(recheck.Refusal{Machines: machines, Why: why, AllowsCleanup: f.Cleanup})
 	}
 	if len(refusals) > 0 {
 		r.jm.keepStops()
@@ -320,7 +320,7 @@ func NotRefused(p *job.Plan) []string {
 func (jm *Manager) StopInherited() {
 	for _, r := range jm.listReviewed() {
 		if r.Run.Plan.Part {
-			r.refuse(judge.Refusal{Machines: r.Run.Plan.Machines(), Why: judge.ErrOverlordRevoked})
+			r.refuse(recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: recheck.ErrOverlordRevoked})
 		}
 	}
 	jm.keepStops()

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -139,7 +139,7 @@ func TestStopIsRepeatedUntilTheMachineConfirms(t *testing.T) {
 func TestRefusedCallThatNeverArrivedIsEnded(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		r := g.start(order{to: "m1", wait: true})
-		g.stops.add(r.newStop(), judge.Refusal{Machines: []string{"m1"}, Why: whyDenied},
+		g.stops.add(r.newStop(), recheck.Refusal{Machines: []string{"m1"}, Why: whyDenied},
 			map[string]string{"m1": "m1"})
 		g.must(g.Retell(t.Context()))
 		g.wantResult(r.Run.Plan.ID, "m1", call.Denied, whyDenied.Detail+neverStarted)
@@ -370,7 +370,7 @@ func TestStopIsSavedAgainAfterAFault(t *testing.T) {
 		g.faults.FailAll("StoreStop")
 		g.must(g.Retell(t.Context())) // It runs every few seconds, so it writes only changes.
 		id, head := newStop()
-		g.stops.add(head, judge.Refusal{Machines: []string{"m1"}, Why: whyDenied},
+		g.stops.add(head, recheck.Refusal{Machines: []string{"m1"}, Why: whyDenied},
 			map[string]string{"m1": "m1"})
 		g.Review()
 		g.wantLogged("refusals not stored")
@@ -397,7 +397,7 @@ func TestStatusCountsTheStoppedJobsThatItDoesNotName(t *testing.T) {
 			if i == 0 {
 				head.Until = time.Now() // No machine can start this order any more.
 			}
-			g.stops.add(head, judge.Refusal{Machines: []string{"m1"}, Why: whyDenied},
+			g.stops.add(head, recheck.Refusal{Machines: []string{"m1"}, Why: whyDenied},
 				map[string]string{"m1": "m1"})
 		}
 		g.wantNotices(append(slices.Repeat([]string{"m1 may still run"}, maxNotices), "2 more stopped jobs")...)

@@ -3,13 +3,13 @@ package jobs
 import (
 	"testing"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 )
 
 func TestFinalReasonOverrulesCleanupInEitherOrder(t *testing.T) {
 	t.Parallel()
-	soft, revoked := stopReason{*judge.ErrMaintenance, true}, stopReason{Error: *whyRevoked}
-	cancelled, halted := stopReason{Error: *whyCancelled}, stopReason{Error: *judge.ErrHalted}
+	soft, revoked := stopReason{*recheck.ErrMaintenance, true}, stopReason{Error: *whyRevoked}
+	cancelled, halted := stopReason{Error: *whyCancelled}, stopReason{Error: *recheck.ErrHalted}
 	limited := stopReason{*whyCancelled, true}
 	for _, tt := range [][3]stopReason{
 		{soft, soft, soft},

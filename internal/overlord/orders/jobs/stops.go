@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
@@ -30,17 +30,17 @@ const (
 
 // stopHead describes the job of a stop.
 type stopHead struct {
-	Job        string     `json:"job"`
-	Order      string     `json:"order"` // Order is the id that machines know.
-	Kind       judge.Kind `json:"kind"`
-	Operator   string     `json:"operator"`
-	Method     string     `json:"method"`
-	Starts     time.Time  `json:"starts,omitzero"` // Starts is zero unless the order is timed.
-	Until      time.Time  `json:"until"`           // No machine starts the order after Until.
-	FromParent bool       `json:"from_parent"`
+	Job        string       `json:"job"`
+	Order      string       `json:"order"` // Order is the id that machines know.
+	Kind       recheck.Kind `json:"kind"`
+	Operator   string       `json:"operator"`
+	Method     string       `json:"method"`
+	Starts     time.Time    `json:"starts,omitzero"` // Starts is zero unless the order is timed.
+	Until      time.Time    `json:"until"`           // No machine starts the order after Until.
+	FromParent bool         `json:"from_parent"`
 }
 
-func newStopHead(id call.JobID, o *call.Order, w *judge.Work, fromParent bool) stopHead {
+func newStopHead(id call.JobID, o *call.Order, w *recheck.Work, fromParent bool) stopHead {
 	return stopHead{
 		Job: id.String(), Order: o.Job.String(), Kind: w.Kind, Operator: w.Operator, Method: o.Method,
 		Starts: startOf(o), Until: o.Expiry.Add(call.Tolerance), FromParent: fromParent,
@@ -55,7 +55,7 @@ type stopReason struct {
 
 // isFinal reports whether no further step of a list may run.
 func (r stopReason) isFinal() bool {
-	return r.Error == *judge.ErrHalted || r.Code != call.Cancelled && !r.cleanup
+	return r.Error == *recheck.ErrHalted || r.Code != call.Cancelled && !r.cleanup
 }
 
 // merge returns the reason that is in force after a further one. A cancellation replaces a refusal, because it also
@@ -70,7 +70,7 @@ func (r stopReason) merge(next stopReason, hasSteps bool) stopReason {
 	}
 
 	if r.isFinal() || next.isFinal() { // A cancellation alone would let the last steps run.
-		return stopReason{Error: *judge.ErrHalted}
+		return stopReason{Error: *recheck.ErrHalted}
 	}
 	merged.cleanup = r.cleanup || next.cleanup
 	return merged
@@ -111,7 +111,7 @@ type stopNews struct {
 }
 
 // add records that machines are refused, of which holders may have the order. It returns those that are new.
-func (t *stopTable) add(head stopHead, f judge.Refusal, holders map[string]string) stopNews {
+func (t *stopTable) add(head stopHead, f recheck.Refusal, holders map[string]string) stopNews {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	st := t.byJob[head.Job]

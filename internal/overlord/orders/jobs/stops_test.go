@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 )
 
 var (
@@ -36,7 +36,7 @@ func TestOnlyACancellationReplacesARefusal(t *testing.T) {
 		{whyCancelled, whyCancelled, false},
 		{whyDenied, whyCancelled, false},
 	} {
-		news := table.add(head, judge.Refusal{Machines: []string{"web1", "unsent"}, Why: tt.why},
+		news := table.add(head, recheck.Refusal{Machines: []string{"web1", "unsent"}, Why: tt.why},
 			map[string]string{"web1": "rack1"})
 		wantPeers := map[string][]string{}
 		if tt.told {
@@ -75,7 +75,7 @@ func TestStopIsStoredUntilNoMachineCanStart(t *testing.T) {
 	} {
 		var table stopTable
 		id, head := newStop()
-		st := table.add(head, judge.Refusal{Machines: []string{"web1"}, Why: tt.why},
+		st := table.add(head, recheck.Refusal{Machines: []string{"web1"}, Why: tt.why},
 			map[string]string{"web1": "web1"}).stop
 		now := time.Now()
 		if table.takeChanges(now, true)[st] == nil {
@@ -112,7 +112,7 @@ func TestStopOutlastsTheProcess(t *testing.T) {
 	jm := opened(t)
 	id, head := newStop()
 	holders := map[string]string{"web1": "web1", "web2": "rack1"}
-	jm.stops.add(head, judge.Refusal{Machines: []string{"web1", "web2"}, Why: whyDenied},
+	jm.stops.add(head, recheck.Refusal{Machines: []string{"web1", "web2"}, Why: whyDenied},
 		holders)
 	restart := func() *stop {
 		t.Helper()

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -87,7 +87,7 @@ func (jm *Manager) stopOnMachine(
 ) bool {
 	args, why := session.JobArgs{Job: h.Order, Cleanup: reason.cleanup}, &reason.Error
 	switch {
-	case *why == *judge.ErrHalted && s.PeerHas(session.FeatureStop):
+	case *why == *recheck.ErrHalted && s.PeerHas(session.FeatureStop):
 		args.Cancel, args.Refuse = true, &session.Refusal{Code: uint32(why.Code), Detail: why.Detail}
 	case why.Code != call.Cancelled && s.PeerHas(session.FeatureStop):
 		args.Refuse = refusalOf(h.Kind, why)
@@ -112,10 +112,10 @@ func (jm *Manager) stopOnMachine(
 // countsAsStarted reports whether a call that an older program has may go on without a warning. It nearly always runs
 // already, and the beginning of a maintenance must not raise an alert for that.
 func (h stopHead) countsAsStarted(reason string) bool {
-	return reason == judge.ErrMaintenance.Detail && h.Starts.IsZero() && h.Method != steps.Method
+	return reason == recheck.ErrMaintenance.Detail && h.Starts.IsZero() && h.Method != steps.Method
 }
 
-func refusalOf(kind judge.Kind, why *call.Error) *session.Refusal {
+func refusalOf(kind recheck.Kind, why *call.Error) *session.Refusal {
 	if kind.Interactive() {
 		return &session.Refusal{Code: uint32(why.Code), Detail: why.Detail}
 	}
@@ -311,8 +311,8 @@ func (jm *Manager) Dismiss(sessions []*session.Session) {
 				below = append(below, m)
 			}
 		}
-		r.refuse(judge.Refusal{Machines: own, Why: judge.ErrMachineRevoked})
-		r.refuse(judge.Refusal{Machines: below, Why: judge.ErrOverlordRevoked})
+		r.refuse(recheck.Refusal{Machines: own, Why: recheck.ErrMachineRevoked})
+		r.refuse(recheck.Refusal{Machines: below, Why: recheck.ErrOverlordRevoked})
 		subs[r] = below
 	}
 	awaitUntil(jm.Life, dismissTime, func() bool {
@@ -344,7 +344,7 @@ var errCloned = call.Errorf(call.Denied, "two machines use this certificate, and
 func (jm *Manager) StopClones(name string) {
 	for _, r := range jm.Table.All() {
 		if r.Run.Plan.Order.Timed() && r.Run.Awaits(name) {
-			r.refuse(judge.Refusal{Machines: []string{name}, Why: errCloned})
+			r.refuse(recheck.Refusal{Machines: []string{name}, Why: errCloned})
 		}
 	}
 }
@@ -358,6 +358,6 @@ func (jm *Manager) stopRepeat(s *session.Session, order []byte) {
 	}
 	ctx, end := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 	defer end()
-	head := stopHead{Order: o.Job.String(), Kind: judge.TimedOrder}
+	head := stopHead{Order: o.Job.String(), Kind: recheck.TimedOrder}
 	jm.stopOnMachine(ctx, s, head, stopReason{Error: *errCloned}, true)
 }

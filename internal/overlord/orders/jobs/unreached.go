@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -43,7 +43,7 @@ func (jm *Manager) UnreachedOf(ctx context.Context, id pki.Identity) []*apipb.Un
 func (jm *Manager) StopForMaintenance(ctx context.Context, machines []string) (jobs []string, _ []*apipb.Unreached) {
 	for _, r := range jm.listReviewed() {
 		if slices.ContainsFunc(machines, func(m string) bool {
-			return r.Run.Pending(m) && jm.judge.Why(r.work, m) == judge.ErrMaintenance
+			return r.Run.Pending(m) && jm.judge.Why(r.work, m) == recheck.ErrMaintenance
 		}) {
 			jobs = append(jobs, r.Run.Plan.ID.String())
 		}

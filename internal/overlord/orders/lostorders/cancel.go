@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
@@ -24,7 +24,7 @@ func (w *Withdrawn) Cancel(
 		return had, err
 	}
 
-	f.Detail, f.Machines = judge.ErrHalted.Detail, target.Fold(had)
+	f.Detail, f.Machines = recheck.ErrHalted.Detail, target.Fold(had)
 	_, _, err = Stop(ctx, peers, order, f, limit)
 	return had, err
 }

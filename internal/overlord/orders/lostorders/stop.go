@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
@@ -104,7 +104,7 @@ func (st *stop) tellMachine(ctx context.Context, s *session.Session) error {
 
 	f := st.refusal
 	args := session.JobArgs{Job: st.order, Cancel: call.Code(f.Code) == call.Cancelled, Cleanup: f.Cleanup}
-	if !args.Cancel || f.Detail == judge.ErrHalted.Detail {
+	if !args.Cancel || f.Detail == recheck.ErrHalted.Detail {
 		args.Refuse = &session.Refusal{Code: f.Code, Detail: f.Detail}
 	}
 	err = s.Ask(ctx, session.MethodJob, args, nil)

@@ -23,7 +23,7 @@ import (
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
@@ -55,7 +55,7 @@ type Parts struct {
 type Keeper struct {
 	*core.Core
 	Parts
-	judge    *judge.Judge
+	judge    *recheck.Judge
 	requests requests
 	findings findings
 	// emergencies has the ids of the orders whose event was raised. Such orders are rare, so it only grows.
@@ -80,7 +80,7 @@ type link struct {
 // New returns a Keeper. Load reads its state.
 func New(co *core.Core, p Parts) *Keeper {
 	return &Keeper{
-		Core: co, Parts: p, judge: judge.New(p.Access),
+		Core: co, Parts: p, judge: recheck.New(p.Access),
 		peers: make(map[string]*peer), twins: make(map[*session.Session]*peer),
 	}
 }

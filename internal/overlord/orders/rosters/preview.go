@@ -14,7 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/scheduler"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
@@ -64,7 +64,7 @@ func knowsArguments(ctx context.Context, operator string) bool {
 
 // dropUnprotected removes the machines that are known to have no roster from some rules. The overlord does not apply
 // the roster to rules, so those machines keep them.
-func (k *Keeper) dropUnprotected(ctx context.Context, list []judge.Pending) []judge.Pending {
+func (k *Keeper) dropUnprotected(ctx context.Context, list []recheck.Pending) []recheck.Pending {
 	if len(list) == 0 {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (k *Keeper) dropUnprotected(ctx context.Context, list []judge.Pending) []ju
 
 // findLoss tries several starts of a schedule if a window may decide, so that the time of the edit does not.
 // They are the runs of the next year, at most about one an hour. If only some are denied, the list says "may stop".
-func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p judge.Pending) (first roster.Loss) {
+func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p recheck.Pending) (first roster.Loss) {
 	var firstAt time.Time
 	goesOn := false
 	k.judge.TryStarts(p, func(at time.Time, try func(*roster.Roster) *roster.Verdict) bool {
@@ -100,7 +100,7 @@ func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p judge.Pe
 }
 
 func (k *Keeper) addStopped(
-	ctx context.Context, out *apipb.PreviewRosterResponse, change *roster.Change, kind string, list []judge.Pending,
+	ctx context.Context, out *apipb.PreviewRosterResponse, change *roster.Change, kind string, list []recheck.Pending,
 ) {
 	for _, p := range list {
 		loss := k.findLoss(ctx, change, p)

@@ -17,7 +17,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/overlord/orders/files"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/phrase"
@@ -267,7 +267,7 @@ func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
 	}
 	signer, _ := k.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Time{}) // The order was just verified.
 	req, claim := p.PolicyRequest(), roster.Bind(p.Evidence, roster.Order, p.Signed.Order, signer.Leaf)
-	verdict := k.judge.Now().AskRoster(&judge.Work{
+	verdict := k.judge.Now().AskRoster(&recheck.Work{
 		Operator: p.Operator, Claim: claim, Rights: req.Calls, Count: req.Count, Starts: req.At, Machines: p.Machines(),
 	})
 	err, stages := verdict.Err(), ""

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/overlord/shared/methods"
@@ -37,7 +37,7 @@ type Keeper struct {
 	// AdmitApproval refuses evidence whose approvals no longer count. It may be nil.
 	AdmitApproval func(e *roster.Evidence, signed, removed time.Time) error
 
-	judge  *judge.Judge
+	judge  *recheck.Judge
 	sender *delivery.Sender
 	peers  *peers
 	ledger *ledger
@@ -72,7 +72,7 @@ type Parts struct {
 
 // New returns a Keeper. Load reads its state.
 func New(co *core.Core, parts Parts) *Keeper {
-	k := &Keeper{Core: co, Parts: parts, judge: judge.New(parts.Access), peers: newPeers(co)}
+	k := &Keeper{Core: co, Parts: parts, judge: recheck.New(parts.Access), peers: newPeers(co)}
 	k.writing, k.greeted = semaphore.NewWeighted(1), make(map[*session.Session]greeting)
 	k.plan.Store(new(plan))
 	k.ledger, k.sender = newLedger(k), k.newSender()

@@ -5,12 +5,12 @@ import (
 	"iter"
 	"time"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/work/schedules"
 )
 
 // ListPending returns the active schedules, also with the machines that the policy denies today.
-func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
+func (k *Keeper) ListPending(ctx context.Context) (list []recheck.Pending) {
 	for _, e := range k.readPlan().entries {
 		if e.State != active {
 			continue
@@ -22,9 +22,9 @@ func (k *Keeper) ListPending(ctx context.Context) (list []judge.Pending) {
 	return list
 }
 
-func (e *entry) describePending(now time.Time) judge.Pending {
+func (e *entry) describePending(now time.Time) recheck.Pending {
 	next := e.Next(now)
-	return judge.Pending{
+	return recheck.Pending{
 		Work: e.work, Name: e.Name, Machines: e.work.Machines, At: next, Later: sampleSlots(e.Opened, next),
 	}
 }

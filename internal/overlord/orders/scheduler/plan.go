@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
@@ -27,7 +27,7 @@ const whyDisputed = "another machine has or had this name; see: dominion status"
 
 // view is all that a plan depends on beside the versions: what is in force, the time, and what the peers have said.
 type view struct {
-	judge.Moment
+	recheck.Moment
 	hearsay
 	claims     directory.Claims
 	isTop      bool
@@ -53,8 +53,8 @@ type plan struct {
 
 // placement is what a plan says about one version. Its lists are sorted.
 type placement struct {
-	work            *judge.Work // work is nil if the version needs no judging.
-	refusals        []judge.Refusal
+	work            *recheck.Work // work is nil if the version needs no judging.
+	refusals        []recheck.Refusal
 	allowed, denied []string            // allowed and denied are together all machines of the target.
 	unable          map[string][]string // unable has the machines that do not run the version, by the reason.
 	cloned          []string            // cloned has the machines that are denied only because they are cloned.
@@ -137,7 +137,7 @@ func (p *plan) placeEntry(e *entry) {
 func (p *plan) judgeEntry(e *entry, machines []string) {
 	e.denied = unfold(findGrant(p.above, e.ID).Denied)
 	machines = nameset.Subtract(machines, e.denied)
-	w := &judge.Work{Kind: judge.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
+	w := &recheck.Work{Kind: recheck.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
 	w.Claim, w.Signed, w.Listed = e.Claim, e.signedAt(), e.listLiteralNames()
 	if e.Operator() != caller.Root || !p.isTop {
 		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.

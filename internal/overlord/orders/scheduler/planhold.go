@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/schedules"
 )
@@ -39,7 +39,7 @@ func (p *plan) dropRefusalsOfBackup(e *entry, machines []string) {
 			machines = nameset.Subtract(machines, r.Machines)
 			e.refusals[i].Machines = intersect(r.Machines, before)
 		}
-		e.refusals = slices.DeleteFunc(e.refusals, func(r judge.Refusal) bool { return r.Machines == nil })
+		e.refusals = slices.DeleteFunc(e.refusals, func(r recheck.Refusal) bool { return r.Machines == nil })
 		cleared = slices.Concat(before, machines)
 	}
 	e.Cleared = fold(cleared)

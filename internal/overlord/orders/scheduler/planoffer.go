@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/schedules"
 	"dominion/target"
@@ -99,7 +99,7 @@ func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string
 }
 
 // listStops returns the judge's refusals for some sorted machines.
-func listStops(id string, refusals []judge.Refusal, machines []string) (stops []schedules.Stop) {
+func listStops(id string, refusals []recheck.Refusal, machines []string) (stops []schedules.Stop) {
 	for _, r := range refusals {
 		names := intersect(machines, r.Machines)
 		if names == nil {

@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/private"
 	"dominion/internal/trust/pki"
@@ -99,7 +99,7 @@ func (k *Keeper) explainStale(p *plan, e *entry) string {
 		return schedules.Blocked
 	case len(p.listRenamedOut(e)) > 0:
 		return "has lost a machine by a rename"
-	case len(e.unable[judge.ErrListed.Detail]) > 0:
+	case len(e.unable[recheck.ErrListed.Detail]) > 0:
 		return "lists an ephemeral machine that has enrolled since"
 	}
 	return ""

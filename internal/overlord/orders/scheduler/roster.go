@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 )
 
 // admitApproval keeps an approval from before a removal from bringing a schedule back. old may be nil.
@@ -42,10 +42,10 @@ func (k *Keeper) checkReplacement(ctx context.Context, e *entry) error {
 		return nil
 	}
 
-	next := &judge.Work{
-		Kind: judge.Schedule, Operator: e.Operator(), Claim: e.Claim, Rights: e.listCalls(), Count: len(e.Among(p.judged)),
+	next := &recheck.Work{
+		Kind: recheck.Schedule, Operator: e.Operator(), Claim: e.Claim, Rights: e.listCalls(), Count: len(e.Among(p.judged)),
 	}
-	x := judge.Replacement{
+	x := recheck.Replacement{
 		Old: old.work, New: next, Machines: e.Among(slices.Concat(old.allowed, old.pausedOn)),
 		ListProtected: k.ListProtected,
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/roster"
@@ -16,8 +16,8 @@ type closedWindow struct {
 	machines []string
 	why      string
 
-	work  *judge.Work // The answer is for this plan,
-	until time.Time   // and stands until then.
+	work  *recheck.Work // The answer is for this plan,
+	until time.Time     // and stands until then.
 }
 
 func (k *Keeper) findClosedWindow(e *entry) closedWindow {

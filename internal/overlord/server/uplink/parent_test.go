@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/judge"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/wait"
@@ -231,7 +231,7 @@ func TestRejectedSubOverlordDropsTheWorkOfItsParent(t *testing.T) {
 	s.background(s.KeepEnrolled)
 	s.awaitLog("the parent's rules are not removed from the store")
 	got := s.outcome(r)
-	if got != call.CodeOf(judge.ErrOverlordRevoked) || !s.logged("and it grants nothing") {
+	if got != call.CodeOf(recheck.ErrOverlordRevoked) || !s.logged("and it grants nothing") {
 		t.Errorf("the waiting call ends with %v; want it refused, and a warning", got)
 	}
 }

@@ -1,6 +1,6 @@
-// Package judge decides whether work that an operator began earlier may still run on a machine. Work can wait
+// Package recheck decides whether work that an operator began earlier may still run on a machine. Work can wait
 // for days, so its owners ask before each delivery and whenever a ground changes.
-package judge
+package recheck
 
 import (
 	"crypto/x509"
