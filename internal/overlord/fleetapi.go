@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/orders/jobs"
-	"dominion/internal/overlord/permissions/reading"
+	"dominion/internal/overlord/permissions/readrights"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/targeting/routes"
@@ -86,7 +86,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	o.Fleet.AddRefusals(out)
 	o.Fleet.AddPresence(out, o.ListExcused()...)
 	if view := caller.ViewOf(ctx); !view.HasAll(policy.Facts) {
-		out = reading.NarrowStatus(o.Core, view, out)
+		out = readrights.NarrowStatus(o.Core, view, out)
 		out.RunningJobs = o.jobs.CountVisible(ctx)
 	}
 	out.Hosts = o.hosts.ListHosts()

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/permissions/reading"
+	"dominion/internal/overlord/permissions/readrights"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
@@ -48,7 +48,7 @@ func TestMetricsNameOnlyWhatTheCallerMayRead(t *testing.T) {
 		if test.operator != "" {
 			id := pki.Identity{Role: pki.Operator, Name: test.operator}
 			ctx = caller.With(ctx, caller.Caller{Identity: id, Rights: fixedRights{lines}})
-			handler = reading.Guard{Access: o.access}.Handler(o.metricsHandler(true))
+			handler = readrights.Guard{Access: o.access}.Handler(o.metricsHandler(true))
 		}
 
 		answer := httptest.NewRecorder()

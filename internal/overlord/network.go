@@ -17,7 +17,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/permissions/reading"
+	"dominion/internal/overlord/permissions/readrights"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/health"
 	"dominion/internal/overlord/shared/keyring"
@@ -39,7 +39,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
 	probe := serving.WithReadDeadline(http.HandlerFunc(o.answerProbe), serving.StrangerBody)
 	announcing := o.rosters.WithHeader(o.hosts.WithAnnounced(h))
-	operator := o.access.OperatorsOnly(reading.Guard{Access: o.access}.Handler(announcing))
+	operator := o.access.OperatorsOnly(readrights.Guard{Access: o.access}.Handler(announcing))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
@@ -141,7 +141,7 @@ func (o *Overlord) admitSession(conn *tls.Conn) *session.Session {
 func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
-		connect.WithInterceptors(reading.Guard{Access: o.access}, connect.UnaryInterceptorFunc(o.recovery.WitnessRequests)),
+		connect.WithInterceptors(readrights.Guard{Access: o.access}, connect.UnaryInterceptorFunc(o.recovery.WitnessRequests)),
 		connect.WithInterceptors(connect.UnaryInterceptorFunc(o.jobs.ReviewRequests)),
 		serving.CompressAnswers(),
 	}

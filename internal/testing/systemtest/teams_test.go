@@ -27,7 +27,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"dominion/internal/overlord/permissions/reading"
+	"dominion/internal/overlord/permissions/readrights"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/wire/stream"
@@ -200,7 +200,7 @@ func (f *twoTeams) tryRoutes() {
 	telling := make(map[string]bool)
 	for _, p := range listProcedures() {
 		path := fmt.Sprintf("/%s/%s", p.Parent().FullName(), p.Name())
-		if _, _, decided := reading.FindDecision(path); !decided {
+		if _, _, decided := readrights.FindDecision(path); !decided {
 			f.t.Errorf("%s has no decision in package reading", path)
 		}
 		encode := func(word, job string, more bool) (_, _, kind string, body []byte) {

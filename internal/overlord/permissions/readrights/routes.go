@@ -1,6 +1,6 @@
-// Package reading keeps from each operator what the policy does not let her read. Every route of the API has a decision
+// Package readrights keeps from each operator what the policy does not let her read. Every route of the API has a decision
 // in one table. A route without one answers only those who may read everything.
-package reading
+package readrights
 
 import (
 	"context"
