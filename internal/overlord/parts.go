@@ -26,9 +26,9 @@ import (
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backups"
 	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/server/previews"
 	"dominion/internal/overlord/server/recovery"
-	"dominion/internal/overlord/server/rights"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
@@ -40,7 +40,7 @@ import (
 // listParts is the list of the daemon's capabilities. They are loaded in this order, and dominion status shows their
 // lines in it. A part that no other part calls needs only its line here.
 func (o *Overlord) listParts() []core.Part {
-	policies := rights.API{Core: o.Core, Access: o.access, Targets: o.targets, Routes: o.routes}
+	policies := policyapi.API{Core: o.Core, Access: o.access, Targets: o.targets, Routes: o.routes}
 	return []core.Part{
 		o.presence.Part(),
 		o.recovery.Part(),

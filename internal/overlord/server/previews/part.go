@@ -14,7 +14,7 @@ import (
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/rights"
+	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"
 )
@@ -26,13 +26,13 @@ type API struct {
 	rules.RulePreview
 	scheduler.SchedulePreview
 	*alerts.DestinationPreview
-	*rights.PolicyPreview
+	*policyapi.PolicyPreview
 }
 
 // New returns an API.
 func New(
 	tr *targets.Resolver, ms *annotations.Service, rk *rules.Keeper,
-	sk *scheduler.Keeper, as *alerts.Service, ra rights.API,
+	sk *scheduler.Keeper, as *alerts.Service, ra policyapi.API,
 ) API {
 	return API{
 		GroupPreview:       targets.GroupPreview{Resolver: tr},
@@ -40,7 +40,7 @@ func New(
 		RulePreview:        rules.RulePreview{Keeper: rk},
 		SchedulePreview:    scheduler.SchedulePreview{Keeper: sk},
 		DestinationPreview: alerts.NewDestinationPreview(as),
-		PolicyPreview:      rights.NewPolicyPreview(ra),
+		PolicyPreview:      policyapi.NewPolicyPreview(ra),
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package rights shows operators the policy in force, and tries calls against it.
-package rights
+// Package policyapi shows operators the policy in force, and tries calls against it.
+package policyapi
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package rights
+package policyapi
 
 import (
 	"net/http"
