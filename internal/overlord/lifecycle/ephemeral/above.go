@@ -10,7 +10,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/sessiontable"
-	"dominion/internal/overlord/targeting/records"
+	"dominion/internal/overlord/targeting/siterecords"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -59,7 +59,7 @@ func (k *Keeper) report(ctx context.Context) error {
 	now, tree := k.listSubtree(), k.Directory.Now()
 	hasNews := a.told == nil || !tree.HasSamePermanent(a.tree)
 	versions := k.Records.ListVersions()
-	changed := records.ListChanged(a.versions, versions)
+	changed := siterecords.ListChanged(a.versions, versions)
 	pages := listChanges(a.told, now)
 	hasOffline := slices.ContainsFunc(slices.Collect(maps.Values(now)), func(m session.EphemeralMachine) bool {
 		return m.IsOffline

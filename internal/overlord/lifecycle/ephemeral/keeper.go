@@ -16,7 +16,7 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/shared/core"
-	"dominion/internal/overlord/targeting/records"
+	"dominion/internal/overlord/targeting/siterecords"
 	"dominion/internal/wire/session"
 )
 
@@ -42,7 +42,7 @@ type Keeper struct {
 
 // Parts are the components that a Keeper needs. All are required.
 type Parts struct {
-	Records  *records.Keeper
+	Records  *siterecords.Keeper
 	Certs    *certs.Manager
 	Presence *presence.Watcher
 }

@@ -16,7 +16,7 @@ import (
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/overlord/targeting/inventories"
-	"dominion/internal/overlord/targeting/records"
+	"dominion/internal/overlord/targeting/siterecords"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -28,7 +28,7 @@ type Resolver struct {
 	*core.Core
 	Conditions  *where.Language // of --where
 	Inventories *inventories.Keeper
-	Records     *records.Keeper
+	Records     *siterecords.Keeper
 
 	access  *access.Control
 	sources *groupsource.Sources
@@ -42,7 +42,7 @@ func New(co *core.Core, ac *access.Control) *Resolver {
 	})
 	return &Resolver{
 		Core: co, Conditions: where.New(facts.Schema()), Inventories: inventories.New(co),
-		Records: records.New(co, ac, sources), access: ac, sources: sources,
+		Records: siterecords.New(co, ac, sources), access: ac, sources: sources,
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package records carries the labels, groups and maintenances of sub-overlords up the tree, into the directory.
-package records
+// Package siterecords carries the labels, groups and maintenances of sub-overlords up the tree, into the directory.
+package siterecords
 
 import (
 	"context"
