@@ -79,7 +79,7 @@ linters:
       - text: (showCheckpoint|sendOutput|announce->notify|find->find\$1->ask|raw->raw|do->do)
         linters: [contextcheck]
       # Sites encrypt their backups to ssh and X25519 keys, which must keep working.
-      - path: ^internal/overlord/server/backup/
+      - path: ^internal/overlord/server/backuparchive/
         text: not post-quantum
         linters: [staticcheck]
       # Man pages are for everybody.

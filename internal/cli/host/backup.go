@@ -20,7 +20,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
-	"dominion/internal/overlord/server/backup"
+	"dominion/internal/overlord/server/backuparchive"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"
@@ -29,7 +29,7 @@ import (
 )
 
 func (a *app) backupCmd() *cobra.Command {
-	var opt backup.Options
+	var opt backuparchive.Options
 	var daily bool
 	var keys []string
 	cmd := &cobra.Command{
@@ -80,7 +80,7 @@ To restore a backup (disaster recovery), see: dominion help backups`,
 				return cli.Usagef("--store: %v", err)
 			}
 		}
-		if opt.Recipients, err = backup.ParseRecipients(keys); err != nil {
+		if opt.Recipients, err = backuparchive.ParseRecipients(keys); err != nil {
 			return cli.Usagef("--to-key: %v", err)
 		}
 		return a.makeBackup(ctx, opt)
@@ -99,7 +99,7 @@ To restore a backup (disaster recovery), see: dominion help backups`,
 }
 
 // findBackupState completes the paths by which a backup finds its overlord.
-func (a *app) findBackupState(opt *backup.Options) error {
+func (a *app) findBackupState(opt *backuparchive.Options) error {
 	opt.State, opt.Config, opt.Version = absolute(a.DaemonState()), absolute(opt.Config), a.Program.Version
 	if opt.State == "" && opt.Config != "" {
 		cfg, err := settings.LoadConfig(opt.Config)
@@ -109,19 +109,19 @@ func (a *app) findBackupState(opt *backup.Options) error {
 		opt.State = absolute(cmp.Or(cfg.State, settings.DefaultState))
 	}
 	if opt.State == "" {
-		opt.State = backup.StateOfDefaultConfig()
+		opt.State = backuparchive.StateOfDefaultConfig()
 	}
 	return nil
 }
 
-func (a *app) makeBackup(ctx context.Context, opt backup.Options) error {
+func (a *app) makeBackup(ctx context.Context, opt backuparchive.Options) error {
 	if err := a.findBackupState(&opt); err != nil {
 		return err
 	}
 
 	bar := a.Bar()
 	opt.Progress, opt.Note = showProgress(bar), a.Note
-	made, err := backup.Make(ctx, opt)
+	made, err := backuparchive.Make(ctx, opt)
 	bar.Clear()
 	if made == nil {
 		return err
@@ -141,7 +141,7 @@ func (a *app) makeBackup(ctx context.Context, opt backup.Options) error {
 }
 
 // recordBackup puts a backup on the audit log of the overlord that runs on this host.
-func recordBackup(ctx context.Context, made *backup.Made) error {
+func recordBackup(ctx context.Context, made *backuparchive.Made) error {
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
 	conn, err := client.Dial(ctx, client.Endpoint{State: made.State})
@@ -173,9 +173,9 @@ func showProgress(bar *ui.Progress) snapshot.Progress {
 }
 
 // archiveRows describes what an archive holds.
-func archiveRows(s *backup.Summary) ui.Table {
+func archiveRows(s *backuparchive.Summary) ui.Table {
 	keys := "the root key and all others"
-	if s.Role != backup.RoleOverlord {
+	if s.Role != backuparchive.RoleOverlord {
 		keys = "its own, without the root key"
 	}
 	if s.Encrypted {
@@ -222,7 +222,7 @@ The folder is in TMPDIR, or else in /var/tmp, and needs room for the store.`,
 		if err != nil {
 			return err
 		}
-		s, err := backup.Verify(ctx, archive, cmp.Or(a.Getenv("TMPDIR"), "/var/tmp"))
+		s, err := backuparchive.Verify(ctx, archive, cmp.Or(a.Getenv("TMPDIR"), "/var/tmp"))
 		bar.Clear()
 		if err != nil {
 			return adviseIdentity(err)
@@ -245,18 +245,18 @@ func identityFlag(cmd *cobra.Command, files *[]string) {
 }
 
 // nameArchive reads the identities for an archive.
-func (a *app) nameArchive(file string, identities []string, bar *ui.Progress) (backup.Archive, error) {
-	ids, err := backup.ReadIdentities(identities, func(key string) ([]byte, error) {
+func (a *app) nameArchive(file string, identities []string, bar *ui.Progress) (backuparchive.Archive, error) {
+	ids, err := backuparchive.ReadIdentities(identities, func(key string) ([]byte, error) {
 		if !a.InTerm {
 			return nil, fmt.Errorf("%s has a passphrase; run this on a terminal, with the archive in a file", key)
 		}
 		return a.askPassphrase(key)
 	})
 	if err != nil {
-		return backup.Archive{}, cli.Usagef("--identity: %v", err)
+		return backuparchive.Archive{}, cli.Usagef("--identity: %v", err)
 	}
 
-	archive := backup.Archive{File: file, Identities: ids, Progress: showProgress(bar)}
+	archive := backuparchive.Archive{File: file, Identities: ids, Progress: showProgress(bar)}
 	if file == "-" {
 		if a.InTerm {
 			return archive, cli.Usagef("give the name of a file, or - in a pipe; an archive cannot come from a terminal")
@@ -282,14 +282,14 @@ func (a *app) askPassphrase(key string) ([]byte, error) {
 }
 
 func adviseIdentity(err error) error {
-	if errors.Is(err, backup.ErrEncrypted) {
+	if errors.Is(err, backuparchive.ErrEncrypted) {
 		return fmt.Errorf("%w; give the private key with --identity FILE", err)
 	}
 	return err
 }
 
 func (a *app) backupListCmd() *cobra.Command {
-	var opt backup.Options
+	var opt backuparchive.Options
 	cmd := &cobra.Command{
 		Use: "list [DIR]...", Aliases: []string{"ls"}, Short: "List the archives on this host",
 		Long: `List shows the archives in two directories: that of the daily backups, and that
@@ -314,17 +314,17 @@ it is when the file was last written.`,
 			if err := a.findBackupState(&opt); err != nil {
 				return err
 			}
-			if folders, err = backup.FindFolders(opt); err != nil {
+			if folders, err = backuparchive.FindFolders(opt); err != nil {
 				return err
 			}
 		}
 
-		archives, err := backup.FindArchives(folders)
+		archives, err := backuparchive.FindArchives(folders)
 		if err != nil {
 			return err
 		}
 		head := []string{"FILE", "TIME", "SIZE", "ENCRYPTED"}
-		return cli.List(a.App, "archives", archives, head, func(f backup.Found) []string {
+		return cli.List(a.App, "archives", archives, head, func(f backuparchive.Found) []string {
 			encrypted := map[bool]string{true: "yes", false: "no"}[f.Encrypted]
 			return []string{f.File, phrase.StampOf(&f.Time), ui.ShortSize(uint64(f.Size)), encrypted}
 		})

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/overlord/server/backup"
+	"dominion/internal/overlord/server/backuparchive"
 	"dominion/internal/overlord/shared/health"
 	"dominion/internal/overlord/shared/statedir"
 )
@@ -49,7 +49,7 @@ a login. To see why a check fails, and all other problems, run: dominion status`
 		if wantsReady {
 			path = health.PathReady
 		}
-		state := cmp.Or(a.DaemonState(), backup.StateOfDefaultConfig())
+		state := cmp.Or(a.DaemonState(), backuparchive.StateOfDefaultConfig())
 
 		ctx, stop := context.WithTimeoutCause(ctx, healthTimeout, errors.New("timeout after 20s"))
 		defer stop()

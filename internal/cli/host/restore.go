@@ -13,7 +13,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/deploy/setup"
 	"dominion/internal/front/ui"
-	"dominion/internal/overlord/server/backup"
+	"dominion/internal/overlord/server/backuparchive"
 	"dominion/internal/overlord/server/backups"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
@@ -24,21 +24,21 @@ import (
 
 // restoreDoc is the JSON outcome of restore.
 type restoreDoc struct {
-	Backup      backup.Summary    `json:"backup"`
-	State       string            `json:"state"`
-	Config      string            `json:"config"`
-	Store       string            `json:"store,omitempty"` // It is empty for SQLite.
-	StoreKept   bool              `json:"store_kept"`
-	Aside       string            `json:"aside,omitempty"`
-	AsideSchema string            `json:"aside_schema,omitempty"`
-	Missing     []backup.Omission `json:"missing,omitempty"`
-	Started     bool              `json:"started"`
-	Start       string            `json:"start,omitempty"` // This command starts the overlord.
-	Next        string            `json:"next,omitempty"`  // It is the command that follows once it runs.
+	Backup      backuparchive.Summary    `json:"backup"`
+	State       string                   `json:"state"`
+	Config      string                   `json:"config"`
+	Store       string                   `json:"store,omitempty"` // It is empty for SQLite.
+	StoreKept   bool                     `json:"store_kept"`
+	Aside       string                   `json:"aside,omitempty"`
+	AsideSchema string                   `json:"aside_schema,omitempty"`
+	Missing     []backuparchive.Omission `json:"missing,omitempty"`
+	Started     bool                     `json:"started"`
+	Start       string                   `json:"start,omitempty"` // This command starts the overlord.
+	Next        string                   `json:"next,omitempty"`  // It is the command that follows once it runs.
 }
 
 func (a *app) restoreCmd() *cobra.Command {
-	var opt backup.RestoreOptions
+	var opt backuparchive.RestoreOptions
 	var identities []string
 	var noStart bool
 	cmd := &cobra.Command{
@@ -108,8 +108,8 @@ root.`,
 	return cmd
 }
 
-func (a *app) restore(ctx context.Context, opt backup.RestoreOptions, bar *ui.Progress, noStart bool) error {
-	r, err := backup.PrepareRestore(ctx, opt)
+func (a *app) restore(ctx context.Context, opt backuparchive.RestoreOptions, bar *ui.Progress, noStart bool) error {
+	r, err := backuparchive.PrepareRestore(ctx, opt)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (a *app) restore(ctx context.Context, opt backup.RestoreOptions, bar *ui.Pr
 	}
 	r.Close()
 	doc := describeRestore(r)
-	if managed && r.Role == backup.RoleSub { // setup may have prepared this host for an overlord without an agent
+	if managed && r.Role == backuparchive.RoleSub { // setup may have prepared this host for an overlord without an agent
 		if err := service.Unconfine(); err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (a *app) restore(ctx context.Context, opt backup.RestoreOptions, bar *ui.Pr
 }
 
 // applyRestore stops the service if it is managed here, and starts it again if the restore has changed nothing.
-func applyRestore(ctx context.Context, r *backup.Restore, service setup.Service, managed bool) error {
+func applyRestore(ctx context.Context, r *backuparchive.Restore, service setup.Service, managed bool) error {
 	if !managed || service.Property(ctx, "LoadState") != "loaded" {
 		return r.Apply(ctx)
 	}
@@ -197,7 +197,7 @@ func enableDailyBackup(ctx context.Context, did func(format string, args ...any)
 	return setup.Service{Unit: backups.Timer, Did: did}.Start(ctx, false)
 }
 
-func describeRestore(r *backup.Restore) restoreDoc {
+func describeRestore(r *backuparchive.Restore) restoreDoc {
 	doc := restoreDoc{
 		Backup: r.Summary, State: r.To.State, Config: r.To.Config, Store: r.To.Store, StoreKept: r.To.KeepStore,
 		Aside: r.Aside, AsideSchema: r.AsideSchema, Missing: r.Missing, Next: "dominion recover",

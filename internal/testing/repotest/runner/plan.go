@@ -77,7 +77,7 @@ const partnersTarget = "night-partners"
 // box, and those that need Debian's libraries for Python, would not use these programs.
 var partnerTests = []string{
 	// PostgreSQL
-	`^internal/store/.* Test(Postgres|Standby|Copy)`, `^internal/overlord/server/backup/backup_system`, `/systemtest/postgres_`,
+	`^internal/store/.* Test(Postgres|Standby|Copy)`, `^internal/overlord/server/backuparchive/backup_system`, `/systemtest/postgres_`,
 	// Python
 	` TestFleetPython`, `/systemtest/func(errors|modules)?_`, `^internal/func/(funcd|xmlrpc)/python`,
 	`^internal/modules/site/python_`,

@@ -1,4 +1,4 @@
-package backup_test
+package backuparchive_test
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord"
-	"dominion/internal/overlord/server/backup"
+	"dominion/internal/overlord/server/backuparchive"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 )
@@ -109,24 +109,24 @@ func (h *host) wantGroups(want ...string) {
 
 func quiet(int64, int64, string) {}
 
-func (h *host) backUp(opt backup.Options) (*backup.Made, error) {
+func (h *host) backUp(opt backuparchive.Options) (*backuparchive.Made, error) {
 	opt.State, opt.Progress, opt.Note = h.State, quiet, h.t.Logf
-	return backup.Make(h.t.Context(), opt)
+	return backuparchive.Make(h.t.Context(), opt)
 }
 
-func (h *host) mustBackUp() *backup.Made {
+func (h *host) mustBackUp() *backuparchive.Made {
 	h.t.Helper()
-	made, err := h.backUp(backup.Options{File: h.archive})
+	made, err := h.backUp(backuparchive.Options{File: h.archive})
 	must(h.t, err)
 	return made
 }
 
-func (h *host) restoreWith(ctx context.Context, opt backup.RestoreOptions) (*backup.Restore, error) {
+func (h *host) restoreWith(ctx context.Context, opt backuparchive.RestoreOptions) (*backuparchive.Restore, error) {
 	opt.File, opt.Note = h.archive, h.t.Logf
 	if opt.Progress == nil {
 		opt.Progress = quiet
 	}
-	r, err := backup.PrepareRestore(ctx, opt)
+	r, err := backuparchive.PrepareRestore(ctx, opt)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (h *host) restoreWith(ctx context.Context, opt backup.RestoreOptions) (*bac
 	return r, r.Apply(ctx)
 }
 
-func (h *host) restore(opt backup.RestoreOptions) error {
+func (h *host) restore(opt backuparchive.RestoreOptions) error {
 	_, err := h.restoreWith(h.t.Context(), opt)
 	return err
 }
@@ -170,7 +170,7 @@ func TestRestoreReplacesOnlyOnRequest(t *testing.T) {
 	write(t, h.State+"/revocations", "old list", 0o600)
 	h.mustBackUp()
 	h.setGroup("later")
-	wantError(t, h.restore(backup.RestoreOptions{Replace: true}), "is running")
+	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "is running")
 	h.wantGroups("before", "later")
 	h.Down()
 	kept := []string{"/state/revocations", "/state/store.mark", "/state/minion/journal/journal", "/hooks/sign/pre/new"}
@@ -178,16 +178,16 @@ func TestRestoreReplacesOnlyOnRequest(t *testing.T) {
 		write(t, h.dir+name, "newer", 0o600)
 	}
 	before := h.files()
-	wantError(t, h.restore(backup.RestoreOptions{}), "holds an overlord already")
-	wantError(t, h.restore(backup.RestoreOptions{State: h.dir + "/other/state"}),
+	wantError(t, h.restore(backuparchive.RestoreOptions{}), "holds an overlord already")
+	wantError(t, h.restore(backuparchive.RestoreOptions{State: h.dir + "/other/state"}),
 		"other versions of "+h.dir+"/etc/rights.yaml")
 	whole, _ := os.ReadFile(h.archive)
 	write(t, h.archive, string(whole[:len(whole)-1]), 0o600)
-	wantError(t, h.restore(backup.RestoreOptions{Replace: true}), "cut short")
+	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "cut short")
 	h.wantUnchanged(before)
 
 	write(t, h.archive, string(whole), 0o600)
-	r, err := h.restoreWith(t.Context(), backup.RestoreOptions{Replace: true})
+	r, err := h.restoreWith(t.Context(), backuparchive.RestoreOptions{Replace: true})
 	must(t, err)
 	after, aside := h.files(), strings.TrimPrefix(r.Aside, h.dir)
 	for _, name := range append(kept, "/state/perceus/vnfs/debian/rootfs.tar.gz") {
@@ -216,13 +216,13 @@ func TestUnstoredStopsAreInNoArchiveAndOutlastARestore(t *testing.T) {
 	h.Down()
 
 	write(t, h.State+"/stops", "newer", 0o600)
-	must(t, h.restore(backup.RestoreOptions{Replace: true}))
+	must(t, h.restore(backuparchive.RestoreOptions{Replace: true}))
 	if got := h.files()["/state/stops"]; !strings.HasSuffix(got, "newer") {
 		t.Errorf("after a restore in place the stops are %q; want them kept", got)
 	}
 
 	must(t, os.RemoveAll(h.State))
-	must(t, h.restore(backup.RestoreOptions{}))
+	must(t, h.restore(backuparchive.RestoreOptions{}))
 	if fleettest.Exists(h.State + "/stops") {
 		t.Error("the archive has the stops")
 	}
@@ -236,7 +236,7 @@ func TestAnotherFleetMovesAsideAsAWhole(t *testing.T) {
 	other.Down()
 	write(t, other.State+"/revocations", "of another root key", 0o600)
 	write(t, other.State+"/stops", "[]", 0o600)
-	r, err := h.restoreWith(t.Context(), backup.RestoreOptions{State: other.State, Replace: true})
+	r, err := h.restoreWith(t.Context(), backuparchive.RestoreOptions{State: other.State, Replace: true})
 	must(t, err)
 	if fleettest.Exists(other.State+"/revocations") || !fleettest.Exists(r.Aside+"/revocations") {
 		t.Error("the other fleet's revocations were kept")
@@ -266,7 +266,7 @@ func TestInterruptedRestoreStartsNothingAndCanBeRepeated(t *testing.T) {
 		for ; ; steps++ {
 			ctx, stop := context.WithCancel(t.Context())
 			left := steps
-			opt := backup.RestoreOptions{Replace: over && steps == 1}
+			opt := backuparchive.RestoreOptions{Replace: over && steps == 1}
 			opt.Progress = func(_, _ int64, what string) {
 				if strings.HasPrefix(what, "files ") {
 					if left--; left == 0 {
@@ -307,8 +307,8 @@ func TestKeysAndStoreMustBelongTogether(t *testing.T) {
 		"checkpoint":  "audit log does not verify",
 	} {
 		h.mustBackUp()
-		backup.Repack(t, h.archive, "state/"+name, other.State+"/"+name)
-		_, err := backup.Verify(t.Context(), backup.Archive{File: h.archive, Progress: quiet}, t.TempDir())
+		backuparchive.Repack(t, h.archive, "state/"+name, other.State+"/"+name)
+		_, err := backuparchive.Verify(t.Context(), backuparchive.Archive{File: h.archive, Progress: quiet}, t.TempDir())
 		wantError(t, err, want)
 	}
 }
@@ -329,20 +329,20 @@ func TestEncryptedArchiveNeedsItsKey(t *testing.T) {
 		write(t, keys+"/"+name, text, 0o600)
 	}
 	for _, secret := range []string{ours.String(), keys + "/age", keys + "/ssh"} {
-		if _, err := backup.ParseRecipients([]string{secret}); err == nil ||
+		if _, err := backuparchive.ParseRecipients([]string{secret}); err == nil ||
 			strings.Contains(err.Error(), "AGE-SECRET") {
 			t.Errorf("a private key as a recipient: %v", err)
 		}
 	}
-	to, err := backup.ParseRecipients([]string{ours.Recipient().String(), keys + "/ssh.pub"})
+	to, err := backuparchive.ParseRecipients([]string{ours.Recipient().String(), keys + "/ssh.pub"})
 	must(t, err)
-	_, err = h.backUp(backup.Options{File: h.archive, Recipients: to})
+	_, err = h.backUp(backuparchive.Options{File: h.archive, Recipients: to})
 	must(t, err)
 	verify := func(files ...string) error {
-		ids, err := backup.ReadIdentities(files, func(string) ([]byte, error) { return []byte("phrase"), nil })
+		ids, err := backuparchive.ReadIdentities(files, func(string) ([]byte, error) { return []byte("phrase"), nil })
 		must(t, err)
-		archive := backup.Archive{File: h.archive, Identities: ids, Progress: quiet}
-		_, err = backup.Verify(t.Context(), archive, t.TempDir())
+		archive := backuparchive.Archive{File: h.archive, Identities: ids, Progress: quiet}
+		_, err = backuparchive.Verify(t.Context(), archive, t.TempDir())
 		return err
 	}
 	must(t, verify(keys+"/age"))
@@ -358,7 +358,7 @@ func TestDailyBackupRemovesOnlyItsOwn(t *testing.T) {
 	t.Parallel()
 	folder := filepath.Join(t.TempDir(), "daily")
 	h := newHost(t, t.TempDir(), "backup: {dir: "+folder+"}\n")
-	first, err := h.backUp(backup.Options{})
+	first, err := h.backUp(backuparchive.Options{})
 	must(t, err)
 	prefix, _, _ := strings.Cut(filepath.Base(first.File), first.Time.Format("20060102T"))
 	must(t, os.Remove(first.File))
@@ -374,7 +374,7 @@ func TestDailyBackupRemovesOnlyItsOwn(t *testing.T) {
 	for _, name := range want {
 		write(t, folder+"/"+name, "", 0o600)
 	}
-	made, err := h.backUp(backup.Options{})
+	made, err := h.backUp(backuparchive.Options{})
 	must(t, err)
 	want = append(want, filepath.Base(made.File))
 	slices.Sort(want)
@@ -390,7 +390,7 @@ func TestTrialRestoreRevivesNoHookOfTheLiveOverlord(t *testing.T) {
 	hook := h.dir + "/hooks/sign/pre/10-check"
 	must(t, os.Remove(hook))
 
-	wantError(t, h.restore(backup.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), "would get back "+hook)
+	wantError(t, h.restore(backuparchive.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), "would get back "+hook)
 	if _, err := os.Stat(hook); err == nil {
 		t.Error("the hook is back")
 	}

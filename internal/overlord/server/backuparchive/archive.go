@@ -1,4 +1,4 @@
-// Package backup makes, verifies and restores the archive of an overlord.
+// Package backuparchive makes, verifies and restores the archive of an overlord.
 //
 // An archive is a tar file, compressed with gzip, and perhaps encrypted with age. Its entries come in this order:
 //
@@ -10,7 +10,7 @@
 //
 // The digest and gzip's checksum find damage, not forgery. An archive has hooks and keys, so whoever can write one
 // can become root where it is restored.
-package backup
+package backuparchive
 
 import (
 	"archive/tar"

@@ -1,6 +1,6 @@
 //go:build system
 
-package backup_test
+package backuparchive_test
 
 import (
 	"crypto/rand"
@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/server/backup"
+	"dominion/internal/overlord/server/backuparchive"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/sys/diskfree"
@@ -62,18 +62,18 @@ func TestEmptyHostGetsEverythingBack(t *testing.T) {
 		t.Errorf("the archive is %v, %v; want mode 0600 and %d bytes", info, err, made.Size)
 	}
 	for _, path := range []string{h.State + "/notes", h.State + "/perceus/vnfs/debian", "/bin/true"} {
-		if !slices.ContainsFunc(made.LeftOut, func(o backup.Omission) bool { return o.Path == path }) {
+		if !slices.ContainsFunc(made.LeftOut, func(o backuparchive.Omission) bool { return o.Path == path }) {
 			t.Errorf("%s is not among the omissions %v", path, made.LeftOut)
 		}
 	}
-	made, err := h.backUp(backup.Options{File: h.archive, Capsules: true})
+	made, err := h.backUp(backuparchive.Options{File: h.archive, Capsules: true})
 	must(t, err)
 	h.setGroup("later")
 	h.Down()
 	want, pin := h.files(), h.Pin
 	must(t, os.RemoveAll(h.dir))
 
-	r, err := h.restoreWith(t.Context(), backup.RestoreOptions{})
+	r, err := h.restoreWith(t.Context(), backuparchive.RestoreOptions{})
 	must(t, err)
 	if len(r.Missing) != 2 || r.Missing[0].Path != "/opt/no/python" || r.Missing[1].Path != "/opt/no/dominion" {
 		t.Errorf("the host is said to lack %v; want an interpreter and a hook's program", r.Missing)
@@ -113,12 +113,12 @@ func TestStoreMovesBetweenEngines(t *testing.T) {
 	h := newHost(t, t.TempDir(), "store: '"+url+"'\n")
 	server.SQL("d1", "SET ROLE dominion; CREATE TABLE report (n int)")
 	made := h.mustBackUp()
-	if !slices.ContainsFunc(made.LeftOut, func(o backup.Omission) bool { return o.Path == "table report" }) {
+	if !slices.ContainsFunc(made.LeftOut, func(o backuparchive.Omission) bool { return o.Path == "table report" }) {
 		t.Errorf("the omissions %v lack another program's table", made.LeftOut)
 	}
 	h.setGroup("later")
 	elsewhere := filepath.Join(t.TempDir(), "state")
-	wantError(t, h.restore(backup.RestoreOptions{State: elsewhere, ReplaceStore: true}),
+	wantError(t, h.restore(backuparchive.RestoreOptions{State: elsewhere, ReplaceStore: true}),
 		"another overlord uses the store")
 	if fleettest.Exists(elsewhere + "/restoring") {
 		t.Error("a restore that changed nothing counts as unfinished")
@@ -126,8 +126,8 @@ func TestStoreMovesBetweenEngines(t *testing.T) {
 	h.Down()
 
 	must(t, errors.Join(os.RemoveAll(h.dir), os.Remove(passwords)))
-	wantError(t, h.restore(backup.RestoreOptions{Replace: true}), "holds a store already")
-	must(t, h.restore(backup.RestoreOptions{KeepStore: true}))
+	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "holds a store already")
+	must(t, h.restore(backuparchive.RestoreOptions{KeepStore: true}))
 	if !fleettest.Exists(passwords) {
 		t.Error("the password file is not back")
 	}
@@ -135,12 +135,12 @@ func TestStoreMovesBetweenEngines(t *testing.T) {
 	h.wantGroups("before", "later")
 	h.Down()
 
-	r, err := h.restoreWith(t.Context(), backup.RestoreOptions{Replace: true, ReplaceStore: true})
+	r, err := h.restoreWith(t.Context(), backuparchive.RestoreOptions{Replace: true, ReplaceStore: true})
 	must(t, err)
 	if n := server.SQL("d1", "SELECT count(*) FROM "+r.AsideSchema+".machine_groups"); n != "2" {
 		t.Errorf("the old tables have %s groups; want 2", n)
 	}
-	for _, opt := range []backup.RestoreOptions{
+	for _, opt := range []backuparchive.RestoreOptions{
 		{}, {SQLite: true, Replace: true}, {Store: server.Database(), Replace: true},
 	} {
 		if opt.Replace {
@@ -162,9 +162,9 @@ func TestDamagedLogIsSavedAndReported(t *testing.T) {
 	h.setGroup("second")
 	h.Down()
 	query(t, h.State+"/store.db", "UPDATE records SET leaf = x'00' WHERE idx = 0")
-	made, err := h.backUp(backup.Options{File: h.archive})
+	made, err := h.backUp(backuparchive.Options{File: h.archive})
 	wantError(t, err, "was written, but its audit log does not verify")
-	s, err := backup.Verify(t.Context(), backup.Archive{File: made.File, Progress: quiet}, t.TempDir())
+	s, err := backuparchive.Verify(t.Context(), backuparchive.Archive{File: made.File, Progress: quiet}, t.TempDir())
 	if err != nil || s.AuditProblem == "" {
 		t.Errorf("Verify = %+v, %v; want the log's problem", s, err)
 	}
@@ -180,7 +180,7 @@ func TestBackupLeavesRoomOnTheStoresDisk(t *testing.T) {
 	for _, spare := range []int64{3 << 20, 64 << 10} { // too little for the archive, and then for the store's copy
 		free, total, _ := diskfree.Of(disk)
 		write(t, fmt.Sprint(disk, "/filler", spare), strings.Repeat("x", int(free-total/20-spare)), 0o600)
-		_, err := h.backUp(backup.Options{})
+		_, err := h.backUp(backuparchive.Options{})
 		wantError(t, err, "too little room")
 		h.wantNotice(apipb.NoticeWarning, "too little room")
 		if left, _ := filepath.Glob(disk + "/daily/*"); len(left) > 0 {
@@ -191,7 +191,7 @@ func TestBackupLeavesRoomOnTheStoresDisk(t *testing.T) {
 	h.wantNotice(apipb.NoticeWarning, "the last one is")
 
 	must(t, os.Remove(fmt.Sprint(disk, "/filler", 3<<20)))
-	_, err := h.backUp(backup.Options{})
+	_, err := h.backUp(backuparchive.Options{})
 	must(t, err)
 	h.mustBackUp()
 	h.wantNotice(apipb.NoticeInfo, h.archive)

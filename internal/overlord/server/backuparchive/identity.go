@@ -1,4 +1,4 @@
-package backup
+package backuparchive
 
 import (
 	"context"
