@@ -29,7 +29,7 @@ import (
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/recovery"
 	"dominion/internal/overlord/server/uplink"
@@ -268,7 +268,7 @@ func open(ctx context.Context, cfg settings.Config, log *slog.Logger, ln net.Lis
 	if store.MakeRoomToStart(cfg.StoreAddress()) {
 		log.Warn("the disk with the store is full; starting with a part of its reserve")
 	}
-	if err := backups.Open(o.Core); err != nil {
+	if err := backupstatus.Open(o.Core); err != nil {
 		return nil, err
 	}
 	if err := o.hosts.OpenHosts(ctx, ln); err != nil {

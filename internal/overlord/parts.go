@@ -24,7 +24,7 @@ import (
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/server/previews"
@@ -68,8 +68,8 @@ func (o *Overlord) listParts() []core.Part {
 		o.nodes.Part(),
 		o.streams.Part(),
 		o.tree.Part(),
-		backups.API{Core: o.Core}.Part(),
-		backups.RoomPart(o.Core),
+		backupstatus.API{Core: o.Core}.Part(),
+		backupstatus.RoomPart(o.Core),
 		policies.Part(),
 		previews.New(o.targets, o.machines, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),

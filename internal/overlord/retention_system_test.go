@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/store"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/testing/fleettest/smalldisk"
@@ -81,7 +81,7 @@ func TestEventOpensBeforeTheDiskIsTooFullForBackups(t *testing.T) {
 
 		size, err := o.Storage.DB.Size(t.Context())
 		must(t, err)
-		leaveFree(3*size + backups.Margin(64<<20) + 256<<10)
+		leaveFree(3*size + backupstatus.Margin(64<<20) + 256<<10)
 		if !isOpen(t.Context()) {
 			t.Error("two backups just fit, and no event is open")
 		}

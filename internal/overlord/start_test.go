@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
@@ -74,16 +74,16 @@ func TestDamagedFileEndsTheStart(t *testing.T) {
 	cfg.Listen, cfg.Provision.Enabled = freeport.Address(t, "tcp"), true
 	must(t, startAndStop(t.Context(), cfg))
 	for path, want := range map[string]string{
-		backups.FileRestoring:   "run the same dominion restore again",
-		"joined/x":              "joined: is a directory",
-		statedir.Parent:         "read parent",
-		statedir.LogKey:         "read log.key",
-		statedir.Store + "/x":   "open store",
-		statedir.Policy:         "read policy",
-		"blobs":                 "blobs",
-		"perceus":               "make the directory of node scripts",
-		statedir.Socket + "/x":  "remove the old socket",
-		statedir.Address + "/x": "write " + filepath.Join(cfg.State, statedir.Address),
+		backupstatus.FileRestoring: "run the same dominion restore again",
+		"joined/x":                 "joined: is a directory",
+		statedir.Parent:            "read parent",
+		statedir.LogKey:            "read log.key",
+		statedir.Store + "/x":      "open store",
+		statedir.Policy:            "read policy",
+		"blobs":                    "blobs",
+		"perceus":                  "make the directory of node scripts",
+		statedir.Socket + "/x":     "remove the old socket",
+		statedir.Address + "/x":    "write " + filepath.Join(cfg.State, statedir.Address),
 	} {
 		withFile(t, cfg.State, path, func() { wantError(t, startAndStop(t.Context(), cfg), want) })
 		wantFree(t, cfg.Listen)

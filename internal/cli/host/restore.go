@@ -14,7 +14,7 @@ import (
 	"dominion/internal/deploy/setup"
 	"dominion/internal/front/ui"
 	"dominion/internal/overlord/server/backuparchive"
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/pgurl"
@@ -134,7 +134,7 @@ func (a *app) restore(ctx context.Context, opt backuparchive.RestoreOptions, bar
 	}
 	switch {
 	case managed && noStart:
-		err = installUnits(ctx, a.Note, service.Unit, backupUnit, backups.Timer)
+		err = installUnits(ctx, a.Note, service.Unit, backupUnit, backupstatus.Timer)
 	case managed:
 		err, doc.Started = startRestored(ctx, service, r.To.State), true
 	}
@@ -194,7 +194,7 @@ func enableDailyBackup(ctx context.Context, did func(format string, args ...any)
 	if err := installUnits(ctx, did, backupUnit); err != nil {
 		return err
 	}
-	return setup.Service{Unit: backups.Timer, Did: did}.Start(ctx, false)
+	return setup.Service{Unit: backupstatus.Timer, Did: did}.Start(ctx, false)
 }
 
 func describeRestore(r *backuparchive.Restore) restoreDoc {
@@ -215,7 +215,7 @@ func (a *app) showRestore(doc restoreDoc, managed bool) error {
 	switch {
 	case doc.Started:
 	case managed:
-		doc.Start = "systemctl enable --now dominion-overlord " + backups.Timer
+		doc.Start = "systemctl enable --now dominion-overlord " + backupstatus.Timer
 	default:
 		doc.Start = "dominion overlord --config " + shellword.Quote(doc.Config)
 	}

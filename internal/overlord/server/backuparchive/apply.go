@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
@@ -29,7 +29,7 @@ type marker struct {
 }
 
 func readMarker(state string) (m marker, found bool, err error) {
-	path := filepath.Join(state, backups.FileRestoring)
+	path := filepath.Join(state, backupstatus.FileRestoring)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, false, nil
@@ -48,7 +48,7 @@ func (m marker) save(dir *pki.Dir) error {
 	if err != nil {
 		return err
 	}
-	return dir.WriteFile(backups.FileRestoring, text)
+	return dir.WriteFile(backupstatus.FileRestoring, text)
 }
 
 // Apply carries the restore out. It fails while an overlord uses the state directory, or the database that is to be
@@ -91,7 +91,7 @@ func (r *Restore) Apply(ctx context.Context) error {
 	if r.Missing = r.findMissing(); exists(aside) {
 		r.Aside = aside
 	}
-	return dir.Remove(backups.FileRestoring)
+	return dir.Remove(backupstatus.FileRestoring)
 }
 
 // carryRevocations takes the later revocations from the stores that the restore replaces, because they may have reached
@@ -158,7 +158,7 @@ func (r *Restore) fillDatabase(ctx context.Context, dir *pki.Dir) error {
 	case errors.Is(err, snapshot.ErrUnknownOutcome):
 		r.Begun = true
 	case !r.Begun:
-		err = errors.Join(err, dir.Remove(backups.FileRestoring))
+		err = errors.Join(err, dir.Remove(backupstatus.FileRestoring))
 	}
 	return err
 }
@@ -174,8 +174,8 @@ func (r *Restore) listOldState(foreign bool) ([]string, error) {
 	for _, f := range all {
 		var moves bool
 		switch name := f.Name(); name {
-		case fileLock, statedir.Mark, statedir.Address, backups.FileRestoring, keysDir, provisionDir, cacheDir:
-		case statedir.Agent, fileRevocations, statedir.Policy, backups.FileHistory, statedir.Stops:
+		case fileLock, statedir.Mark, statedir.Address, backupstatus.FileRestoring, keysDir, provisionDir, cacheDir:
+		case statedir.Agent, fileRevocations, statedir.Policy, backupstatus.FileHistory, statedir.Stops:
 			moves = foreign
 		case statedir.Checkpoint: // it proves how far the store that stays has come
 			moves = foreign || !r.To.KeepStore

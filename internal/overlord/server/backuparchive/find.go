@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/text/lazyregexp"
 )
 
@@ -45,7 +45,7 @@ func FindFolders(opt Options) ([]string, error) {
 	}
 
 	folders := []string{filepath.Clean(daily.Dir)}
-	if last, err := backups.ReadHistory(dir); err == nil && filepath.IsAbs(last.File) { // a pipe has no folder
+	if last, err := backupstatus.ReadHistory(dir); err == nil && filepath.IsAbs(last.File) { // a pipe has no folder
 		folders = append(folders, filepath.Dir(last.File))
 	}
 	return slices.DeleteFunc(slices.Compact(folders), func(folder string) bool {

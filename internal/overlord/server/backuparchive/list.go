@@ -13,7 +13,7 @@ import (
 
 	"dominion/internal/minion/agent"
 	"dominion/internal/modules/site"
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/targeting/groupsource"
@@ -40,7 +40,7 @@ func isOfThisHost(name string) bool {
 		statedir.Address, "boot_address", "legacy_address", statedir.Socket, fileLock, statedir.Mark,
 		statedir.StoreLost, "store.reserve", statedir.Stops, statedir.DamagedStops,
 		statedir.Store + "-wal", statedir.Store + "-shm", statedir.Store + "-journal",
-		backups.FilePlaces, backups.FileHistory, backups.FileRestoring, "had-policy",
+		backupstatus.FilePlaces, backupstatus.FileHistory, backupstatus.FileRestoring, "had-policy",
 	}, name)
 }
 
@@ -75,7 +75,7 @@ type lister struct {
 func (l *lister) leaveOut(path, why string) { l.m.LeftOut = append(l.m.LeftOut, Omission{path, why}) }
 
 // listFiles returns the entries for everything but the store and its checkpoint.
-func listFiles(m *Manifest, cfg settings.Config, places backups.Places, capsules bool) ([]entry, error) {
+func listFiles(m *Manifest, cfg settings.Config, places backupstatus.Places, capsules bool) ([]entry, error) {
 	usual := filepath.Join(m.State, provisionDir)
 	l := &lister{m: m, capsules: capsules, nodes: cmp.Or(places.Abs(cfg.Provision.Statedir), usual)}
 	if m.Config != "" {
@@ -106,7 +106,7 @@ func listFiles(m *Manifest, cfg settings.Config, places backups.Places, capsules
 }
 
 // namedPaths returns the files and folders that the configuration names, each folder before its content.
-func namedPaths(cfg settings.Config, places backups.Places) []string {
+func namedPaths(cfg settings.Config, places backupstatus.Places) []string {
 	paths := []string{cfg.Policy, places.Policy, cfg.Hooks.Dir, cfg.Groups.Dir, cfg.ModulesDir, cfg.Provision.Statedir}
 	for _, p := range places.StoreFiles {
 		paths = append(paths, p)
@@ -129,7 +129,7 @@ func usualPaths(cfg settings.Config, config string) []string {
 		cmp.Or(cfg.ModulesDir, site.DefaultDir),
 	}
 	if config == settings.DefaultConfig {
-		for _, unit := range []string{"dominion-overlord.service", "dominion-backup.service", backups.Timer} {
+		for _, unit := range []string{"dominion-overlord.service", "dominion-backup.service", backupstatus.Timer} {
 			paths = append(paths, "/etc/systemd/system/"+unit+".d")
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 	"filippo.io/age"
 
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/shared/storage"
@@ -65,14 +65,14 @@ func Make(ctx context.Context, opt Options) (*Made, error) {
 		return nil, err
 	}
 	defer release()
-	if has(dir, backups.FileRestoring) {
+	if has(dir, backupstatus.FileRestoring) {
 		return nil, fmt.Errorf("a restore into %s was interrupted; run the same dominion restore again", opt.State)
 	}
 	made, err := (&maker{Options: opt, dir: dir}).run(ctx)
 	if ctx.Err() != nil && made == nil {
 		return nil, err
 	}
-	h, _ := backups.ReadHistory(dir) // a damaged one is replaced
+	h, _ := backupstatus.ReadHistory(dir) // a damaged one is replaced
 	if err == nil {
 		h.Made, h.File, h.SameDisk = made.Time, made.File, onSameDisk(made.File, opt.State)
 	}
@@ -129,7 +129,7 @@ type maker struct {
 	Options
 	dir    *pki.Dir
 	cfg    settings.Config
-	places backups.Places
+	places backupstatus.Places
 	keys   keys
 	made   Made
 }
@@ -172,7 +172,7 @@ func (mk *maker) run(ctx context.Context) (_ *Made, err error) {
 
 // findPlaces reads the configuration, and chooses the store.
 func (mk *maker) findPlaces() error {
-	p, recorded, err := backups.ReadPlaces(mk.dir)
+	p, recorded, err := backupstatus.ReadPlaces(mk.dir)
 	if err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (mk *maker) findPlaces() error {
 // StateOfDefaultConfig returns the state directory of the overlord that the service runs.
 func StateOfDefaultConfig() string {
 	if cfg, err := settings.LoadConfig(settings.DefaultConfig); err == nil && cfg.State != "" {
-		return backups.Places{}.Abs(cfg.State)
+		return backupstatus.Places{}.Abs(cfg.State)
 	}
 	return settings.DefaultState
 }

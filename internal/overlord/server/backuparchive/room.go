@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dominion/internal/overlord/server/backups"
+	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/diskfree"
 )
@@ -17,7 +17,7 @@ import (
 // checkRoom fails unless the disk of dir can take more bytes and keep its margin.
 func checkRoom(dir string, more int64) error {
 	free, total, ok := diskfree.Of(dir)
-	if margin := backups.Margin(total); ok && free-more < margin {
+	if margin := backupstatus.Margin(total); ok && free-more < margin {
 		return fmt.Errorf("the disk of %s has too little room: %d MiB are free, %d are needed, and %d must stay free",
 			dir, free>>20, more>>20+1, margin>>20)
 	}

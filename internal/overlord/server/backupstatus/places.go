@@ -1,7 +1,7 @@
-// Package backups is the running overlord's share of backups: it tells the command where its files are, reports
+// Package backupstatus is the running overlord's share of backups: it tells the command where its files are, reports
 // the last attempt, puts each backup on the audit log, and keeps an unfinished restore from starting. Package
 // backup makes and restores the archives.
-package backups
+package backupstatus
 
 import (
 	"bytes"
