@@ -79,7 +79,7 @@ func (o *Overlord) collectStoreSize(ctx context.Context, s *core.Scrape) {
 	}
 }
 
-// newScrape decides what a request gets. A login has passed reading.Guard, so it may read the facts of all machines.
+// newScrape decides what a request gets. A login has passed readrights.Guard, so it may read all facts.
 // Any user of the host can ask without one, and so learns no names.
 func newScrape(r *http.Request, hasLogin bool) (*core.Scrape, error) {
 	isPerMachine, err := strconv.ParseBool(cmp.Or(r.URL.Query().Get("machines"), "false"))

@@ -201,7 +201,7 @@ func (f *twoTeams) tryRoutes() {
 	for _, p := range listProcedures() {
 		path := fmt.Sprintf("/%s/%s", p.Parent().FullName(), p.Name())
 		if _, _, decided := readrights.FindDecision(path); !decided {
-			f.t.Errorf("%s has no decision in package reading", path)
+			f.t.Errorf("%s has no decision in package readrights", path)
 		}
 		encode := func(word, job string, more bool) (_, _, kind string, body []byte) {
 			m := dynamicpb.NewMessage(p.Input())
