@@ -5,20 +5,20 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/settings"
-	"dominion/internal/overlord/shared/volume"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
 )
 
 // openStateDir opens the state directory, which may be a fresh volume or one that Kubernetes has mounted again.
 func openStateDir(cfg settings.Config, log *slog.Logger) (*pki.Dir, error) {
-	if err := volume.ClaimEmpty(cfg.State); err != nil {
+	if err := statedir.ClaimEmpty(cfg.State); err != nil {
 		return nil, err
 	}
 	if !cfg.InContainer {
 		return pki.OpenDir(cfg.State)
 	}
 
-	wasOpen, err := volume.UndoFSGroup(cfg.State)
+	wasOpen, err := statedir.UndoFSGroup(cfg.State)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func openStateDir(cfg settings.Config, log *slog.Logger) (*pki.Dir, error) {
 	}
 
 	dir, err := pki.OpenDir(cfg.State)
-	return dir, volume.ExplainDenied(err)
+	return dir, statedir.ExplainDenied(err)
 }
 
 // adviseAddress asks for the public address of a container, whose own address machines can rarely reach.

@@ -19,7 +19,6 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/readrights"
 	"dominion/internal/overlord/server/hosts"
-	"dominion/internal/overlord/shared/health"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/sessiontable"
@@ -45,7 +44,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
 		joins := r.URL.Path == hosts.PathKeys && serving.Bearer(r) != ""
 		switch held := o.Storage.CheckNotHeld(); {
-		case health.IsProbe(r):
+		case serving.IsProbe(r):
 			probe.ServeHTTP(w, r)
 		case enrols && o.Registrar.ConfirmEphemeral(w, r) != nil:
 			serving.RefuseRequest(w, r, call.Errorf(call.Unavailable, "the overlord's store does not answer"))
@@ -69,7 +68,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 // answerProbe answers from memory. A hold after a restore counts as ready, because the machines must connect to return
 // their revocations. So does a full disk or a damaged audit log, about which operators must be able to ask.
 func (o *Overlord) answerProbe(w http.ResponseWriter, r *http.Request) {
-	health.Answer(w, r, o.Storage.DB.Away() == 0)
+	serving.AnswerProbe(w, r, o.Storage.DB.Away() == 0)
 }
 
 const maxWithMap = serving.MaxRequest + delegation.MaxFile

@@ -11,7 +11,7 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/overlord/server/backuparchive"
-	"dominion/internal/overlord/shared/health"
+	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/statedir"
 )
 
@@ -45,15 +45,15 @@ a login. To see why a check fails, and all other problems, run: dominion status`
 				"request https://HOST:51235/healthz")
 		}
 
-		path := health.PathLive
+		path := serving.PathLive
 		if wantsReady {
-			path = health.PathReady
+			path = serving.PathReady
 		}
 		state := cmp.Or(a.DaemonState(), backuparchive.StateOfDefaultConfig())
 
 		ctx, stop := context.WithTimeoutCause(ctx, healthTimeout, errors.New("timeout after 20s"))
 		defer stop()
-		if err := health.Ask(ctx, filepath.Join(state, statedir.Socket), path); err != nil {
+		if err := serving.AskProbe(ctx, filepath.Join(state, statedir.Socket), path); err != nil {
 			return err
 		}
 		return a.Text("ok\n")

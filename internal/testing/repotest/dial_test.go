@@ -14,7 +14,7 @@ var (
 	mayOpenConnections = regexp.MustCompile(`^internal/(wire/dial|modules|sys/(bus|sockets)|machine/notify)/` +
 		`|^internal/(trust/(openid|sshagent)|store|provision/bmc)/` +
 		`|^(client/conn|internal/(sys/reload/reload|cli/host/reload))\.go$` + // They use sockets on this host.
-		`|^internal/(overlord/shared/health/|deploy/upgrade/restart\.go$)` + // So do these.
+		`|^internal/(overlord/shared/serving/probes\.go$|deploy/upgrade/restart\.go$)` + // So do these.
 		`|^client/renew\.go$|^internal/provision/provisiond/link\.go$` + // Their transports dial by package dial.
 		`|^client/(uploadlink|distance)\.go$` + // So do these.
 		`|^internal/wire/stream/operator\.go$` + // Its TLS runs inside a connection.

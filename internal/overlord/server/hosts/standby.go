@@ -19,7 +19,6 @@ import (
 	"dominion/api/apierr"
 	"dominion/call"
 	"dominion/internal/deploy/install"
-	"dominion/internal/overlord/shared/health"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/statedir"
@@ -202,8 +201,8 @@ func mayWait(k *keyring.Keys) func(tls.ConnectionState) error {
 // answer tells a client that this host stands by, with details on the socket. It also serves probes, the
 // install script, and keys and renewals to the other hosts.
 func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
-	if health.IsProbe(req) {
-		health.Answer(w, req, false)
+	if serving.IsProbe(req) {
+		serving.AnswerProbe(w, req, false)
 		return
 	}
 	if path := req.URL.Path; (path == PathKeys || path == pathRenew) && r.fromHost(req) {

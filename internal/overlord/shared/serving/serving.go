@@ -1,4 +1,4 @@
-// Package serving has the limits and helpers that the overlord's HTTP servers share.
+// Package serving has the limits and helpers that the overlord's HTTP servers share, and the answers to probes.
 package serving
 
 import (

@@ -1,4 +1,4 @@
-// Package statedir names the files in an overlord's state directory.
+// Package statedir names the files in an overlord's state directory, and makes that directory private.
 package statedir
 
 import (

@@ -1,4 +1,4 @@
-package volume_test
+package statedir_test
 
 import (
 	"errors"
@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/shared/volume"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 const (
@@ -69,7 +69,7 @@ func TestOnlyAnEmptyDirectoryIsClaimed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			top := makeTree(t, tt.mode, tt.files...)
-			must(t, volume.ClaimEmpty(top))
+			must(t, statedir.ClaimEmpty(top))
 			wantModes(t, top, file{".", dir | tt.want})
 		})
 	}
@@ -82,7 +82,7 @@ func TestModesFromBeforeTheMountReturn(t *testing.T) {
 	outside := makeTree(t, 0o700, file{"shared", 0o660})
 	must(t, os.Symlink(filepath.Join(outside, "shared"), filepath.Join(top, "link")))
 
-	if wasOpen, err := volume.UndoFSGroup(top); !wasOpen || err != nil {
+	if wasOpen, err := statedir.UndoFSGroup(top); !wasOpen || err != nil {
 		t.Errorf("UndoFSGroup = %t, %v; want true", wasOpen, err)
 	}
 	wantModes(t, top, file{".", dir | 0o700},
@@ -94,7 +94,7 @@ func TestModesFromBeforeTheMountReturn(t *testing.T) {
 func TestOtherOpenModesAreNoFSGroup(t *testing.T) {
 	for _, mode := range []fs.FileMode{dir | 0o770, dir | 0o755, mounted | 0o775, mounted | 0o777} {
 		top := makeTree(t, mode, file{"tls.key", 0o660})
-		if wasOpen, err := volume.UndoFSGroup(top); wasOpen || err != nil {
+		if wasOpen, err := statedir.UndoFSGroup(top); wasOpen || err != nil {
 			t.Errorf("UndoFSGroup with mode %v = %t, %v; want false", mode, wasOpen, err)
 		}
 		wantModes(t, top, file{".", mode}, file{"tls.key", 0o660})
@@ -107,13 +107,13 @@ func TestOtherOpenModesAreNoFSGroup(t *testing.T) {
 
 	top := makeTree(t, mounted|0o770, file{"tls.key", 0o660})
 	must(t, os.Chown(filepath.Join(top, "tls.key"), stranger, -1))
-	if _, err := volume.UndoFSGroup(top); err == nil || !strings.Contains(err.Error(), "tls.key belongs to uid 54321") {
+	if _, err := statedir.UndoFSGroup(top); err == nil || !strings.Contains(err.Error(), "tls.key belongs to uid 54321") {
 		t.Errorf("UndoFSGroup with the file of another user = %v", err)
 	}
 	wantModes(t, top, file{".", mounted | 0o770})
 
 	must(t, errors.Join(os.Chown(top, -1, stranger), os.Chmod(top, mounted|0o770)))
-	if wasOpen, err := volume.UndoFSGroup(top); wasOpen || err != nil {
+	if wasOpen, err := statedir.UndoFSGroup(top); wasOpen || err != nil {
 		t.Errorf("UndoFSGroup with another group = %t, %v; want false", wasOpen, err)
 	}
 }

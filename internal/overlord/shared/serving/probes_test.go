@@ -1,4 +1,4 @@
-package health_test
+package serving_test
 
 import (
 	"errors"
@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/overlord/shared/health"
+	"dominion/internal/overlord/shared/serving"
 )
 
 func serveOnSocket(t *testing.T, handler http.HandlerFunc) string {
@@ -32,13 +32,13 @@ func TestOnlyReadinessFailsOnAHostThatRuns(t *testing.T) {
 		isReady bool
 		want    error
 	}{
-		{health.PathLive, true, nil},
-		{health.PathLive, false, nil},
-		{health.PathReady, true, nil},
-		{health.PathReady, false, health.ErrNotReady},
+		{serving.PathLive, true, nil},
+		{serving.PathLive, false, nil},
+		{serving.PathReady, true, nil},
+		{serving.PathReady, false, serving.ErrNotReady},
 	} {
-		socket := serveOnSocket(t, func(w http.ResponseWriter, r *http.Request) { health.Answer(w, r, tt.isReady) })
-		if err := health.Ask(t.Context(), socket, tt.path); !errors.Is(err, tt.want) {
+		socket := serveOnSocket(t, func(w http.ResponseWriter, r *http.Request) { serving.AnswerProbe(w, r, tt.isReady) })
+		if err := serving.AskProbe(t.Context(), socket, tt.path); !errors.Is(err, tt.want) {
 			t.Errorf("Ask(%s) with isReady %t = %v; want %v", tt.path, tt.isReady, err, tt.want)
 		}
 	}
@@ -49,7 +49,7 @@ func TestAskFailsWithoutAnAnswerToTheProbe(t *testing.T) {
 		filepath.Join(t.TempDir(), "none"): "does not answer",
 		serveOnSocket(t, http.NotFound):    "status 404",
 	} {
-		if err := health.Ask(t.Context(), socket, health.PathLive); err == nil || !strings.Contains(err.Error(), want) {
+		if err := serving.AskProbe(t.Context(), socket, serving.PathLive); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Ask = %v; want %q", err, want)
 		}
 	}

@@ -1,6 +1,4 @@
-// Package volume makes a state directory private where a container engine or a plain mkdir has left it open. It only
-// takes permissions away. Package pki then refuses every directory that is still open.
-package volume
+package statedir
 
 import (
 	"errors"
@@ -10,6 +8,9 @@ import (
 	"slices"
 	"syscall"
 )
+
+// This file makes a state directory private where a container engine or a plain mkdir has left it open. It only takes
+// permissions away. Package pki then refuses every directory that is still open.
 
 const (
 	privateMode = 0o700

@@ -1,6 +1,4 @@
-// Package health answers the probes of balancers and container engines, and asks them for the command line. A probe
-// needs no certificate, so its answer has one bit: no name, version, count or reason.
-package health
+package serving
 
 import (
 	"context"
@@ -11,7 +9,8 @@ import (
 	"net/http"
 )
 
-// These are the paths of the two probes, on the overlord's port and on its socket.
+// These are the paths of the two probes of balancers and container engines, on the overlord's port and on its socket.
+// A probe needs no certificate, so its answer has one bit: no name, version, count or reason.
 const (
 	// PathLive succeeds whenever the process serves requests. A restart cures nothing else.
 	PathLive = "/healthz"
@@ -22,11 +21,11 @@ const (
 // ErrNotReady means that the overlord runs, and has answered PathReady with no.
 var ErrNotReady = errors.New("the overlord is not ready: it stands by, or cannot reach its database")
 
-// IsProbe reports whether a request is for Answer. The method does not matter, because balancers differ in it.
+// IsProbe reports whether a request is for AnswerProbe. The method does not matter, because balancers differ in it.
 func IsProbe(r *http.Request) bool { return r.URL.Path == PathLive || r.URL.Path == PathReady }
 
-// Answer answers a probe. It reads no body, and logs nothing.
-func Answer(w http.ResponseWriter, r *http.Request, isReady bool) {
+// AnswerProbe answers a probe. It reads no body, and logs nothing.
+func AnswerProbe(w http.ResponseWriter, r *http.Request, isReady bool) {
 	status, text := http.StatusOK, "ok\n"
 	if r.URL.Path == PathReady && !isReady {
 		status, text = http.StatusServiceUnavailable, "not ready\n"
@@ -38,8 +37,8 @@ func Answer(w http.ResponseWriter, r *http.Request, isReady bool) {
 	_, _ = io.WriteString(w, text) // The prober may have left.
 }
 
-// Ask sends the probe with this path to the socket of an overlord, and returns nil if it succeeds.
-func Ask(ctx context.Context, socket, path string) error {
+// AskProbe sends the probe with this path to the socket of an overlord, and returns nil if it succeeds.
+func AskProbe(ctx context.Context, socket, path string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://overlord"+path, http.NoBody)
 	if err != nil {
 		return err
