@@ -19,7 +19,8 @@ func TestPagesNameRealPaths(t *testing.T) {
 	paths := regexp.MustCompile("`((?:internal|cmd|tools)/[\\w/*.-]+|[a-z]+/[\\w/*]+\\.go)`")
 	designs, _ := filepath.Glob(top + "/internal/*/DESIGN.md") // the pattern is valid
 	nested, _ := filepath.Glob(top + "/internal/*/*/DESIGN.md")
-	designs = append(designs, nested...)
+	ofParts, _ := filepath.Glob(top + "/internal/overlord/*/*/DESIGN.md")
+	designs = slices.Concat(designs, nested, ofParts)
 	develop := top + "/docs/develop/"
 	for _, page := range append(designs, develop+"architecture.md", develop+"extending.md", top+"/CONTRIBUTING.md") {
 		text, err := os.ReadFile(page)
