@@ -20,7 +20,7 @@ func opened(t *testing.T) *Overlord {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := open(t.Context(), cfg, slog.New(slog.DiscardHandler), nil)
+	o, err := open(t.Context(), cfg, &reloads{started: cfg}, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 		PendingRequests: uint64(pending), LogId: o.Storage.LogID(), LogSize: uint64(o.Storage.LogSize()), AuditProblem: o.Storage.AuditProblem(),
 		RunningJobs: uint64(o.jobs.Table.Count()), RevocationNumber: o.access.Revocations().Number(), RootKeyHere: o.Keys.Root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.Keys.Pin(),
 		Parent: o.Parent.Status(), RootHost: o.rootHostPB(), Delegate: delegates, Nodes: nodes,
-		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.notices(),
+		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(), Notices: o.AllParts.ListNotices(),
 	}
 	out.OneFleet = brief.OneFleet
 	out.StoreBytes = o.measureStore(ctx)

@@ -96,7 +96,7 @@ func openIdle(t *testing.T, cfg settings.Config) *idle {
 	cfg, err := cfg.WithDefaults()
 	must(t, err)
 	o := new(idle)
-	o.Overlord, err = open(store.WithInjector(t.Context(), &o.faults), cfg, o.log.logger(), nil)
+	o.Overlord, err = open(store.WithInjector(t.Context(), &o.faults), cfg, &reloads{started: cfg}, o.log.logger(), nil)
 	must(t, err)
 	o.Life = t.Context()
 	t.Cleanup(func() {

@@ -26,7 +26,7 @@ func TestIssuersAreInTheStore(t *testing.T) {
 	// start gives the present issuing CA, and whether one of before is known.
 	start := func(before *x509.Certificate) (present *x509.Certificate, known bool) {
 		t.Helper()
-		o, err := open(context.WithoutCancel(t.Context()), cfg, slog.New(slog.DiscardHandler), nil)
+		o, err := open(context.WithoutCancel(t.Context()), cfg, &reloads{started: cfg}, slog.New(slog.DiscardHandler), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -110,7 +110,7 @@ func (o *Overlord) metricsHandler(hasLogin bool) http.Handler {
 		// The parts come after the registry, and share its timeout. So a store that hangs costs that time only once.
 		ctx, stop := o.LimitCollecting(r.Context())
 		defer stop()
-		all := prometheus.Gatherers{o.Metrics, scrape.Gatherer(ctx, o.parts...)}
+		all := prometheus.Gatherers{o.Metrics, scrape.Gatherer(ctx, o.AllParts...)}
 		promhttp.HandlerFor(all, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
 }

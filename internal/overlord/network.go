@@ -146,7 +146,7 @@ func (o *Overlord) newServer() *http.Server {
 	}
 	mux := http.NewServeMux()
 	mux.Handle(o.Registrar.Handler())
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		if part.Mount != nil {
 			part.Mount(mux, connect.WithHandlerOptions(opts...))
 		}

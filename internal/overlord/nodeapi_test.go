@@ -27,7 +27,7 @@ func TestNodesAndPolicy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := open(t.Context(), cfg, slog.New(slog.DiscardHandler), nil)
+	o, err := open(t.Context(), cfg, &reloads{started: cfg}, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestNodeNamesAreNobodysElse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := open(t.Context(), cfg, slog.New(slog.DiscardHandler), nil)
+	o, err := open(t.Context(), cfg, &reloads{started: cfg}, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,16 +7,6 @@ import (
 	"dominion/api/apipb"
 )
 
-// notices lists what the parts say about the things that an administrator has set up.
-func (o *Overlord) notices() (all []*apipb.Notice) {
-	for _, part := range o.parts {
-		if part.Notices != nil {
-			all = append(all, part.Notices()...)
-		}
-	}
-	return all
-}
-
 func (o *Overlord) adviseStrictOrders() []*apipb.Notice {
 	if o.Config.StrictOrders {
 		return nil
@@ -30,7 +20,7 @@ func (o *Overlord) adviseStrictOrders() []*apipb.Notice {
 // raiseNotices keeps one event open for each subject that has a problem.
 func (o *Overlord) raiseNotices(ctx context.Context) error {
 	o.updateSettled()
-	return o.events.RaiseNotices(ctx, append(o.notices(), o.jobs.Cleanups.SumUp(ctx)...))
+	return o.events.RaiseNotices(ctx, append(o.AllParts.ListNotices(), o.jobs.Cleanups.SumUp(ctx)...))
 }
 
 // listOwnProblems returns the problems of dominion status for the parent, which lists the machines' states itself.
@@ -44,7 +34,7 @@ func (o *Overlord) listOwnProblems(ctx context.Context) (all []*apipb.Notice) {
 	add("store", apipb.NoticeFailure, cmp.Or(o.Storage.Problem(), o.jobs.DiskProblem()))
 	add("warning", apipb.NoticeWarning, o.warnings(ctx))
 
-	for _, n := range o.notices() {
+	for _, n := range o.AllParts.ListNotices() {
 		if n.IsProblem() {
 			all = append(all, n)
 		}

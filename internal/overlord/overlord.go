@@ -54,7 +54,6 @@ type Overlord struct {
 	activeSince time.Time // activeSince is when the parts started. Core.Started includes the time as a standby.
 	settling    settling
 
-	parts    []core.Part
 	sessions sessions
 	reloads  *reloads
 
@@ -117,7 +116,7 @@ func runOnce(ctx context.Context, config *settings.Config, rl *reloads, log *slo
 		ln = hosts.NewPort(ln)
 	}
 	stopChecking := rl.checkUntilActive(ctx, log)
-	o, err := open(ctx, cfg, log, ln)
+	o, err := open(ctx, cfg, rl, log, ln)
 	stopChecking()
 	if err != nil && ln != nil {
 		ln.Close()
@@ -129,7 +128,6 @@ func runOnce(ctx context.Context, config *settings.Config, rl *reloads, log *slo
 		return err
 	}
 	defer func() { err = errors.Join(err, o.close()) }()
-	o.reloads = rl
 	if ln == nil {
 		if ln, err = listen(cfg); err != nil {
 			return err
@@ -247,12 +245,14 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 }
 
 // open loads the state directory and the store, and creates them at the first start.
-func open(ctx context.Context, cfg settings.Config, log *slog.Logger, ln net.Listener) (_ *Overlord, err error) {
+func open(
+	ctx context.Context, cfg settings.Config, rl *reloads, log *slog.Logger, ln net.Listener,
+) (_ *Overlord, err error) {
 	dir, err := openStateDir(cfg, log)
 	if err != nil {
 		return nil, err
 	}
-	o, err := newOverlord(core.New(cfg, dir, log))
+	o, err := newOverlord(core.New(cfg, dir, log), rl)
 	if err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
@@ -291,7 +291,7 @@ func open(ctx context.Context, cfg settings.Config, log *slog.Logger, ln net.Lis
 		return nil, err
 	}
 	o.Directory = directory.NewKeeper(&o.Config, &o.Fleet, o.Storage)
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		o.Directory.Follow(part.Life)
 	}
 	if err := o.OpenClock(ctx); err != nil {

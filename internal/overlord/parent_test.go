@@ -102,7 +102,7 @@ func startedAt(t testing.TB, cfg settings.Config, listen string) (o *Overlord, s
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	if o, err = open(ctx, cfg, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
+	if o, err = open(ctx, cfg, &reloads{started: cfg}, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
 		cancel()
 		t.Fatal(err)
 	}

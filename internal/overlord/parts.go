@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"dominion/api/apipb"
 	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/cluster"
@@ -47,10 +46,10 @@ func (o *Overlord) listParts() []core.Part {
 		o.access.Part(),
 		o.rosters.Part(),
 		o.signOn.Part(),
-		{Notices: func() []*apipb.Notice { return o.reloads.Notices() }}, // Run replaces o.reloads.
+		{Notices: o.reloads.Notices},
 		o.events.Part(),
 		o.alerts.Part(),
-		o.jobs.Cleanups.Part(),
+		cleanups.NewAPI(o.jobs.Cleanups, o.jobs.ListRunningSteps, o.schedules.ListRunningSteps).Part(),
 		o.jobs.Part(),
 		{Notices: o.warnOfDamagedStops},
 		o.machines.Part(),
@@ -64,7 +63,7 @@ func (o *Overlord) listParts() []core.Part {
 		o.rules.Part(),
 		o.schedules.Part(),
 		o.jobs.Methods.Part(),
-		o.files.Part(),
+		files.NewSender(o.files, o.jobs.FilesOf, o.nodes.OpenBelow).Part(),
 		o.nodes.Part(),
 		o.streams.Part(),
 		o.tree.Part(),
@@ -74,7 +73,7 @@ func (o *Overlord) listParts() []core.Part {
 		previews.New(o.targets, o.machines, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
-		{Collect: o.collectProblems},
+		{Collect: o.collectProblems, ProblemsForParent: o.listOwnProblems},
 		{Collect: o.collectStoreSize},
 		o.declareFleetPart(),
 		o.declareAuditPart(),
@@ -82,12 +81,12 @@ func (o *Overlord) listParts() []core.Part {
 }
 
 // newOverlord creates the parts that call each other, in dependency order.
-func newOverlord(co *core.Core) (*Overlord, error) {
+func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	m, err := methods.New(co)
 	if err != nil {
 		return nil, err
 	}
-	o := &Overlord{Core: co, access: access.New(co, m), reloads: &reloads{started: co.Config}}
+	o := &Overlord{Core: co, access: access.New(co, m), reloads: rl}
 	o.signOn = signon.New(co, o.access)
 	o.targets = targets.New(co, o.access)
 	o.routes = routes.New(co, o.access, o.targets)
@@ -99,17 +98,13 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 		Access: o.access, Events: o.events, Methods: m, Routes: o.routes, Cleanups: missed,
 	})
 	o.files = files.New(co, o.access)
-	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
-	o.jobs.Cleanups = missed
+	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files, missed)
 	o.rosters = rosters.New(co, rosters.Parts{
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs,
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})
-	o.schedules.AdmitApproval = o.rosters.AdmitSchedule
-	o.rules.ListProtected, o.schedules.ListProtected = o.rosters.ListProtected, o.rosters.ListProtected
 	o.machines = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
 	o.streams = streams.New(co, o.jobs)
-	o.jobs.OnStart = o.streams.NoteStart
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
 	o.hosts = hosts.New(co, o.access, m, o.serveSession)
@@ -128,16 +123,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 		Tree: o.tree,
 	})
 
-	// The only calls from a part to a later one.
-	o.routes.ListOwnProblems = o.listOwnProblems
-	o.jobs.Cleanups.Sources = []func() []cleanups.Running{o.jobs.ListRunningSteps, o.schedules.ListRunningSteps}
-	o.files.Readable, o.files.OpenNodeFile = o.jobs.FilesOf, o.nodes.OpenBelow
-	o.jobs.OnSuccess = o.hosts.NoteMoved
-	o.certs.OnOtherLists = o.recovery.AskForLists
-	o.jobs.OnAnswer, o.jobs.AdmitOrder = o.presence.Answered, o.rosters.AdmitOrder
-
-	o.parts = o.listParts()
-	o.recovery.AllParts = o.parts
+	o.AllParts = o.listParts()
 	o.prepareSessions()
 	o.registerMetrics()
 	return o, nil
@@ -146,7 +132,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 // startParts starts the background work of all parts.
 func (o *Overlord) startParts(ctx context.Context, g *errgroup.Group) {
 	o.activeSince = time.Now()
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		if part.Run != nil {
 			g.Go(func() error { part.Run(ctx); return nil })
 		}
@@ -186,7 +172,7 @@ func (o *Overlord) repeatTask(ctx context.Context, task core.Task, feedsNotices 
 
 // collectRoutes returns the session methods that the parts answer.
 func (o *Overlord) collectRoutes() (fromMachines, fromParent []session.Route) {
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		fromMachines = append(fromMachines, part.FromMachines...)
 		fromParent = append(fromParent, part.FromParent...)
 	}

@@ -47,7 +47,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 		return err
 	}
 	o.hosts.WarnOfPolicy()
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		if part.Load == nil {
 			continue
 		}

@@ -63,7 +63,7 @@ func TestEventOpensBeforeTheDiskIsTooFullForBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, leaveFree := openOnSmallDisk(t)
 		isOpen := func(ctx context.Context) bool {
-			for _, part := range o.parts {
+			for _, part := range o.AllParts {
 				for _, task := range part.Tasks {
 					if task.What == "measure the room for backups" {
 						must(t, task.Do(ctx))

@@ -28,7 +28,7 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 	if o.recovery.MustRestart() {
 		return nil, o.Storage.CheckNotHeld() // the open jobs would send it their calls
 	}
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		if part.Admit == nil {
 			continue
 		}
@@ -59,7 +59,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 		o.Background.Go(func() { o.presence.RetireSession(old, s) })
 	}
 	o.Fleet.CloneRenamed(s.PeerHello().FormerName)
-	for _, part := range o.parts {
+	for _, part := range o.AllParts {
 		if part.Arrived != nil {
 			part.Arrived(s)
 		}

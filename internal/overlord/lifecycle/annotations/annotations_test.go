@@ -9,6 +9,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -45,7 +47,8 @@ func newService(t *testing.T) *Service {
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
 	noSchedules := func(context.Context, []string) []*apipb.Unreached { return nil }
-	return New(co, ac, jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac)), tr, noSchedules)
+	jm := jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac), cleanups.New(co, ac, events.New(co, tr)))
+	return New(co, ac, jm, tr, noSchedules)
 }
 
 func as(t *testing.T, name string) context.Context {

@@ -6,6 +6,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -32,7 +33,7 @@ func TestNewListGoesToAllWhoMayHaveIt(t *testing.T) {
 func TestMachineWithOtherListsIsAskedForThem(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		asked := make(chan string, 4)
-		o.OnOtherLists = func(s *session.Session) { asked <- s.Peer().Name }
+		o.AllParts = append(o.AllParts, core.Part{OnOtherLists: func(s *session.Session) { asked <- s.Peer().Name }})
 		others := &fleetpb.Result{Output: []byte(`{"others":true}`)}
 		conflict := &fleetpb.Result{Code: uint32(call.Conflict)}
 		o.connect(o.enrol("minion/level"), session.FeatureLists)

@@ -7,16 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dominion/api/apipb"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"
-	"dominion/internal/wire/session"
 )
 
 // Manager renews the overlord's certificates, watches those of others, and puts revocations in force.
@@ -24,7 +23,6 @@ import (
 type Manager struct {
 	*core.Core
 	Parts
-	OnOtherLists func(*session.Session) // It runs when a machine says that it holds revocations which the list lacks.
 
 	ends        atomic.Pointer[ends] // nil before the first ReadEnds
 	unlisted    atomic.Bool          // the revocation list may lack certificates that the store marks as revoked
@@ -42,15 +40,23 @@ type Manager struct {
 type Parts struct {
 	Access    *access.Control
 	Events    *events.Keeper
-	Hosts     *hosts.Host
+	Hosts     overlordHosts
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue
 	Routes    *routes.Router
 	Rules     *rules.Keeper
 	Schedules *scheduler.Keeper
 
-	// OnOperatorRemoved runs after dominion operator remove. It may be nil.
+	// OnOperatorRemoved runs after dominion operator remove.
 	OnOperatorRemoved func(ctx context.Context, name string)
+}
+
+// overlordHosts are the hosts of this overlord. *hosts.Host is the real one.
+type overlordHosts interface {
+	FindHosted() []string
+	InstallPB() *apipb.Install
+	StoreIssuers(context.Context) error
+	SaveRevocations()
 }
 
 // New returns a Manager.

@@ -168,7 +168,7 @@ func (cm *Manager) stopSignedWork(ctx context.Context, w *removal) error {
 	if w.isRemoval {
 		cm.Schedules.Halt(operator.Identity)
 	}
-	if w.isRemoval && len(operator.OtherKeys) == 0 && cm.OnOperatorRemoved != nil {
+	if w.isRemoval && len(operator.OtherKeys) == 0 {
 		cm.OnOperatorRemoved(ctx, operator.Identity.Name)
 	}
 	return cm.Rules.Revoke(ctx, w.plans[operator.Identity.Name].effects.Rules)

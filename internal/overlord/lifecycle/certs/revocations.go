@@ -268,7 +268,7 @@ func (w *listSent) takeAnswer(s *session.Session, answer []byte, err error) {
 	var told session.RevocationsResult
 	if s.PeerHas(session.FeatureLists) &&
 		(call.CodeOf(err) == call.Conflict || json.Unmarshal(answer, &told) == nil && told.Others) {
-		w.cm.OnOtherLists(s)
+		w.cm.AllParts.NoteOtherLists(s)
 	} else if err != nil {
 		w.cm.Log.Error("a minion does not accept the revocation list", "machine", s.Peer().Name, "why", err.Error())
 	}

@@ -19,6 +19,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
@@ -64,10 +65,14 @@ func newSite(t *testing.T) *site {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
+	ek := events.New(co, tr)
+	ck := cleanups.New(co, ac, ek)
 	cm := New(co, Parts{
-		Access: ac, Events: events.New(co, tr), Hosts: hosts.New(co, ac, m, nil),
-		Jobs: jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Methods: m, Routes: rt, Rules: rules.New(co, ac, tr),
-		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Methods: m, Routes: rt}),
+		Access: ac, Events: ek, Hosts: hosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: rules.New(co, ac, tr),
+		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
+
+		OnOperatorRemoved: func(context.Context, string) {},
 	})
 	co.Registrar, err = enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),

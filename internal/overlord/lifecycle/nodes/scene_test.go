@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -47,7 +48,9 @@ func newIdleScene(t *testing.T) *scene {
 	}
 	ac := access.New(co, catalogue)
 	tr, f := targets.New(co, ac), files.New(co, ac)
-	ns := New(co, ac, tr, f, jobs.New(co, ac, catalogue, tr, nil, f), events.New(co, tr), strings.Fields)
+	ek := events.New(co, tr)
+	jm := jobs.New(co, ac, catalogue, tr, nil, f, cleanups.New(co, ac, ek))
+	ns := New(co, ac, tr, f, jm, ek, strings.Fields)
 	t.Cleanup(func() {
 		co.Background.Wait()
 		ns.Close()

@@ -12,7 +12,8 @@ import (
 // Part adds the watch over offline and refusing machines to the daemon.
 func (w *Watcher) Part() core.Part {
 	return core.Part{
-		Load: func(ctx context.Context) error { return errors.Join(w.LoadRefusals(ctx), w.Load(ctx)) },
+		OnAnswer: w.Answered,
+		Load:     func(ctx context.Context) error { return errors.Join(w.LoadRefusals(ctx), w.Load(ctx)) },
 		Arrived: func(s *session.Session) {
 			if st, ok := w.Fleet.State(s.Peer().Name); ok && st.Refusal.NeedsRecheck() {
 				w.AskAgain(s)

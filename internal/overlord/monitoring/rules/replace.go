@@ -22,7 +22,7 @@ func (k *Keeper) checkReplacement(ctx context.Context, doc rules.Opened, members
 		return nil
 	}
 
-	protected := k.ListProtected(ctx)
+	protected := k.AllParts.Roster().ListProtected(ctx)
 	if doc.Group == rules.Everybody {
 		members = protected // They include the machines of sub-overlords.
 	}

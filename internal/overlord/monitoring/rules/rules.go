@@ -51,8 +51,6 @@ const (
 // Keeper keeps the signed rules of groups. It serves dominion.v1.RuleService.
 type Keeper struct {
 	*core.Core
-	// ListProtected returns the sorted machines that may have a roster. It is required once there is one.
-	ListProtected func(context.Context) []string
 
 	access  *access.Control
 	judge   *recheck.Judge

@@ -19,12 +19,9 @@ import (
 	"dominion/internal/overlord/shared/directory"
 )
 
-// Keeper serves dominion.v1.CleanupService.
+// Keeper opens and closes the events of missing cleanup.
 type Keeper struct {
 	*core.Core
-	// Sources list the running steps of the parts that have some. The owner sets them.
-	Sources []func() []Running
-
 	access *access.Control
 	events *events.Keeper
 
@@ -40,13 +37,24 @@ func New(co *core.Core, ac *access.Control, ek *events.Keeper) *Keeper {
 	return &Keeper{Core: co, access: ac, events: ek}
 }
 
+// API serves dominion.v1.CleanupService.
+type API struct {
+	*Keeper
+	sources []func() []Running
+}
+
+// NewAPI returns an API. Each source lists the running steps of a part that has some.
+func NewAPI(k *Keeper, sources ...func() []Running) API {
+	return API{Keeper: k, sources: sources}
+}
+
 // Part adds the events of missing cleanup to the daemon.
-func (k *Keeper) Part() core.Part {
+func (a API) Part() core.Part {
 	return core.Part{
-		Life: directory.Hooks{directory.Renamed: k.moveEvents},
-		Load: k.loadAffected,
+		Life: directory.Hooks{directory.Renamed: a.moveEvents},
+		Load: a.loadAffected,
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
-			mux.Handle(apipbconnect.NewCleanupServiceHandler(k, options))
+			mux.Handle(apipbconnect.NewCleanupServiceHandler(a, options))
 		},
 	}
 }

@@ -31,12 +31,8 @@ type Result struct {
 	Salt []byte
 }
 
-// NoteResults opens and closes events. Call it before the results are stored: a repeated result changes nothing. k
-// may be nil.
+// NoteResults opens and closes events. Call it before the results are stored: a repeated result changes nothing.
 func (k *Keeper) NoteResults(ctx context.Context, results ...Result) error {
-	if k == nil {
-		return nil
-	}
 	var reports []report
 	for _, r := range results {
 		reports = append(reports, k.listReports(r)...)

@@ -31,7 +31,7 @@ type Running struct {
 }
 
 // ListRunningSteps implements CleanupServiceHandler.
-func (k *Keeper) ListRunningSteps(
+func (a API) ListRunningSteps(
 	ctx context.Context, req *connect.Request[apipb.ListRunningStepsRequest],
 ) (*connect.Response[apipb.ListRunningStepsResponse], error) {
 	maintained, err := target.Unfold(req.Msg.Maintained)
@@ -41,7 +41,7 @@ func (k *Keeper) ListRunningSteps(
 	slices.Sort(maintained)
 
 	var found []*apipb.RunningSteps
-	for _, list := range k.Sources {
+	for _, list := range a.sources {
 		for _, r := range list() {
 			machines := caller.ViewOf(ctx).Select(policy.Facts, r.selectMachines(req.Msg, maintained))
 			if len(machines) > 0 {

@@ -17,7 +17,7 @@ import (
 
 const anUpload = "uploads/0123456789abcdef0123456789abcdef"
 
-func ask(t *testing.T, sv *Service, c caller.Caller, method, path string, body io.Reader) string {
+func ask(t *testing.T, sv *Sender, c caller.Caller, method, path string, body io.Reader) string {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(caller.With(t.Context(), c), method, serving.PathFiles+path, body)
 	sv.Handler().ServeHTTP(w, r)

@@ -17,7 +17,7 @@ func appendToBatch(batch []byte, d blob.Digest, content string) []byte {
 	return append(bundle.Header{Digest: d, Size: int64(len(content))}.Append(batch), content...)
 }
 
-func postBatch(t *testing.T, sv *Service, c caller.Caller, batch []byte) string {
+func postBatch(t *testing.T, sv *Sender, c caller.Caller, batch []byte) string {
 	body := bundle.NewShrinker(bytes.NewReader(batch), bundle.Far)
 	return ask(t, sv, c, http.MethodPost, "batches/"+strings.Repeat("0", 32), body)
 }

@@ -38,15 +38,10 @@ const (
 	blobChunk     = 64 << 10
 )
 
-// Service takes files from operators, and sends them to the machines that may read them.
+// Service takes files from operators, and keeps them for the machines that may read them.
 type Service struct {
 	*core.Core
 	Blobs *blob.Store // nil before Open
-
-	// Readable returns the copies that the open jobs of an order let a peer read.
-	Readable func(order call.JobID, peer pki.Identity) []*Copy
-	// OpenNodeFile opens a file of provisioning that a sub-overlord was granted.
-	OpenNodeFile func(ctx context.Context, peer, path string, d blob.Digest) (io.ReadSeekCloser, int64, error)
 
 	access    *access.Control
 	sentBytes prometheus.Counter
@@ -64,7 +59,7 @@ type Service struct {
 	copies map[blob.Digest]*Copy
 }
 
-// New returns a Service. The caller sets Readable and OpenNodeFile.
+// New returns a Service.
 func New(co *core.Core, ac *access.Control) *Service {
 	return &Service{
 		Core: co, access: ac, sentBytes: co.Counter("dominion_blob_sent_bytes_total", "Bytes of files sent to machines and sub-overlords."),
@@ -145,7 +140,7 @@ func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
 }
 
 // sendRequested sends the requested files in one stream, from the requested offset in the first.
-func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uint64, args []byte) error {
+func (sv *Sender) sendRequested(ctx context.Context, s *session.Session, id uint64, args []byte) error {
 	in, digests, err := parseBlobArgs(args)
 	if err != nil {
 		return err
@@ -202,7 +197,7 @@ func parseBlobArgs(args []byte) (in session.BlobArgs, digests []blob.Digest, err
 }
 
 // sendFile sends one file if the peer may read it now. A refusal opens no stream.
-func (sv *Service) sendFile(
+func (sv *Sender) sendFile(
 	ctx context.Context, s *session.Session, d blob.Digest, in session.BlobArgs,
 	openStream func() (*session.Stream, error),
 ) error {
@@ -234,7 +229,7 @@ func (sv *Service) sendFile(
 }
 
 // openFor opens a file if the peer may read it now.
-func (sv *Service) openFor(ctx context.Context, peer pki.Identity, d blob.Digest, job string) (io.ReadSeekCloser, int64, error) {
+func (sv *Sender) openFor(ctx context.Context, peer pki.Identity, d blob.Digest, job string) (io.ReadSeekCloser, int64, error) {
 	if job != "" {
 		return sv.openCopied(ctx, peer, d, job)
 	}
@@ -242,7 +237,7 @@ func (sv *Service) openFor(ctx context.Context, peer pki.Identity, d blob.Digest
 	if peer.Role != pki.Overlord || !ok {
 		return nil, 0, call.Errorf(call.Denied, "%s may not read %s now", peer, d)
 	}
-	return sv.OpenNodeFile(ctx, peer.Name, path, d)
+	return sv.openNodeFile(ctx, peer.Name, path, d)
 }
 
 // send writes the rest of a file to a stream.
@@ -277,7 +272,7 @@ func errCutOff(err error) error {
 }
 
 // ServeBlob answers session.blob. It is exempt from the usual rate limit, as there may be many files.
-func (sv *Service) ServeBlob(s *session.Session, id uint64, c *fleetpb.Call) {
+func (sv *Sender) ServeBlob(s *session.Session, id uint64, c *fleetpb.Call) {
 	leave, err := sv.acquireStream(s.Peer())
 	if err != nil {
 		sv.Reply(s, id, nil, err)

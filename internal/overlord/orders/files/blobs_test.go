@@ -30,8 +30,8 @@ import (
 
 const cacheSize = 10_000 // bytes
 
-// newService returns an open Service, which needs no store.
-func newService(t *testing.T) *Service {
+// newService returns the Sender of an open Service, which needs no store.
+func newService(t *testing.T) *Sender {
 	t.Helper()
 	dir, err := pki.OpenDir(filepath.Join(t.TempDir(), "state"))
 	must(t, err)
@@ -43,7 +43,7 @@ func newService(t *testing.T) *Service {
 	must(t, sv.Close()) // A start that fails early closes a Service that was never opened.
 	must(t, sv.Open())
 	t.Cleanup(func() { co.Background.Wait(); sv.Close(); dir.Close() })
-	return sv
+	return NewSender(sv, func(call.JobID, pki.Identity) []*Copy { return nil }, nil)
 }
 
 func digestOf(content string) blob.Digest { return sha256.Sum256([]byte(content)) }
@@ -57,8 +57,8 @@ type nodeFile struct {
 func (nodeFile) Close() error { return nil }
 
 // grantFile lets the peer low read a file that claims to have size bytes.
-func grantFile(sv *Service, f nodeFile, size int64) string {
-	sv.OpenNodeFile = func(context.Context, string, string, blob.Digest) (io.ReadSeekCloser, int64, error) {
+func grantFile(sv *Sender, f nodeFile, size int64) string {
+	sv.openNodeFile = func(context.Context, string, string, blob.Digest) (io.ReadSeekCloser, int64, error) {
 		return f, size, nil
 	}
 	sv.Grant("low", "/vmlinuz", digestOf("kernel"))

@@ -138,12 +138,12 @@ func (c *Copy) End() {
 }
 
 // openCopied opens a file that an open order lets a peer read.
-func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Digest, text string) (io.ReadSeekCloser, int64, error) {
+func (sv *Sender) openCopied(ctx context.Context, peer pki.Identity, d blob.Digest, text string) (io.ReadSeekCloser, int64, error) {
 	id, err := call.ParseJobID(text)
 	if err != nil {
 		return nil, 0, call.Errorf(call.Invalid, "%v", err)
 	}
-	return Copies(sv.Readable(id, peer)).Open(ctx, peer, d, text)
+	return Copies(sv.readable(id, peer)).Open(ctx, peer, d, text)
 }
 
 // Open opens one of the files for a peer, and returns its size. text is the id of their order.

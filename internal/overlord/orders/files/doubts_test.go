@@ -16,7 +16,7 @@ func TestOnlyAFileOfAnUnconfirmedOrderIsVerified(t *testing.T) {
 		sv, d := newService(t), digestOf("data")
 		ask(t, sv, root, http.MethodPut, anUpload+"?offset=0", strings.NewReader("data"))
 		ask(t, sv, root, http.MethodPost, anUpload+"?size=4&digest="+d.String(), nil)
-		copies := Copies{{b: sv, manifest: d, size: 4}}
+		copies := Copies{{b: sv.Service, manifest: d, size: 4}}
 		f, _, err := copies.Open(t.Context(), root.Identity, d, "this order")
 		must(t, err)
 		f.Close()

@@ -52,7 +52,7 @@ func TestOrderThatWaitsForItsTimeHasNoHint(t *testing.T) {
 func TestHintsForALargeFleetAreBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		h := &Hint{sv: newService(t), files: make([]byte, bundle.MaxHintContent)}
+		h := &Hint{sv: newService(t).Service, files: make([]byte, bundle.MaxHintContent)}
 		released, _ := sessiontest.Link(t, "minion/released", nil, nil)
 		if h.ForDelegate(released) != nil {
 			t.Error("a released agent gets a hint")

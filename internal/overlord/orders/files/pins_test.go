@@ -18,7 +18,7 @@ import (
 	"dominion/internal/work/steps"
 )
 
-func upload(t *testing.T, sv *Service, content string) blob.Digest {
+func upload(t *testing.T, sv *Sender, content string) blob.Digest {
 	t.Helper()
 	_, err := sv.Blobs.Receive(t.Context(), blob.UploadID{1}, 0, strings.NewReader(content))
 	must(t, err)
@@ -44,7 +44,7 @@ func planOf(t *testing.T, method string, in any) *job.Plan {
 	return &job.Plan{Order: &call.Order{Method: method}, Request: job.Request{Spec: job.Spec{Args: args}}}
 }
 
-func beginCopy(t *testing.T, sv *Service, manifest string) *Copy {
+func beginCopy(t *testing.T, sv *Sender, manifest string) *Copy {
 	t.Helper()
 	in := callargs.PutIn{Manifest: digestOf(manifest).String(), ManifestSize: int64(len(manifest))}
 	return sv.BeginAll(t.Context(), planOf(t, callargs.MethodPut, in))[0]
@@ -52,9 +52,9 @@ func beginCopy(t *testing.T, sv *Service, manifest string) *Copy {
 
 // readAs reads a file as a machine of the copy does.
 func readAs(t *testing.T, c *Copy, d blob.Digest) (string, error) {
-	c.b.Readable = func(call.JobID, pki.Identity) []*Copy { return []*Copy{c} }
+	sv := NewSender(c.b, func(call.JobID, pki.Identity) []*Copy { return []*Copy{c} }, nil)
 	machine := pki.Identity{Role: pki.Minion, Name: "web1"}
-	f, _, err := c.b.openFor(t.Context(), machine, d, call.NewJobID(time.Now()).String())
+	f, _, err := sv.openFor(t.Context(), machine, d, call.NewJobID(time.Now()).String())
 	if err != nil {
 		return "", err
 	}

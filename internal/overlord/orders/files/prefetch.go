@@ -19,9 +19,9 @@ const (
 
 // prefetch downloads those of some files that a peer may read, and that are missing here. Sending a file reports its
 // errors.
-func (sv *Service) prefetch(ctx context.Context, peer pki.Identity, digests []blob.Digest, job string) {
+func (sv *Sender) prefetch(ctx context.Context, peer pki.Identity, digests []blob.Digest, job string) {
 	id, _ := call.ParseJobID(job) // No order has the zero id.
-	copies := Copies(sv.Readable(id, peer))
+	copies := Copies(sv.readable(id, peer))
 	for _, asked := range digests {
 		d, size, isMissing := copies.findDownload(ctx, asked, job)
 		weight := min(max(size, prefetchBytes/prefetchFiles), prefetchBytes)

@@ -3,6 +3,8 @@ package jobs
 import (
 	"testing"
 
+	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
@@ -11,7 +13,8 @@ import (
 func opened(t *testing.T) *Manager {
 	t.Helper()
 	co := coretest.Open(t)
-	return New(co, access.New(co, nil), nil, nil, nil, files.New(co, nil))
+	ac := access.New(co, nil)
+	return New(co, ac, nil, nil, nil, files.New(co, nil), cleanups.New(co, ac, events.New(co, nil)))
 }
 
 // What a store put back from a back-up does not know is not said to be stored.

@@ -129,7 +129,7 @@ func (r *Running) Result(s *session.Session, id uint64, body []byte) {
 	res := call.Result{
 		Machine: machine, Code: call.Code(p.Code), Detail: p.Detail, Output: p.Output, Took: job.Micros(p.TookUs),
 	}
-	r.jm.OnAnswer(s, res.Code)
+	r.jm.AllParts.NoteAnswer(s, res.Code)
 	res = r.explain(machine, res)
 	if p.OutputStream == 0 {
 		r.Run.Deliver(res)
@@ -320,10 +320,8 @@ func (jm *Manager) checkConfirmed(e module.Effect, order *call.Order) *call.Erro
 
 // begin starts a job for an operator. The job outlives the request and runs until it or the overlord ends.
 func (jm *Manager) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Output) (*Running, error) {
-	if jm.AdmitOrder != nil {
-		if err := jm.AdmitOrder(ctx, p); err != nil {
-			return nil, err
-		}
+	if err := jm.AllParts.Roster().AdmitOrder(ctx, p); err != nil {
+		return nil, err
 	}
 	c := caller.From(ctx)
 	return jm.Start(ctx, p, live, &auditpb.Record{
@@ -352,9 +350,7 @@ func (jm *Manager) Start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 	r.Inherit(p.Refused)
 	jm.Table.add(r)
 	jm.Background.Go(func() { jm.carryOut(r) })
-	if jm.OnStart != nil {
-		jm.OnStart(p.Order.Job)
-	}
+	jm.AllParts.NoteJobStart(p.Order.Job)
 	return r, nil
 }
 

@@ -55,7 +55,7 @@ func TestJobOfAnotherOperatorNeedsARightToCancel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	jm := New(co, access.New(co, catalogue), catalogue, nil, nil, nil)
+	jm := New(co, access.New(co, catalogue), catalogue, nil, nil, nil, nil)
 	coretest.WriteFile(t, co, statedir.Policy, "- {operators: carol, methods: job.cancel, targets: '*'}\n")
 	if err := jm.access.LoadPolicy(); err != nil {
 		t.Fatal(err)

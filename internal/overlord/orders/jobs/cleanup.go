@@ -40,9 +40,6 @@ func newLateCleanup(id call.JobID, machine string, told session.JobResult) clean
 
 // fetchLostCleanup reads a machine's result of a job that a restore has lost, and passes it on.
 func (jm *Manager) fetchLostCleanup(s *session.Session, id call.JobID) error {
-	if jm.Cleanups == nil {
-		return nil
-	}
 	ctx, stop := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 	defer stop()
 

@@ -2,14 +2,12 @@
 package jobs
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
-	"dominion/call"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/lostorders"
@@ -19,7 +17,6 @@ import (
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/overlord/targeting/targets"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/backlog"
 	"dominion/internal/work/job"
 )
@@ -30,14 +27,7 @@ type Manager struct {
 	*core.Core
 	Table    Table
 	Methods  *methods.Catalogue
-	OnAnswer func(*session.Session, call.Code) // runs for each result of a machine
-	// OnSuccess is told of the machines on which an order has succeeded, before that is stored. It may be nil.
-	OnSuccess func(ctx context.Context, p *job.Plan, machines []string)
-	// AdmitOrder applies the roster to the order of an operator. It may be nil.
-	AdmitOrder func(ctx context.Context, p *job.Plan) error
-	OnStart    func(order call.JobID) // OnStart runs when a new job is in Table. It may be nil.
-	// Cleanups gets the results of steps. It may be nil.
-	Cleanups *cleanups.Keeper
+	Cleanups *cleanups.Keeper // Cleanups gets the results of steps.
 
 	access  *access.Control
 	judge   *recheck.Judge
@@ -70,10 +60,14 @@ type Manager struct {
 	ordersTotal, resultsTotal prometheus.Counter
 }
 
-// New returns a Manager without jobs. The caller sets OnAnswer.
-func New(co *core.Core, ac *access.Control, m *methods.Catalogue, tr *targets.Resolver, rt *routes.Router, f *files.Service) *Manager {
+// New returns a Manager without jobs.
+func New(
+	co *core.Core, ac *access.Control, m *methods.Catalogue, tr *targets.Resolver, rt *routes.Router,
+	f *files.Service, ck *cleanups.Keeper,
+) *Manager {
 	jm := &Manager{
-		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, finishing: semaphore.NewWeighted(maxFinishing),
+		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, Cleanups: ck,
+		finishing:    semaphore.NewWeighted(maxFinishing),
 		strays:       semaphore.NewWeighted(maxStrays),
 		fetching:     semaphore.NewWeighted(maxFetching),
 		judge:        recheck.New(ac),

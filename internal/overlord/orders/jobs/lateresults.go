@@ -57,8 +57,8 @@ func (k jobKeeper) KeepResults(ctx context.Context, id call.JobID, groups []job.
 			k.r.unheard[name] = true
 		}
 	}
-	if k.r.jm.OnSuccess != nil && succeeded != nil {
-		k.r.jm.OnSuccess(ctx, k.r.Run.Plan, succeeded)
+	if succeeded != nil {
+		k.r.jm.AllParts.NoteSuccess(ctx, k.r.Run.Plan, succeeded)
 	}
 	if err := k.r.noteCleanups(ctx, groups); err != nil {
 		return err

@@ -23,6 +23,8 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
@@ -69,8 +71,8 @@ func onRig(t *testing.T, test func(t *testing.T, g *rig)) {
 		g.must(err)
 		ac := access.New(co, catalogue)
 		tr := targets.New(co, ac)
-		g.Manager = New(co, ac, catalogue, tr, routes.New(co, ac, tr), files.New(co, ac))
-		g.OnAnswer = func(*session.Session, call.Code) {}
+		ck := cleanups.New(co, ac, events.New(co, tr))
+		g.Manager = New(co, ac, catalogue, tr, routes.New(co, ac, tr), files.New(co, ac), ck)
 		g.must(g.files.Open())
 		g.heartbeat = session.NewClock(time.Second, time.Hour)
 		g.Background.Go(func() { _ = g.heartbeat.Run(g.Life) })

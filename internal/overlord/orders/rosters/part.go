@@ -16,6 +16,7 @@ import (
 // Part adds the roster and the requests for an approval to the daemon.
 func (k *Keeper) Part() core.Part {
 	return core.Part{
+		Roster:         k,
 		Life:           directory.Hooks{directory.Retired: k.forgetPeers, directory.Removed: k.forgetPeers},
 		Notices:        k.Notices,
 		RestoreEffects: k.listRestoreEffects,

@@ -18,6 +18,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -79,9 +80,10 @@ func (s *site) start(co *core.Core) {
 		IsScheduleSet: func(string) bool { return true },
 		FindRemoval:   func(string) time.Time { return time.Time{} },
 	}
-	p.Jobs = jobs.New(co, ac, catalogue, resolver, routes.New(co, ac, resolver), p.Files)
+	ck := cleanups.New(co, ac, p.Events)
+	p.Jobs = jobs.New(co, ac, catalogue, resolver, routes.New(co, ac, resolver), p.Files, ck)
 	s.Keeper = New(co, p)
-	p.Jobs.AdmitOrder = s.AdmitOrder
+	co.AllParts = core.PartList{s.Part()}
 	s.must(p.Events.Open(s.t.Context()))
 	s.must(s.Load(s.t.Context()))
 }

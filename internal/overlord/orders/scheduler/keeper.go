@@ -24,7 +24,6 @@ import (
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/store"
-	"dominion/internal/trust/roster"
 	"dominion/internal/wire/session"
 )
 
@@ -32,10 +31,6 @@ import (
 type Keeper struct {
 	*core.Core
 	Parts
-	// ListProtected returns the sorted machines that may have a roster. It is required once there is one.
-	ListProtected func(context.Context) []string
-	// AdmitApproval refuses evidence whose approvals no longer count. It may be nil.
-	AdmitApproval func(e *roster.Evidence, signed, removed time.Time) error
 
 	judge  *recheck.Judge
 	sender *delivery.Sender
@@ -62,11 +57,10 @@ type Keeper struct {
 
 // Parts are the components that a Keeper needs. All are required.
 type Parts struct {
-	Access  *access.Control
-	Events  *events.Keeper
-	Methods *methods.Catalogue
-	Routes  *routes.Router
-	// Cleanups gets the results of runs. It may be nil.
+	Access   *access.Control
+	Events   *events.Keeper
+	Methods  *methods.Catalogue
+	Routes   *routes.Router
 	Cleanups *cleanups.Keeper
 }
 

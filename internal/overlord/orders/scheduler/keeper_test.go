@@ -13,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
@@ -44,7 +45,10 @@ func withSite(t *testing.T, test func(*testing.T, *site)) {
 		s.must(err)
 		ac := access.New(co, m)
 		tr := targets.New(co, ac)
-		s.Keeper = New(co, Parts{Access: ac, Events: events.New(co, tr), Methods: m, Routes: routes.New(co, ac, tr)})
+		ek := events.New(co, tr)
+		s.Keeper = New(co, Parts{
+			Access: ac, Events: ek, Methods: m, Routes: routes.New(co, ac, tr), Cleanups: cleanups.New(co, ac, ek),
+		})
 		s.restart()
 		s.must(s.set("ping", 365*day))
 		test(t, s)

@@ -10,10 +10,7 @@ import (
 
 // admitApproval keeps an approval from before a removal from bringing a schedule back. old may be nil.
 func (k *Keeper) admitApproval(e, old *entry) error {
-	if k.AdmitApproval == nil {
-		return nil
-	}
-	return k.AdmitApproval(e.Claim.Evidence, e.From, findRemoval(old))
+	return k.AllParts.Roster().AdmitSchedule(e.Claim.Evidence, e.From, findRemoval(old))
 }
 
 // FindRemoval returns when a schedule was removed. The time is zero if it is unknown or was set again.
@@ -47,7 +44,7 @@ func (k *Keeper) checkReplacement(ctx context.Context, e *entry) error {
 	}
 	x := recheck.Replacement{
 		Old: old.work, New: next, Machines: e.Among(slices.Concat(old.allowed, old.pausedOn)),
-		ListProtected: k.ListProtected,
+		ListProtected: k.AllParts.Roster().ListProtected,
 	}
 	return k.judge.CheckReplacement(ctx, x, "the schedule "+e.Name,
 		"a person of the roster who has the right can make this change; "+

@@ -8,6 +8,7 @@ import (
 // Part adds the proof of a machine's enrolment to the daemon.
 func (sv *Service) Part() core.Part {
 	return core.Part{
+		OnJobStart: sv.NoteStart,
 		FromParent: []session.Route{core.AnswerParent(session.MethodEnrolment, sv.EnrolmentForParent)},
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -45,9 +47,10 @@ func newSite(t *testing.T) *site {
 	m, err := methods.New(co)
 	must(t, err)
 	ac := access.New(co, m)
-	jm := jobs.New(co, ac, m, targets.New(co, ac), nil, files.New(co, ac))
+	tr := targets.New(co, ac)
+	jm := jobs.New(co, ac, m, tr, nil, files.New(co, ac), cleanups.New(co, ac, events.New(co, tr)))
 	s := &site{Service: New(co, jm), t: t, access: ac, faults: faults, taken: make(chan *session.Duplex, 8)}
-	jm.OnStart = s.NoteStart
+	co.AllParts = append(co.AllParts, s.Part())
 	s.connect("minion/web1", takeStreams(t, s.taken))
 	return s
 }

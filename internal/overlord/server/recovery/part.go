@@ -15,8 +15,9 @@ import (
 // Part adds the recovery from a restore to the daemon.
 func (sv *Service) Part() core.Part {
 	return sv.recaller.AddTo(core.Part{
-		Arrived: sv.Arrived,
-		Notices: sv.Notices,
+		OnOtherLists: sv.AskForLists,
+		Arrived:      sv.Arrived,
+		Notices:      sv.Notices,
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodLists, func(_ context.Context, s *session.Session, _ []byte) error {
 				sv.AskForLists(s)

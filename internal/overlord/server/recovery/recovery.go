@@ -50,7 +50,6 @@ type Parts struct {
 type Service struct {
 	*core.Core
 	Parts
-	AllParts []core.Part // AllParts are asked for their RestoreEffects.
 
 	asking     *semaphore.Weighted // It limits the machines that are asked for their lists at a time.
 	asked      sync.Map            // It is the set of sessions that are being asked.

@@ -23,6 +23,7 @@ import (
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
@@ -67,18 +68,23 @@ func newSite(t *testing.T) *site {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
-	ek, hs, jm := events.New(co, tr), hosts.New(co, ac, m, nil), jobs.New(co, ac, m, tr, rt, files.New(co, ac))
+	ek := events.New(co, tr)
+	ck := cleanups.New(co, ac, ek)
+	hs := hosts.New(co, ac, m, nil)
+	jm := jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck)
 	cm := certs.New(co, certs.Parts{
 		Access: ac, Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,
 		Rules:     rules.New(co, ac, tr),
-		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
+
+		OnOperatorRemoved: func(context.Context, string) {},
 	})
 	sv := New(co, Parts{
 		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm),
 		Tree:  uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
 		Nodes: nodes.New(co, ac, tr, nil, jm, ek, nil),
 	})
-	jm.OnAnswer, cm.OnOtherLists = sv.Presence.Answered, sv.AskForLists
+	co.AllParts = append(co.AllParts, sv.Presence.Part(), sv.Part())
 	co.Registrar, err = enrol.New(enrol.Config{
 		Store: co.Storage.Enrolment(), RootCert: co.Keys.RootCert, Root: co.Keys.Root, Issuing: co.Keys.Issuing.Load(),
 		OnRevoked: cm.OnRevoked, OnRemoved: cm.OnRemoved, OnGranted: cm.OnGranted,

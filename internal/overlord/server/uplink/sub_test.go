@@ -25,6 +25,7 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
+	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/rosters"
@@ -281,17 +282,20 @@ func newSub(t *testing.T) *sub {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
+	ek := events.New(co, tr)
+	ck := cleanups.New(co, ac, ek)
 	p := Parts{
-		Access: ac, Methods: m, Routes: rt, Events: events.New(co, tr), Rules: rules.New(co, ac, tr),
-		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Routes: rt}),
-		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac)), Hosts: hosts.New(co, ac, m, nil),
+		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: rules.New(co, ac, tr),
+		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
+		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck), Hosts: hosts.New(co, ac, m, nil),
 	}
 	p.Certs = certs.New(co, certs.Parts{
 		Access: ac, Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
-		Routes: rt, Rules: p.Rules, Schedules: p.Schedules,
+		Routes: rt, Rules: p.Rules, Schedules: p.Schedules, OnOperatorRemoved: func(context.Context, string) {},
 	})
 	p.Rosters = rosters.New(co, rosters.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs})
 	s.Link = New(co, p)
+	co.AllParts = core.PartList{p.Rosters.Part()}
 
 	check(t, p.Hosts.LoadKeys())
 	co.Storage = must(storage.Open(store.WithInjector(t.Context(), &s.faults), co.Config, co.Dir, co.Keys, log, nil))

@@ -40,6 +40,11 @@ type Core struct {
 	Metrics *prometheus.Registry
 	Started time.Time
 
+	// AllParts is set once the last part exists, before anything runs. Only through it does a part call a later one.
+	AllParts PartList
+
+	// Dir is open from the start. The other fields of this group are set while the parts exist already, because parts
+	// fetch the keys from another host or from the parent, and wait for the store.
 	Dir       *pki.Dir
 	Keys      *keyring.Keys
 	Trust     *pki.Trust

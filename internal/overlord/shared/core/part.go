@@ -8,8 +8,10 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/job"
 )
 
 // Part is what one capability adds to the daemon. Every field is optional. A Part is built before the store is open.
@@ -44,6 +46,21 @@ type Part struct {
 	// RestoreEffects returns the lines for dominion recover: what the end of the hold will do to the part's state. It
 	// is called only during the hold, and may wait a few seconds for the connected machines.
 	RestoreEffects func(context.Context) ([]*apipb.RestoreEffect, error)
+
+	// Earlier parts call the hooks below through Core.AllParts.
+
+	// Roster checks work against the roster. Exactly one part has it.
+	Roster RosterGuard
+	// OnJobStart is told of each new job, once that is in the table of open jobs.
+	OnJobStart func(order call.JobID)
+	// OnAnswer is told of each result that a machine sends.
+	OnAnswer func(*session.Session, call.Code)
+	// OnSuccess is told of the machines on which an order has succeeded, before that is stored.
+	OnSuccess func(ctx context.Context, p *job.Plan, machines []string)
+	// OnOtherLists is told of a machine that holds revocations which this overlord's list lacks.
+	OnOtherLists func(*session.Session)
+	// ProblemsForParent returns problems that the parent's dominion status shows for this overlord.
+	ProblemsForParent func(context.Context) []*apipb.Notice
 }
 
 // Task is work that is repeated, on a goroutine of its own.

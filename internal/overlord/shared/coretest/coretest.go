@@ -2,6 +2,7 @@
 package coretest
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
@@ -19,7 +20,9 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/pki"
+	"dominion/internal/trust/roster"
 	"dominion/internal/wire/enrol"
+	"dominion/internal/work/job"
 )
 
 // Open returns the Core of a top overlord, with real keys and an SQLite store, and closes it at the end
@@ -53,6 +56,7 @@ func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults
 	must(t, err)
 	co = core.New(cfg, dir, log)
 	co.Life = t.Context()
+	co.AllParts = core.PartList{{Roster: NoRoster{}}}
 	co.Keys, err = keyring.Load(dir, cfg, time.Now())
 	must(t, err)
 	co.Trust, err = pki.NewTrust(co.Keys.RootCert)
@@ -121,3 +125,15 @@ func RollBack(t testing.TB, co *core.Core) {
 	_, err = co.Storage.Head(t.Context(), "m2", [][]byte{note})
 	must(t, err)
 }
+
+// NoRoster is the guard of a fleet without a roster.
+type NoRoster struct{}
+
+// AdmitOrder admits every order.
+func (NoRoster) AdmitOrder(context.Context, *job.Plan) error { return nil }
+
+// AdmitSchedule admits every schedule.
+func (NoRoster) AdmitSchedule(*roster.Evidence, time.Time, time.Time) error { return nil }
+
+// ListProtected returns no machine.
+func (NoRoster) ListProtected(context.Context) []string { return nil }

@@ -39,8 +39,6 @@ import (
 // Router builds the map, and looks up machines and their routes in it. It serves dominion.v1.MapService.
 type Router struct {
 	*core.Core
-	// ListOwnProblems returns this overlord's problems for its parent. The owner sets it.
-	ListOwnProblems func(context.Context) []*apipb.Notice
 
 	access  *access.Control
 	targets *targets.Resolver

@@ -25,12 +25,8 @@ const (
 
 // reportProblems returns this overlord's problems for its parent.
 func (rt *Router) reportProblems(ctx context.Context) []session.MapProblem {
-	if rt.ListOwnProblems == nil {
-		return nil
-	}
-
 	var all []session.MapProblem
-	for _, n := range rt.ListOwnProblems(ctx) {
+	for _, n := range rt.AllParts.ListProblemsForParent(ctx) {
 		isFailure := n.Level == apipb.NoticeFailure
 		all = append(all, session.MapProblem{Text: n.Subject + ": " + n.Text, IsFailure: isFailure})
 	}
