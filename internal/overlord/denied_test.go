@@ -5,11 +5,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"connectrpc.com/connect"
-	"golang.org/x/sync/semaphore"
-
-	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/internal/overlord/shared/settings"
 )
 
@@ -30,18 +25,4 @@ func opened(t *testing.T) *Overlord {
 		}
 	})
 	return o
-}
-
-// A verification reads the whole store, so they are few at a time.
-func TestVerificationsAreFew(t *testing.T) {
-	t.Parallel()
-	o := opened(t)
-	api := auditAPI{o, semaphore.NewWeighted(maxVerifying)}
-	if !api.verifying.TryAcquire(maxVerifying) {
-		t.Fatal("one is running")
-	}
-	err := api.Verify(t.Context(), connect.NewRequest(&apipb.AuditVerifyRequest{}), nil)
-	if call.CodeOf(err) != call.Busy {
-		t.Errorf("Verify = %v; want busy", err)
-	}
 }

@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/monitoring/alerts"
+	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/files"
@@ -78,6 +79,7 @@ type Overlord struct {
 	certs     *certs.Manager
 	tree      *uplink.Link
 	recovery  *recovery.Service
+	audit     *auditlog.Service
 }
 
 // Run runs the daemon. It returns once ctx has ended and everything is closed, or if it cannot start. It

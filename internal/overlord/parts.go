@@ -13,6 +13,7 @@ import (
 	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/monitoring/alerts"
+	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/monitoring/rules"
 	"dominion/internal/overlord/orders/cleanups"
@@ -76,7 +77,7 @@ func (o *Overlord) listParts() []core.Part {
 		{Collect: o.collectProblems, ProblemsForParent: o.listOwnProblems},
 		{Collect: o.collectStoreSize},
 		o.declareFleetPart(),
-		o.declareAuditPart(),
+		o.audit.Part(),
 	}
 }
 
@@ -122,6 +123,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes, Presence: o.presence,
 		Tree: o.tree,
 	})
+	o.audit = auditlog.New(co, o.targets, o.recovery.RecoverLog)
 
 	o.AllParts = o.listParts()
 	o.prepareSessions()

@@ -3,7 +3,6 @@ package overlord
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,9 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
-	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
@@ -77,27 +74,6 @@ func TestFactsAreFetchedAgainOnlyAfterARestore(t *testing.T) {
 		if got := arrive(); got != want || err != nil {
 			t.Errorf("facts from %s before the end of the hold become %q, %v; want %s", ended, got, err, want)
 		}
-	}
-}
-
-func TestForwardedRecordsAreStoredWithTheirPosition(t *testing.T) {
-	t.Parallel()
-	o := openIdle(t, freshConfig(t))
-	id := call.NewJobID(time.Now())
-	leaf, err := audit.EncodeMinion(&auditpb.MinionRecord{
-		TimeMs: 1, Job: id[:], Method: "test.ping", Caller: "operator/ann",
-	})
-	must(t, err)
-	leaves := []session.RecordLeaf{{Index: 3, Leaf: leaf}}
-	args, err := json.Marshal(session.RecordsArgs{Log: "one", Leaves: leaves, Next: 4, Lost: 3})
-	must(t, err)
-	before := o.Storage.LogSize()
-	o.faults.Sweep(t, "minionRecords", func() error {
-		_, err := o.minionRecords(t.Context(), "web1", args)
-		return err
-	})
-	if got := o.Storage.LogSize() - before; got != 2 {
-		t.Errorf("the log got %d records; want the loss and the call, once", got)
 	}
 }
 

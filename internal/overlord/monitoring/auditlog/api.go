@@ -1,4 +1,4 @@
-package overlord
+package auditlog
 
 import (
 	"context"
@@ -15,21 +15,33 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/serving"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store/auditindex"
 )
 
-// auditAPI serves dominion.v1.AuditService.
-type auditAPI struct {
-	o         *Overlord
-	verifying *semaphore.Weighted
+// Service serves dominion.v1.AuditService and ProofService.
+type Service struct {
+	*core.Core
+	targets    *targets.Resolver
+	recoverLog RecoverLog
+	verifying  *semaphore.Weighted
+}
+
+// RecoverLog begins a new epoch of a log that has a problem.
+type RecoverLog func(context.Context, *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error)
+
+// New returns a Service.
+func New(co *core.Core, tr *targets.Resolver, recoverLog RecoverLog) *Service {
+	return &Service{Core: co, targets: tr, recoverLog: recoverLog, verifying: semaphore.NewWeighted(maxVerifying)}
 }
 
 // maxVerifying limits concurrent verifications: any operator may start one, and each reads everything.
 const maxVerifying = 2
 
 // List implements AuditServiceHandler. While no record matches, it sends empty ones as heartbeats.
-func (a auditAPI) List(ctx context.Context, r *connect.Request[apipb.AuditListRequest], out *connect.ServerStream[apipb.AuditRecord]) error {
+func (a *Service) List(ctx context.Context, r *connect.Request[apipb.AuditListRequest], out *connect.ServerStream[apipb.AuditRecord]) error {
 	var (
 		mu   sync.Mutex
 		sent bool // since the last heartbeat
@@ -52,12 +64,12 @@ func (a auditAPI) List(ctx context.Context, r *connect.Request[apipb.AuditListRe
 	return serving.WithKeepalive(ctx, serving.KeepaliveEvery, tell, func(ctx context.Context) error { return a.list(ctx, r.Msg, send) })
 }
 
-func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
-	search, err := a.o.targets.SearchOf(ctx, m.Search)
+func (a *Service) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
+	search, err := a.targets.SearchOf(ctx, m.Search)
 	if err != nil {
 		return err
 	}
-	size := a.o.Storage.LogSize()
+	size := a.Storage.LogSize()
 	switch {
 	case !m.Follow:
 		return a.send(ctx, m, search, size, send)
@@ -66,7 +78,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	case m.From > uint64(size):
 		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot continue at %d; after a restore, start again with --from", size, m.From)
 	}
-	for ; ; size = a.o.Storage.LogSize() {
+	for ; ; size = a.Storage.LogSize() {
 		if m.From < uint64(size) {
 			if err := a.send(ctx, m, search, size, send); err != nil {
 				return err
@@ -76,7 +88,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-a.o.Stopping:
+		case <-a.Stopping:
 			return call.Errorf(call.Unavailable, "the overlord is stopping")
 		case <-time.After(time.Second / 4):
 		}
@@ -84,7 +96,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 }
 
 // send sends the matching records below index size.
-func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *auditindex.Search, size int64, send func(*apipb.AuditRecord) error) error {
+func (a *Service) send(ctx context.Context, m *apipb.AuditListRequest, search *auditindex.Search, size int64, send func(*apipb.AuditRecord) error) error {
 	records := a.records(ctx, m, search, size)
 	if m.Fold {
 		records = folded(records)
@@ -105,8 +117,8 @@ func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *a
 }
 
 // records yields the matching records below index size.
-func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search *auditindex.Search, size int64) iter.Seq2[*apipb.AuditRecord, error] {
-	db := a.o.Storage.DB
+func (a *Service) records(ctx context.Context, m *apipb.AuditListRequest, search *auditindex.Search, size int64) iter.Seq2[*apipb.AuditRecord, error] {
+	db := a.Storage.DB
 	var rows iter.Seq2[audit.Row, error]
 	switch from := int64(min(m.From, 1<<62)); {
 	case search != nil:
@@ -171,7 +183,7 @@ func matchesFilter(rec *auditpb.Record, r *apipb.AuditListRequest) bool {
 }
 
 // Verify implements AuditServiceHandler.
-func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVerifyRequest], out *connect.ServerStream[apipb.AuditVerifyEvent]) error {
+func (a *Service) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVerifyRequest], out *connect.ServerStream[apipb.AuditVerifyEvent]) error {
 	done, err := access.RequestFrom(ctx).BeginVerify()
 	if err != nil {
 		return err
@@ -181,7 +193,7 @@ func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 		return call.Errorf(call.Busy, "%d verifications of the audit log are running; try again later", maxVerifying)
 	}
 	defer a.verifying.Release(1)
-	outside, err := a.o.Storage.OutsideCheckpoint()
+	outside, err := a.Storage.OutsideCheckpoint()
 	if err != nil {
 		return err
 	}
@@ -193,7 +205,7 @@ func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 		return out.Send(&apipb.AuditVerifyEvent{Checked: checked.Load(), Total: total.Load()})
 	}
 	err = serving.WithKeepalive(ctx, serving.ProgressEvery, tell, func(ctx context.Context) (err error) {
-		rep, err = a.o.Storage.DB.Verify(ctx, outside, func(done, all int64) {
+		rep, err = a.Storage.DB.Verify(ctx, outside, func(done, all int64) {
 			checked.Store(uint64(done))
 			total.Store(uint64(all))
 		})
@@ -210,12 +222,12 @@ func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 }
 
 // Head implements AuditServiceHandler.
-func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error) {
+func (a *Service) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error) {
 	var notes [][]byte
 	if len(r.Msg.Remembered) > 0 {
 		notes = [][]byte{r.Msg.Remembered}
 	}
-	h, err := a.o.Storage.Head(ctx, "", notes)
+	h, err := a.Storage.Head(ctx, "", notes)
 	if err != nil {
 		return nil, err
 	}
@@ -225,14 +237,14 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 }
 
 // ProveRecord implements ProofServiceHandler.
-func (a auditAPI) ProveRecord(
+func (a *Service) ProveRecord(
 	ctx context.Context, r *connect.Request[apipb.ProveRecordRequest],
 ) (*connect.Response[apipb.ProveRecordResponse], error) {
-	if have := uint64(a.o.Storage.LogSize()); r.Msg.Index >= r.Msg.Size || r.Msg.Size > have {
+	if have := uint64(a.Storage.LogSize()); r.Msg.Index >= r.Msg.Size || r.Msg.Size > have {
 		const text = "record %d is not among the first %d of a log with %d records"
 		return nil, call.Errorf(call.Invalid, text, r.Msg.Index, r.Msg.Size, have)
 	}
-	proof, err := a.o.Storage.DB.ProveInclusion(ctx, int64(r.Msg.Index), int64(r.Msg.Size))
+	proof, err := a.Storage.DB.ProveInclusion(ctx, int64(r.Msg.Index), int64(r.Msg.Size))
 	if err != nil {
 		return nil, err
 	}
@@ -240,8 +252,8 @@ func (a auditAPI) ProveRecord(
 }
 
 // Recover implements AuditServiceHandler.
-func (a auditAPI) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
-	rec, err := a.o.recovery.RecoverLog(ctx, r.Msg)
+func (a *Service) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
+	rec, err := a.recoverLog(ctx, r.Msg)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package overlord
+package auditlog
 
 import (
 	"encoding/json"

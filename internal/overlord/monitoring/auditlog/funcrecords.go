@@ -1,4 +1,4 @@
-package overlord
+package auditlog
 
 import (
 	"context"
@@ -31,7 +31,7 @@ var metaForwarded = meta.NewFamily[meta.Cursor]("forwarded/", meta.FeedAndIndex,
 
 // minionRecords copies the Func calls in a machine's log to the audit log. It stores the position in the
 // same transaction, so each leaf is recorded once. The machine's rate limit bounds the volume.
-func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte) (session.RecordsResult, error) {
+func (a *Service) minionRecords(ctx context.Context, machine string, raw []byte) (session.RecordsResult, error) {
 	var in session.RecordsArgs
 	if err := json.Unmarshal(raw, &in); err != nil {
 		return session.RecordsResult{}, call.Errorf(call.Invalid, "arguments: %v", err)
@@ -41,11 +41,11 @@ func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte
 		return session.RecordsResult{}, err
 	}
 	if len(in.Leaves) == 0 && in.Next == 0 && in.Lost == 0 {
-		next, err := forwarded(ctx, o.Storage.DB, machine, in.Log)
+		next, err := forwarded(ctx, a.Storage.DB, machine, in.Log)
 		return session.RecordsResult{Next: next}, err
 	}
 	var next int64
-	err = o.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+	err = a.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		var err error
 		if next, err = forwarded(ctx, tx, machine, in.Log); err != nil || in.Next <= next {
 			return err // a retry after a lost answer
