@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/internal/overlord/orders/jobs"
+	"dominion/internal/overlord/server/retention"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/statedir"
@@ -61,9 +62,9 @@ func TestNothingIsPrunedWhileClockOrStoreIsInDoubt(t *testing.T) {
 		o := openIdle(t, freshConfig(t))
 		coretest.PutCert(t, o.Core, "minion/web1", "1", 2*store.CertsKept, 0, "")
 		coretest.PutCert(t, o.Core, "minion/web1", "2", -day(1), 0, "")
-		o.Clock = wallclock.New(wallclock.Of(time.Now), wallclock.Mark{Left: 2 * soon})
-		o.Background.Go(func() { o.pruneLoop(t.Context()) })
-		if time.Sleep(2 * soon); o.log.count("pruned old data") > 0 {
+		o.Clock = wallclock.New(wallclock.Of(time.Now), wallclock.Mark{Left: 2 * retention.FirstDelay})
+		o.Background.Go(func() { retention.New(o.Core, o.files, o.targets.Inventories).Run(t.Context()) })
+		if time.Sleep(2 * retention.FirstDelay); o.log.count("pruned old data") > 0 {
 			t.Error("it prunes by a clock in doubt")
 		}
 		must(t, errors.Join(o.Dir.Remove(statedir.Checkpoint), o.Dir.Root().Mkdir(statedir.Checkpoint, 0o700)))

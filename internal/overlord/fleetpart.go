@@ -21,7 +21,6 @@ const maxFacts = 256 << 10 // bytes of JSON
 // declareFleetPart adds the fleet service, which several parts answer together, and what machines say of themselves.
 func (o *Overlord) declareFleetPart() core.Part {
 	return core.Part{
-		Run:     o.pruneLoop,
 		Arrived: o.refreshFacts,
 		Notices: func() []*apipb.Notice { return append(o.adviseStrictOrders(), o.adviseAddress()...) },
 		Tasks:   []core.Task{core.Every(time.Second, "raise events about notices", o.raiseNotices)},

@@ -29,6 +29,7 @@ import (
 	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/server/previews"
 	"dominion/internal/overlord/server/recovery"
+	"dominion/internal/overlord/server/retention"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
@@ -78,6 +79,7 @@ func (o *Overlord) listParts() []core.Part {
 		{Collect: o.collectStoreSize},
 		o.declareFleetPart(),
 		o.audit.Part(),
+		retention.New(o.Core, o.files, o.targets.Inventories).Part(),
 	}
 }
 

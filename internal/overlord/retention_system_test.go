@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/server/backupstatus"
-	"dominion/internal/store"
+	"dominion/internal/overlord/server/retention"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/testing/fleettest/smalldisk"
 )
@@ -38,11 +38,11 @@ func TestClockIsTrustedAfterDaysOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, leaveFree := openOnSmallDisk(t)
 		o.MarkClock(t.Context())
-		c := cleaner{Overlord: o.Overlord, pruner: o.Storage.DB.Pruner(store.Retention{}), clockStored: time.Now()}
+		c := retention.New(o.Core, o.files, o.targets.Inventories)
 		for range 3 * 24 {
 			time.Sleep(time.Hour)
 			leaveFree(0)
-			c.freeFullDisk(t.Context())
+			c.FreeFullDisk(t.Context())
 		}
 
 		must(t, o.OpenClock(t.Context()))

@@ -1,39 +1,58 @@
-package overlord
+// Package retention deletes what the retention settings do not keep, and frees a full disk.
+package retention
 
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/overlord/orders/files"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/targeting/inventories"
 	"dominion/internal/store"
 	"dominion/internal/sys/wallclock"
 )
 
 const (
-	// soon is the longest delay before the first pruning. The delay lets machines reconnect first.
-	soon = 5 * time.Minute
+	// FirstDelay is the longest delay before the first pruning. The delay lets machines reconnect first.
+	FirstDelay = 5 * time.Minute
 	// checkDiskEvery is the pause between two attempts to free a full disk.
 	checkDiskEvery = 3 * time.Second
 )
 
-// cleaner deletes what the retention settings do not keep. Only the goroutine of pruneLoop uses it.
-type cleaner struct {
-	*Overlord
-	pruner *store.Pruner
+// Cleaner deletes what the retention settings do not keep. Only one goroutine may use it.
+type Cleaner struct {
+	*core.Core
+	files       *files.Service
+	inventories *inventories.Keeper
+	pruner      func() *store.Pruner // pruner makes it at the first call, when the store is open.
 
 	clockStored  time.Time // clockStored is the last time at which the store had room for the state of the clock.
 	loggedError  string    // loggedError is the text of the last failure, until a run succeeds.
 	loggedAdvice string    // loggedAdvice is what the log has advised since the disk became full.
 }
 
-// pruneLoop prunes the store by the retention settings until ctx ends, and at once when its disk is full.
-func (o *Overlord) pruneLoop(ctx context.Context) {
-	keep, db := o.Config.Retention, o.Storage.DB
-	c := cleaner{Overlord: o, clockStored: time.Now(), pruner: db.Pruner(store.Retention{
-		Jobs: keep.ResultsFor(), Records: time.Duration(keep.Audit), RecordSize: int64(keep.AuditSize),
-	})}
-	next := time.NewTimer(min(soon, keep.PruneInterval()))
+// New returns a Cleaner.
+func New(co *core.Core, f *files.Service, ik *inventories.Keeper) *Cleaner {
+	pruner := sync.OnceValue(func() *store.Pruner {
+		keep := co.Config.Retention
+		return co.Storage.DB.Pruner(store.Retention{
+			Jobs: keep.ResultsFor(), Records: time.Duration(keep.Audit), RecordSize: int64(keep.AuditSize),
+		})
+	})
+	return &Cleaner{Core: co, files: f, inventories: ik, pruner: pruner, clockStored: time.Now()}
+}
+
+// Part adds pruning to the daemon.
+func (c *Cleaner) Part() core.Part { return core.Part{Run: c.Run} }
+
+// Run prunes the store by the retention settings until ctx ends, and at once when its disk is full.
+func (c *Cleaner) Run(ctx context.Context) {
+	keep, db := c.Config.Retention, c.Storage.DB
+	c.clockStored = time.Now() // This host may have stood by for long.
+	next := time.NewTimer(min(FirstDelay, keep.PruneInterval()))
 	defer next.Stop()
 
 	for {
@@ -47,31 +66,31 @@ func (o *Overlord) pruneLoop(ctx context.Context) {
 			}
 			next.Reset(keep.PruneInterval())
 		}
-		c.freeFullDisk(ctx)
+		c.FreeFullDisk(ctx)
 	}
 }
 
 // pruneByAge removes nothing while the clock is in doubt, because a clock that is years ahead makes everything look
 // too old.
-func (c *cleaner) pruneByAge(ctx context.Context) error {
+func (c *Cleaner) pruneByAge(ctx context.Context) error {
 	now, sure := c.TrustedTime()
 	if !sure {
 		c.Log.Debug("nothing pruned by age: the clock may be wrong")
 		return nil
 	}
 
-	did, err := c.pruner.RunAt(ctx, now)
+	did, err := c.pruner().RunAt(ctx, now)
 	if did != (store.Pruned{}) {
 		c.Log.Info("pruned old data", "jobs", did.Jobs, "audit_records", did.Records, "certificates", did.Certs)
 	}
 	if err != nil || c.Storage.DB.DiskProblem() != "" { // Inventories get no room from the reserve.
 		return err
 	}
-	return c.targets.Inventories.Prune(ctx, now)
+	return c.inventories.Prune(ctx, now)
 }
 
-// freeFullDisk does nothing unless the store's disk is full. Cached files go first, since they can be sent again.
-func (c *cleaner) freeFullDisk(ctx context.Context) {
+// FreeFullDisk does nothing unless the store's disk is full. Cached files go first, since they can be sent again.
+func (c *Cleaner) FreeFullDisk(ctx context.Context) {
 	db := c.Storage.DB
 	if db.DiskProblem() == "" {
 		c.loggedAdvice = ""
@@ -99,7 +118,7 @@ func (c *cleaner) freeFullDisk(ctx context.Context) {
 
 // storeClock is the write that shows whether the store has room again. Twice a day it may use the reserve: a start
 // that finds an old state doubts the clock, and so would delete nothing by age.
-func (c *cleaner) storeClock(ctx context.Context) {
+func (c *Cleaner) storeClock(ctx context.Context) {
 	if time.Since(c.clockStored) > wallclock.Rest/2 {
 		c.clockStored = time.Now()
 		ctx = store.Important(ctx)
@@ -107,7 +126,7 @@ func (c *cleaner) storeClock(ctx context.Context) {
 	c.MarkClock(ctx)
 }
 
-func (c *cleaner) adviseOnFullDisk() string {
+func (c *Cleaner) adviseOnFullDisk() string {
 	if c.Storage.AuditProblem() != "" {
 		return "free some space; nothing is deleted while the audit log has a problem"
 	}
@@ -119,7 +138,7 @@ func (c *cleaner) adviseOnFullDisk() string {
 		"or retention.audit in overlord.yaml and restart the overlord; never delete store.db-wal"
 }
 
-func (c *cleaner) logFailure(ctx context.Context, err error) {
+func (c *Cleaner) logFailure(ctx context.Context, err error) {
 	switch {
 	case err == nil:
 		c.loggedError = ""
