@@ -3,7 +3,6 @@ package overlord
 import (
 	"log/slog"
 
-	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/pki"
@@ -28,15 +27,4 @@ func openStateDir(cfg settings.Config, log *slog.Logger) (*pki.Dir, error) {
 
 	dir, err := pki.OpenDir(cfg.State)
 	return dir, statedir.ExplainDenied(err)
-}
-
-// adviseAddress asks for the public address of a container, whose own address machines can rarely reach.
-func (o *Overlord) adviseAddress() []*apipb.Notice {
-	if !o.Config.InContainer || o.Config.Address != "" || len(o.Config.Names) > 0 {
-		return nil
-	}
-	return []*apipb.Notice{{
-		Subject: "address", Level: apipb.NoticeAdvice,
-		Text: "the install line has the container's own address; start the overlord with --address HOST",
-	}}
 }

@@ -24,6 +24,10 @@ func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), e
 	return func() { o.serveSession(conn) }, nil
 }
 
+func (o *Overlord) answerReconnect(ctx context.Context, s *session.Session, _ []byte) (any, error) {
+	return struct{}{}, o.dialAgain(ctx, s.Peer().Name)
+}
+
 // dialAgain reconnects to a dialled machine that has a fresh certificate. The new session replaces the one
 // that carried the request.
 func (o *Overlord) dialAgain(ctx context.Context, name string) error {

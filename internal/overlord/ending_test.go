@@ -22,7 +22,7 @@ import (
 func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, open []string) {
 	t.Helper()
 	o.certs.CheckExpiries(t.Context(), now)
-	resp, err := fleetAPI{o}.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := o.status.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/server/status"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
@@ -24,28 +25,27 @@ func TestStatusReportsAStoreThatIsDown(t *testing.T) {
 	cfg := freshConfig(t)
 	cfg.Provision.Enabled = true
 	o := openIdle(t, cfg)
-	api := fleetAPI{o.Overlord}
 	for _, within := range []string{"PendingCount", "nodes.(*Service).Counts"} {
 		o.faults.FailAll(within)
-		if got := ask(t, api.Status, &apipb.StatusRequest{}).StoreProblem; !strings.Contains(got, faulttest.Text) {
+		if got := ask(t, o.status.Status, &apipb.StatusRequest{}).StoreProblem; !strings.Contains(got, faulttest.Text) {
 			t.Errorf("with a fault in %s the problem is %q", within, got)
 		}
 	}
-	o.faults.FailAll("fleetAPI.Status")
-	if got := ask(t, api.Status, &apipb.StatusRequest{Brief: true}); got.Level != apiLevel || o.faults.Struck() {
+	o.faults.FailAll("status.(*Reporter).Status")
+	if got := ask(t, o.status.Status, &apipb.StatusRequest{Brief: true}); got.Level != status.APILevel || o.faults.Struck() {
 		t.Errorf("the brief status is %v; want the level, without a look at the store", got)
 	}
 	o.faults.Mend()
 	gone, leave := context.WithCancel(t.Context())
 	leave()
-	_, err := api.Status(gone, connect.NewRequest(&apipb.StatusRequest{}))
+	_, err := o.status.Status(gone, connect.NewRequest(&apipb.StatusRequest{}))
 	wantError(t, err, "cancel")
 }
 
 func TestSubOverlordNamesTheHostOfTheRoot(t *testing.T) {
 	t.Parallel()
 	sub := openIdle(t, subConfig(t, started(t, settings.Config{Name: "top"})))
-	got := ask(t, fleetAPI{sub.Overlord}.Status, &apipb.StatusRequest{}).RootHost
+	got := ask(t, sub.status.Status, &apipb.StatusRequest{}).RootHost
 	if got != "top" || sub.rootHost() != "top" {
 		t.Errorf("operators are sent to %q, and those who enrol to %q; want top", got, sub.rootHost())
 	}
@@ -54,7 +54,7 @@ func TestSubOverlordNamesTheHostOfTheRoot(t *testing.T) {
 func TestDialAddressIsCheckedAndKept(t *testing.T) {
 	t.Parallel()
 	o := openIdle(t, freshConfig(t))
-	api := fleetAPI{o.Overlord}
+	api := o.fleetAPI
 	coretest.PutCert(t, o.Core, "minion/web1", "1", -time.Hour, 0, "")
 	coretest.PutCert(t, o.Core, "overlord/sub", "2", -time.Hour, 0, "")
 	must(t, o.loadFleet(t.Context()))
@@ -85,7 +85,7 @@ func TestQuestionsAboutMachinesFailOrAnswerWhole(t *testing.T) {
 	t.Parallel()
 	o := openIdle(t, freshConfig(t))
 	o.Fleet.Enrolled("web1")
-	api, conn := fleetAPI{o.Overlord}, o.socket(t)
+	api, conn := o.fleetAPI, o.socket(t)
 	ping := func(target string) ([]*apipb.PingEvent, error) {
 		return received(conn.Fleet.Ping(t.Context(), connect.NewRequest(&apipb.PingRequest{Target: target})))
 	}
@@ -99,7 +99,7 @@ func TestQuestionsAboutMachinesFailOrAnswerWhole(t *testing.T) {
 	wantRefusal(t, try(t, api.Minions, &apipb.MinionsRequest{Target: "web["}), call.Invalid, "")
 	wantRefusal(t, try(t, api.Resolve, &apipb.ResolveRequest{Target: "web["}), call.Invalid, "")
 	wantRefusal(t, try(t, api.Modules, &apipb.ModulesRequest{Name: "none"}), call.NotFound, "none")
-	o.faults.Sweep(t, "fleetAPI.Minions", func() error { return try(t, api.Minions, &apipb.MinionsRequest{}) })
+	o.faults.Sweep(t, "fleetapi.(*API).Minions", func() error { return try(t, api.Minions, &apipb.MinionsRequest{}) })
 	got := ask(t, api.Resolve, &apipb.ResolveRequest{Target: "web1", Method: "test.ping"})
 	if !strings.Contains(string(got.GetModules().GetModules()), "test.ping") {
 		t.Errorf("Resolve = %v; want the method's schema too", got)
@@ -112,7 +112,7 @@ func TestStatusCountsMachinesOnlyForThoseWhoMayListThem(t *testing.T) {
 	o.Fleet.Enrolled("web1")
 	hasCensus := func(c caller.Caller, isBrief bool) bool {
 		request := &apipb.StatusRequest{Brief: isBrief, Census: new(apipb.CensusRequest)}
-		resp, err := fleetAPI{o.Overlord}.Status(caller.With(t.Context(), c), connect.NewRequest(request))
+		resp, err := o.status.Status(caller.With(t.Context(), c), connect.NewRequest(request))
 		must(t, err)
 		return len(resp.Msg.GetCensus().GetClasses()) > 0
 	}

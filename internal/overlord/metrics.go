@@ -2,7 +2,6 @@ package overlord
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"strconv"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
@@ -52,31 +50,6 @@ func boolToFloat(b bool) float64 {
 		return 1
 	}
 	return 0
-}
-
-// collectProblems counts the problems that a parent's dominion status would show for this overlord.
-func (o *Overlord) collectProblems(ctx context.Context, s *core.Scrape) {
-	type kind struct{ subject, level string }
-	counts := map[kind]int{{"store", apipb.NoticeFailure}: 0, {"audit", apipb.NoticeFailure}: 0}
-	for _, n := range o.listOwnProblems(ctx) {
-		counts[kind{n.Subject, n.Level}]++
-	}
-
-	add := s.Gauge("dominion_problems", "Problems of this overlord that dominion status shows.", "subject", "level")
-	for k, n := range counts {
-		add(float64(n), k.subject, k.level)
-	}
-
-	isReachable := o.Storage.DB.Away() == 0
-	s.Gauge("dominion_store_reachable", "0 when the database does not answer.")(boolToFloat(isReachable))
-}
-
-// collectStoreSize adds nothing while the store does not answer.
-func (o *Overlord) collectStoreSize(ctx context.Context, s *core.Scrape) {
-	add := s.Gauge("dominion_store_size_bytes", "Size of the data in the store.")
-	if size, err := o.Storage.DB.Size(ctx); err == nil {
-		add(float64(size))
-	}
 }
 
 // newScrape decides what a request gets. A login has passed readrights.Guard, so it may read all facts.

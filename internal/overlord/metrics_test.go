@@ -152,7 +152,7 @@ func TestMetrics(t *testing.T) {
 func TestStatusAndMetricsShowTheSizeOfTheStore(t *testing.T) {
 	t.Parallel()
 	o := openIdle(t, freshConfig(t))
-	size := ask(t, fleetAPI{o.Overlord}.Status, &apipb.StatusRequest{}).StoreBytes
+	size := ask(t, o.status.Status, &apipb.StatusRequest{}).StoreBytes
 	if size == 0 {
 		t.Error("the status has no size")
 	}

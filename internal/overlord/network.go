@@ -14,7 +14,6 @@ import (
 	"dominion/api/apierr"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
-	"dominion/delegation"
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/readrights"
@@ -71,8 +70,6 @@ func (o *Overlord) answerProbe(w http.ResponseWriter, r *http.Request) {
 	serving.AnswerProbe(w, r, o.Storage.DB.Away() == 0)
 }
 
-const maxWithMap = serving.MaxRequest + delegation.MaxFile
-
 // sessions holds the state that all machines' sessions share.
 type sessions struct {
 	options  session.Options
@@ -83,7 +80,7 @@ type sessions struct {
 	requests *semaphore.Weighted // limits concurrent requests from machines
 }
 
-func (o *Overlord) prepareSessions() {
+func (o *Overlord) prepareSessions(dialer *sessiontable.Dialer) {
 	fromMachines, _ := o.collectRoutes()
 	o.sessions.routes = session.NewRoutes(session.Up, fromMachines...)
 	o.sessions.options = session.Options{
@@ -91,7 +88,7 @@ func (o *Overlord) prepareSessions() {
 		Stats: &o.sessions.stats, Log: o.Log,
 	}
 	o.sessions.requests = semaphore.NewWeighted(256)
-	o.sessions.dialer = sessiontable.NewDialer(&o.Fleet, o.dial)
+	o.sessions.dialer = dialer
 }
 
 // newListener shares the port between minions and the API.

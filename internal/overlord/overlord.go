@@ -31,8 +31,10 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
+	"dominion/internal/overlord/server/fleetapi"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/recovery"
+	"dominion/internal/overlord/server/status"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
@@ -80,6 +82,8 @@ type Overlord struct {
 	tree      *uplink.Link
 	recovery  *recovery.Service
 	audit     *auditlog.Service
+	status    *status.Reporter
+	fleetAPI  *fleetapi.API
 }
 
 // Run runs the daemon. It returns once ctx has ended and everything is closed, or if it cannot start. It

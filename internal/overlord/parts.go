@@ -25,14 +25,17 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
+	"dominion/internal/overlord/server/fleetapi"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/server/previews"
 	"dominion/internal/overlord/server/recovery"
 	"dominion/internal/overlord/server/retention"
+	"dominion/internal/overlord/server/status"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/wire/session"
@@ -75,9 +78,9 @@ func (o *Overlord) listParts() []core.Part {
 		previews.New(o.targets, o.machines, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
-		{Collect: o.collectProblems, ProblemsForParent: o.listOwnProblems},
-		{Collect: o.collectStoreSize},
-		o.declareFleetPart(),
+		o.status.Part(),
+		o.fleetAPI.Part(),
+		{FromMachines: []session.Route{session.Handle(session.MethodReconnect, o.answerReconnect)}},
 		o.audit.Part(),
 		retention.New(o.Core, o.files, o.targets.Inventories).Part(),
 	}
@@ -126,9 +129,18 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Tree: o.tree,
 	})
 	o.audit = auditlog.New(co, o.targets, o.recovery.RecoverLog)
+	o.status = status.New(co, status.Parts{
+		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes,
+		Routes: o.routes, UpdateSettled: o.updateSettled,
+	})
+	dialer := sessiontable.NewDialer(&co.Fleet, o.dial)
+	o.fleetAPI = fleetapi.New(co, fleetapi.Parts{
+		Access: o.access, Annotations: o.machines, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
+		Targets: o.targets, WakeDialer: dialer.Wake,
+	})
 
 	o.AllParts = o.listParts()
-	o.prepareSessions()
+	o.prepareSessions(dialer)
 	o.registerMetrics()
 	return o, nil
 }

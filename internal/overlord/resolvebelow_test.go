@@ -20,7 +20,7 @@ import (
 
 func resolved(ctx context.Context, o *Overlord, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	r.Delegate = true
-	resp, err := fleetAPI{o}.Resolve(ctx, connect.NewRequest(r))
+	resp, err := o.fleetAPI.Resolve(ctx, connect.NewRequest(r))
 	if err != nil {
 		return nil, err
 	}
@@ -33,12 +33,12 @@ func TestResolveTellsOfUnknownAndUnjudgedMachines(t *testing.T) {
 	coretest.AddMachine(t, o.Core, "web1", `{"os":"debian"}`)
 	coretest.AddMachine(t, o.Core, "new1", "")
 	req := &apipb.ResolveRequest{Target: "*,nosuch", Where: `facts.os == "debian"`}
-	resp, err := fleetAPI{o}.Resolve(t.Context(), connect.NewRequest(req))
+	resp, err := o.fleetAPI.Resolve(t.Context(), connect.NewRequest(req))
 	if err != nil || resp.Msg.Names != "web1" || resp.Msg.Unknown != "nosuch" || resp.Msg.Unjudged != "new1" {
 		t.Errorf("Resolve = %v, %v; want web1, unknown nosuch, unjudged new1", resp, err)
 	}
 	req.Where = "facts.nosuch"
-	if _, err := (fleetAPI{o}).Resolve(t.Context(), connect.NewRequest(req)); err == nil {
+	if _, err := o.fleetAPI.Resolve(t.Context(), connect.NewRequest(req)); err == nil {
 		t.Error("Resolve accepts a condition on a fact that does not exist")
 	}
 }
@@ -58,7 +58,7 @@ func TestDelegateByDefault(t *testing.T) {
 		cfg.Delegate = cfg.Delegate && want
 		o := opened(t)
 		o.Config.Delegate = cfg.Delegate
-		st, err := fleetAPI{o}.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+		st, err := o.status.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
 		if err != nil || st.Msg.Delegate != want {
 			t.Errorf("Status = %v, %v; want delegate %v", st, err, want)
 		}

@@ -70,7 +70,7 @@ func TestEventOpensBeforeTheDiskIsTooFullForBackups(t *testing.T) {
 					}
 				}
 			}
-			must(t, o.raiseNotices(ctx))
+			must(t, o.status.RaiseNotices(ctx))
 			open, err := o.Storage.DB.OpenEventsOf(ctx, o.Config.Name)
 			must(t, err)
 			return len(open) == 1 && open[0].Name == "overlord-disk"

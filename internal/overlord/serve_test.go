@@ -53,7 +53,7 @@ func TestFactsAreFetchedAgainOnlyAfterARestore(t *testing.T) {
 		_ = s.Reply(id, &fleetpb.Result{Output: []byte(facts)})
 	})
 	arrive := func() string {
-		o.declareFleetPart().Arrived(s)
+		o.fleetAPI.Part().Arrived(s)
 		o.Background.Wait()
 		stored, _ := o.Storage.DB.Minion(t.Context(), "web1")
 		return string(stored.Facts)

@@ -1,0 +1,154 @@
+package fleetapi
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/orders/jobs"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/overlord/targeting/routes"
+	"dominion/internal/overlord/targeting/targets"
+	"dominion/internal/text/input"
+	"dominion/internal/text/owners"
+	"dominion/internal/trust/policy"
+	"dominion/internal/wire/frommemory"
+	"dominion/internal/wire/mapchoice"
+	"dominion/target"
+)
+
+// Resolve implements FleetServiceHandler.
+func (a *API) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+	resolve := a.resolveHere
+	if r.Msg.Delegate {
+		resolve = a.Routes.ResolveByMap
+	}
+	out, err := resolve(mapchoice.With(ctx, r.Header().Get(mapchoice.Header)), r.Msg)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.Routes.AddOffline(ctx, r.Msg, out); err != nil {
+		return nil, err
+	}
+	out.Maintenance = a.Annotations.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
+	if call.CheckMethod(r.Msg.Method) == nil {
+		out.Modules, _ = a.Jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
+		out.Delegate = a.Reporter.DelegatesByDefault(r.Header())
+	}
+	return connect.NewResponse(out), nil
+}
+
+// resolveHere resolves a target among the machines that are directly below this overlord.
+func (a *API) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	q := targets.QueryOf(m)
+	res, err := a.Targets.Select(ctx, q, m.Limit)
+	if err != nil {
+		return nil, err
+	}
+	e, _, _ := a.Targets.Parse(q) // Select has parsed it.
+	out := res.Describe()
+	out.Hints = a.Routes.Hints(ctx, q.Target, e, res.Unknown)
+	return a.Targets.Respond(out, m.Limit)
+}
+
+// Minions implements FleetServiceHandler.
+func (a *API) Minions(ctx context.Context, r *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error) {
+	q := targets.QueryOf(r.Msg)
+	q.Target = cmp.Or(q.Target, "*")
+	res, err := a.Targets.Select(ctx, q, 0)
+	if err != nil {
+		return nil, err
+	}
+	a.Targets.OmitMembersBelow(q, &res)
+	out := &apipb.MinionsResponse{Unknown: target.Fold(res.Unknown), Unjudged: target.Fold(res.Unjudged)}
+	if r.Header().Get(frommemory.Header) != "" {
+		for _, name := range res.Names {
+			out.Minions = append(out.Minions, &apipb.Minion{Name: name, Overlord: a.Fleet.IsSub(name)})
+		}
+	} else if out.Minions, err = a.Routes.Machines(ctx, res.Names, r.Msg.Facts, r.Msg.Certs); err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(out), nil
+}
+
+// SetMinion implements FleetServiceHandler.
+func (a *API) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error) {
+	name, err := input.Name(r.Msg.Name)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if addr := r.Msg.DialAddress; addr != "" {
+		if _, _, err := net.SplitHostPort(addr); err != nil {
+			return nil, call.Errorf(call.Invalid, "address %q is not host:port", addr)
+		}
+	}
+	c, err := a.Access.Admit(ctx, policy.MinionSet, name)
+	if err != nil {
+		return nil, err
+	}
+	atSite := a.Directory.Now().FindOwners(caller.ViewOf(ctx), []string{name})
+	if err := atSite.Refuse("the address", owners.SpellWith("machines set", "address="+r.Msg.DialAddress)); err != nil {
+		return nil, err
+	}
+	st, ok := a.Fleet.State(name)
+	if !ok {
+		return nil, call.Errorf(call.NotFound, "no machine %q; dominion machines lists them", name)
+	}
+	if st.Sub {
+		return nil, call.Errorf(call.Invalid, "%q is a sub-overlord: it dials its parent, and is not dialled", name)
+	}
+	if err := a.Storage.SetDial(ctx, c, name, r.Msg.DialAddress); err != nil {
+		return nil, err
+	}
+	if err := a.Fleet.SetDial(name, r.Msg.DialAddress); err != nil {
+		return nil, err
+	}
+	a.WakeDialer()
+	return connect.NewResponse(&apipb.SetMinionResponse{}), nil
+}
+
+// Modules implements FleetServiceHandler.
+func (a *API) Modules(_ context.Context, r *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
+	out, err := a.Jobs.Methods.Modules(r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(out), nil
+}
+
+// Ping implements FleetServiceHandler.
+func (a *API) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest], out *connect.ServerStream[apipb.PingEvent]) error {
+	res, err := a.Targets.Select(ctx, targets.QueryOf(r.Msg), r.Msg.Limit)
+	if err != nil {
+		return err
+	}
+	below := a.Targets.OmitMembersBelow(targets.QueryOf(r.Msg), &res)
+	counts := call.Counts{Targeted: len(res.Names) + len(res.Unknown)}
+	send := func(pongs []*apipb.Pong) error {
+		for _, p := range pongs {
+			counts.Add(call.Status(p.Status), 1)
+		}
+		return out.Send(&apipb.PingEvent{Pongs: pongs})
+	}
+	if len(res.Unknown) > 0 {
+		pongs := make([]*apipb.Pong, len(res.Unknown))
+		for i, n := range res.Unknown {
+			why := cmp.Or(a.Routes.Hint(ctx, n), "no machine of that name is enrolled")
+			pongs[i] = sessiontable.NewPong(n, call.UnknownName, why, 0)
+		}
+		if err := send(pongs); err != nil {
+			return err
+		}
+	}
+	timeout := cmp.Or(time.Duration(r.Msg.TimeoutMs)*time.Millisecond, sessiontable.DefaultPing)
+	if err := a.Fleet.Ping(ctx, a.CallID.Add(1), res.Names, timeout, send); err != nil {
+		return err
+	}
+	return out.Send(&apipb.PingEvent{Closed: jobs.CountsPB(counts), Hints: routes.NameMachinesBelow(below)})
+}

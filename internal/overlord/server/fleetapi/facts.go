@@ -1,0 +1,58 @@
+package fleetapi
+
+import (
+	"context"
+	"encoding/json"
+
+	"dominion/call"
+	"dominion/internal/overlord/shared/sessiontable"
+	"dominion/internal/wire/session"
+)
+
+const maxFacts = 256 << 10 // bytes of JSON
+
+func (a *API) receiveFacts(ctx context.Context, s *session.Session, facts []byte) error {
+	var doc map[string]json.RawMessage
+	if len(facts) > maxFacts || json.Unmarshal(facts, &doc) != nil {
+		return call.Errorf(call.Invalid, "facts are a JSON object of at most %d bytes", maxFacts)
+	}
+
+	return a.Storage.PutFacts(ctx, s.Peer().Name, facts)
+}
+
+// refreshFacts asks a machine for its facts if the stored ones are from before a restore. An agent sends them only when
+// they change, so conditions would select machines by those of the backup.
+func (a *API) refreshFacts(s *session.Session) {
+	restore := a.Storage.Restore()
+	isRestored := restore.Held() || !restore.Ended.IsZero()
+	if !isRestored || len(s.PeerHello().GetFactsDigest()) == 0 {
+		return
+	}
+
+	a.Background.Go(func() {
+		ctx, stop := context.WithTimeout(a.Life, sessiontable.CallTimeout)
+		defer stop()
+
+		stored, err := a.Storage.DB.Minion(ctx, s.Peer().Name)
+		if err == nil && !restore.Held() && stored.FactsAt.After(restore.Ended) {
+			return
+		}
+
+		var facts []byte
+		err = s.Ask(ctx, session.MethodFacts, nil, &facts)
+		if err == nil {
+			err = a.receiveFacts(ctx, s, facts)
+		}
+		if err != nil && s.Err() == nil {
+			a.Log.Warn("facts not refreshed after the restore", "machine", s.Peer().Name, "error", err)
+		}
+	})
+}
+
+func (a *API) receiveInventory(ctx context.Context, s *session.Session, report []byte) (any, error) {
+	machine := s.Peer().Name
+	if a.Storage.AwaitsRename(machine) {
+		return nil, call.Errorf(call.Busy, "the inventory still has this machine's former name")
+	}
+	return a.Targets.Inventories.Receive(ctx, machine, report)
+}

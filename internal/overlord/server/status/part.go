@@ -1,0 +1,56 @@
+// Package status answers dominion status, and turns the problems that it shows into events and metrics. Each part finds
+// its own problems, and returns them from core.Part.Notices.
+package status
+
+import (
+	"context"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/lifecycle/certs"
+	"dominion/internal/overlord/lifecycle/nodes"
+	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/orders/jobs"
+	"dominion/internal/overlord/permissions/access"
+	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/targeting/routes"
+)
+
+// Parts are the parts of the overlord on which a Reporter reports. All are required.
+type Parts struct {
+	Access *access.Control
+	Certs  *certs.Manager
+	Events *events.Keeper
+	Hosts  *hosts.Host
+	Jobs   *jobs.Manager
+	Nodes  *nodes.Service
+	Routes *routes.Router
+
+	// UpdateSettled sets Core.IsSettled.
+	UpdateSettled func()
+}
+
+// Reporter serves the method Status of dominion.v1.FleetService.
+type Reporter struct {
+	*core.Core
+	Parts
+}
+
+// New returns a Reporter.
+func New(co *core.Core, parts Parts) *Reporter {
+	return &Reporter{Core: co, Parts: parts}
+}
+
+// Part adds the overlord's own problems to the daemon.
+func (r *Reporter) Part() core.Part {
+	return core.Part{
+		Notices: func() []*apipb.Notice { return append(r.adviseStrictOrders(), r.adviseAddress()...) },
+		Tasks:   []core.Task{core.Every(time.Second, "raise events about notices", r.RaiseNotices)},
+		Collect: func(ctx context.Context, s *core.Scrape) {
+			r.collectProblems(ctx, s)
+			r.collectStoreSize(ctx, s)
+		},
+		ProblemsForParent: r.listOwnProblems,
+	}
+}

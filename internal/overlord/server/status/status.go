@@ -1,0 +1,153 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/permissions/readrights"
+	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/trust/policy"
+	"dominion/internal/wire/mapchoice"
+)
+
+// APILevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
+// and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
+// Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
+// It also adds the census of StatusRequest, GroupService, and ephemeral machines.
+// Level 5 adds lists of labels, groups and maintenances that cover the tree, and --healthy-for.
+const APILevel = 5
+
+// Status implements FleetServiceHandler.
+func (r *Reporter) Status(ctx context.Context, req *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
+	subs := len(r.Fleet.Subs())
+	delegates := r.DelegatesByDefault(req.Header())
+	brief := &apipb.StatusResponse{
+		Level: APILevel, DelegateViews: r.Config.ShowsTreeByDefault(subs > 0), SubOverlords: uint64(subs),
+		StrictOrders: r.Config.StrictOrders, Name: r.Config.Name, Delegate: delegates, OneFleet: r.Config.OneFleet,
+	}
+	began := time.Now()
+	if req.Msg.Brief {
+		brief.Census = r.countMachines(ctx, req.Msg.Census, began)
+		return connect.NewResponse(brief), nil
+	}
+	known, up := r.Fleet.Count()
+	problem := cmp.Or(r.Storage.Problem(), r.Jobs.DiskProblem())
+	pending, nodes, err := r.countInStore(ctx)
+	if call.CodeOf(err) == call.Unavailable { // the store is down: status must report that, not fail
+		problem, err = cmp.Or(problem, err.Error()), nil
+
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, awayStoreWait) // The reads below would hang too.
+		defer stop()
+	}
+	if err != nil {
+		return nil, err
+	}
+	next, late := r.Certs.EndsPB()
+	out := &apipb.StatusResponse{
+		Name: r.Config.Name, Version: r.Config.Version, StartedAtMs: apipb.Millis(r.Started), TimeMs: apipb.Millis(time.Now()), Minions: uint64(known), Connected: uint64(up),
+		PendingRequests: uint64(pending), LogId: r.Storage.LogID(), LogSize: uint64(r.Storage.LogSize()), AuditProblem: r.Storage.AuditProblem(),
+		RunningJobs: uint64(r.Jobs.Table.Count()), RevocationNumber: r.Access.Revocations().Number(), RootKeyHere: r.Keys.Root != nil, StoreProblem: problem, StoreWarning: r.warnings(ctx), Pin: r.Keys.Pin(),
+		Parent: r.Parent.Status(), RootHost: r.rootHostPB(), Delegate: delegates, Nodes: nodes,
+		Level: APILevel, NextEnd: next, Ending: late, PolicyWarnings: r.Hosts.PolicyWarnings(), Notices: r.AllParts.ListNotices(),
+	}
+	out.OneFleet = brief.OneFleet
+	out.StoreBytes = r.measureStore(ctx)
+	out.Notices = append(out.Notices, r.Events.NoticesFromBelow(ctx)...)
+	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
+	r.Fleet.AddRefusals(out)
+	r.Fleet.AddPresence(out, r.ListExcused()...)
+	if view := caller.ViewOf(ctx); !view.HasAll(policy.Facts) {
+		out = readrights.NarrowStatus(r.Core, view, out)
+		out.RunningJobs = r.Jobs.CountVisible(ctx)
+	}
+	out.Hosts = r.Hosts.ListHosts()
+	out.Notices = append(out.Notices, r.Jobs.Cleanups.ListNotices(ctx)...)
+	if problem == "" { // A store that is down would delay the status that says so.
+		out.Census = r.countMachines(ctx, req.Msg.Census, began)
+	}
+	return connect.NewResponse(out), nil
+}
+
+// measureStore returns the size of the store, or 0 if the store does not tell it in time.
+func (r *Reporter) measureStore(ctx context.Context) uint64 {
+	ctx, stop := context.WithTimeout(ctx, sizeWait)
+	defer stop()
+	size, err := r.Storage.DB.Size(ctx)
+	if err != nil {
+		r.Log.Debug("store not measured", "error", err)
+	}
+	return uint64(size)
+}
+
+// DelegatesByDefault reports whether a request's targets include the machines of sub-overlords by default.
+func (r *Reporter) DelegatesByDefault(request http.Header) bool {
+	return r.Config.DelegatesByDefault(len(r.Fleet.Subs()) > 0, request.Get(mapchoice.Header) == mapchoice.File)
+}
+
+// countMachines returns the census for a status, or nil. The status is open to callers who may list no machines: one
+// with a single method, and every remote one during a hold. Their lists then fail with the reason, as after an error.
+func (r *Reporter) countMachines(ctx context.Context, req *apipb.CensusRequest, began time.Time) *apipb.Census {
+	if c := caller.From(ctx); req == nil || c.Limited() || !c.Local && r.Storage.CheckNotHeld() != nil {
+		return nil
+	}
+
+	ctx, stop := context.WithDeadline(ctx, began.Add(censusWait))
+	defer stop()
+	census, err := r.Routes.CountMachines(ctx, req)
+	if err != nil {
+		r.Log.Debug("machines not counted", "error", err)
+	}
+	return census
+}
+
+// Status waits so long for a database that hangs. The command line gives up after 30 s.
+const (
+	storeWait     = 15 * time.Second
+	awayStoreWait = time.Second // It applies once the outage is known.
+	sizeWait      = 3 * time.Second
+	censusWait    = 25 * time.Second
+)
+
+// countInStore returns the code Unavailable for a store that does not answer in time.
+func (r *Reporter) countInStore(ctx context.Context) (pending int, nodes *apipb.NodeCounts, err error) {
+	wait := storeWait
+	if r.Storage.DB.Away() > 0 {
+		wait = awayStoreWait
+	}
+	reading, stop := context.WithTimeout(ctx, wait)
+	defer stop()
+
+	if pending, err = r.Storage.PendingCount(reading); err == nil {
+		nodes, err = r.Nodes.Counts(reading)
+	}
+	if err != nil && reading.Err() != nil && ctx.Err() == nil {
+		err = call.Errorf(call.Unavailable, "the store has not answered within %s; check the database", wait)
+	}
+	return pending, nodes, err
+}
+
+// rootHostPB tells status where the root's key is. It is empty if the key is on this host.
+func (r *Reporter) rootHostPB() string {
+	if r.Hosts.RootAway() != "" {
+		return r.Hosts.RootAway()
+	}
+	if r.Parent != nil {
+		return r.Parent.RootHost
+	}
+	return ""
+}
+
+// warnings lists the problems that will cause failures, such as overdue renewals or an unsafe store.
+func (r *Reporter) warnings(ctx context.Context) string {
+	all := []string{r.Hosts.Overdue(time.Now()), r.Access.UnlistedWarning(), r.Jobs.DiskWarning(), r.Storage.DB.Warning(ctx)}
+	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
+}
