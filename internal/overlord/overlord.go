@@ -60,30 +60,30 @@ type Overlord struct {
 	sessions sessions
 	reloads  *reloads
 
-	access    *access.Control
-	signOn    *signon.Service
-	targets   *targets.Resolver
-	routes    *routes.Router
-	events    *events.Keeper
-	alerts    *alerts.Service
-	rules     *rules.Keeper
-	schedules *scheduler.Keeper
-	files     *files.Service
-	jobs      *jobs.Manager
-	rosters   *rosters.Keeper
-	machines  *annotations.Service
-	streams   *streams.Service
-	presence  *presence.Watcher
-	ephemeral *ephemeral.Keeper
-	cluster   *cluster.Keeper
-	nodes     *nodes.Service
-	hosts     *hosts.Host
-	certs     *certs.Manager
-	tree      *uplink.Link
-	recovery  *recovery.Service
-	audit     *auditlog.Service
-	status    *status.Reporter
-	fleetAPI  *fleetapi.API
+	access      *access.Control
+	signOn      *signon.Service
+	targets     *targets.Resolver
+	routes      *routes.Router
+	events      *events.Keeper
+	alerts      *alerts.Service
+	rules       *rules.Keeper
+	schedules   *scheduler.Keeper
+	files       *files.Service
+	jobs        *jobs.Manager
+	rosters     *rosters.Keeper
+	annotations *annotations.Service
+	streams     *streams.Service
+	presence    *presence.Watcher
+	ephemeral   *ephemeral.Keeper
+	cluster     *cluster.Keeper
+	nodes       *nodes.Service
+	hosts       *hosts.Host
+	certs       *certs.Manager
+	uplink      *uplink.Link
+	recovery    *recovery.Service
+	audit       *auditlog.Service
+	status      *status.Reporter
+	fleetAPI    *fleetapi.API
 }
 
 // Run runs the daemon. It returns once ctx has ended and everything is closed, or if it cannot start. It
@@ -198,8 +198,8 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	o.startParts(gctx, g)
 	if o.Parent != nil {
 		g.Go(func() error { return o.Parent.Agent.Run(o.withStartChecker(gctx), time.Duration(o.Config.Grace)) })
-		g.Go(func() error { return o.tree.KeepRenewed(gctx) })
-		g.Go(func() error { o.tree.KeepEnrolled(gctx); return nil })
+		g.Go(func() error { return o.uplink.KeepRenewed(gctx) })
+		g.Go(func() error { o.uplink.KeepEnrolled(gctx); return nil })
 	}
 	if boot != nil {
 		g.Go(func() error { return o.nodes.ServeBoot(gctx, boot) })
@@ -307,7 +307,7 @@ func open(
 		return nil, err
 	}
 	if o.Parent != nil {
-		if err := o.tree.Enrol(ctx); err != nil {
+		if err := o.uplink.Enrol(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -34,14 +34,14 @@ func TestOneBelowLeavesRoom(t *testing.T) {
 	mid := below(t, top, top, "mid")
 	low, other := below(t, top, mid, "low"), below(t, top, mid, "other")
 	for range 2 * sessiontable.AskBurst {
-		if _, err := low.tree.AskRevoke(t.Context(), session.RevokeArgs{Overlord: "low"}); err == nil {
+		if _, err := low.uplink.AskRevoke(t.Context(), session.RevokeArgs{Overlord: "low"}); err == nil {
 			t.Fatal("a request without a signature is carried out")
 		}
 	}
-	if err := other.tree.Renew(t.Context()); err != nil {
+	if err := other.uplink.Renew(t.Context()); err != nil {
 		t.Errorf("another one: %v", err)
 	}
-	if err := mid.tree.Renew(t.Context()); err != nil {
+	if err := mid.uplink.Renew(t.Context()); err != nil {
 		t.Errorf("its parent: %v", err)
 	}
 }
@@ -58,7 +58,7 @@ func TestReportsLeaveRoomForUrgentRequests(t *testing.T) {
 	top := started(t, settings.Config{Name: "top"})
 	mid := below(t, top, top, "mid")
 	isBusy := func(method string) bool {
-		return call.CodeOf(mid.tree.Parent.Agent.Ask(singleAttempt{t.Context()}, method, struct{}{}, nil)) == call.Busy
+		return call.CodeOf(mid.uplink.Parent.Agent.Ask(singleAttempt{t.Context()}, method, struct{}{}, nil)) == call.Busy
 	}
 	wait.Until(t, "reports are limited", func() bool { return isBusy(session.MethodFacts) })
 	for _, method := range []string{
@@ -161,7 +161,7 @@ func TestRenewSub(t *testing.T) {
 		if err := os.Remove(filepath.Join(o.Dir.Path(), statedir.TLSCert)); err != nil {
 			t.Fatal(err)
 		}
-		if err := o.tree.Renew(t.Context()); err != nil {
+		if err := o.uplink.Renew(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := os.Stat(filepath.Join(o.Dir.Path(), statedir.TLSCert)); err != nil {
@@ -175,7 +175,7 @@ func TestRenewSub(t *testing.T) {
 	}
 	wait.Until(t, "low knows that it is revoked", func() bool { _, yes := low.access.Revocations().Revoked(low.Keys.Server.Load().Leaf); return yes })
 	wait.Until(t, "low has no session", func() bool { _, ok := low.Parent.Agent.Connected(); return !ok })
-	if err := low.tree.Renew(t.Context()); err == nil {
+	if err := low.uplink.Renew(t.Context()); err == nil {
 		t.Error("a revoked overlord renews itself")
 	}
 }
@@ -223,7 +223,7 @@ func TestListIsStoredLater(t *testing.T) {
 	<-hangs
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	mid.tree.Adopt(gone, signed, list)
+	mid.uplink.Adopt(gone, signed, list)
 	if n := mid.access.Revocations().Number(); n != 1 {
 		t.Errorf("list %d is in force; want 1", n)
 	}
@@ -287,7 +287,7 @@ func TestParentMadeAnew(t *testing.T) {
 		t.Fatal("the new parent knows low already")
 	}
 	leaf := low.Keys.Server.Load().Leaf
-	if err := low.tree.Rejoin(t.Context()); err != nil {
+	if err := low.uplink.Rejoin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	wait.Until(t, "low has a session again", func() bool { _, ok := low.Parent.Agent.Connected(); return ok })
@@ -327,7 +327,7 @@ func TestSiteCannotHaveTheTopsOwnCertificatesRevoked(t *testing.T) {
 			}
 
 			request := pki.RevokeRequest{Overlord: "mid", Leaves: [][]byte{leaf}, Reason: reason}
-			_, err = mid.tree.RevokeRelay()(t.Context(), request)
+			_, err = mid.uplink.RevokeRelay()(t.Context(), request)
 			if _, isRevoked := top.access.IsRevoked(victim); isRevoked || call.CodeOf(err) != call.Denied {
 				t.Errorf("%s, as %s: revoked: %t, %v; want it denied", name, reason, isRevoked, err)
 			}

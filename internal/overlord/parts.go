@@ -57,7 +57,7 @@ func (o *Overlord) listParts() []core.Part {
 		cleanups.NewAPI(o.jobs.Cleanups, o.jobs.ListRunningSteps, o.schedules.ListRunningSteps).Part(),
 		o.jobs.Part(),
 		{Notices: o.warnOfDamagedStops},
-		o.machines.Part(),
+		o.annotations.Part(),
 		o.certs.Part(),
 		o.hosts.Part(),
 		o.cluster.Part(),
@@ -71,11 +71,11 @@ func (o *Overlord) listParts() []core.Part {
 		files.NewSender(o.files, o.jobs.FilesOf, o.nodes.OpenBelow).Part(),
 		o.nodes.Part(),
 		o.streams.Part(),
-		o.tree.Part(),
+		o.uplink.Part(),
 		backupstatus.API{Core: o.Core}.Part(),
 		backupstatus.RoomPart(o.Core),
 		policies.Part(),
-		previews.New(o.targets, o.machines, o.rules, o.schedules, o.alerts, policies).Part(),
+		previews.New(o.targets, o.annotations, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
 		o.status.Part(),
@@ -109,7 +109,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs,
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})
-	o.machines = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
+	o.annotations = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
 	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
@@ -120,13 +120,13 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
 	})
 	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence, Records: o.targets.Records})
-	o.tree = uplink.New(co, uplink.Parts{
+	o.uplink = uplink.New(co, uplink.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
 	})
 	o.recovery = recovery.New(co, recovery.Parts{
 		Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes, Presence: o.presence,
-		Tree: o.tree,
+		Tree: o.uplink,
 	})
 	o.audit = auditlog.New(co, o.targets, o.recovery.RecoverLog)
 	o.status = status.New(co, status.Parts{
@@ -135,7 +135,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	})
 	dialer := sessiontable.NewDialer(&co.Fleet, o.dial)
 	o.fleetAPI = fleetapi.New(co, fleetapi.Parts{
-		Access: o.access, Annotations: o.machines, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
+		Access: o.access, Annotations: o.annotations, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
 		Targets: o.targets, WakeDialer: dialer.Wake,
 	})
 

@@ -36,7 +36,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 		for i, route := range fromParent {
 			fromParent[i] = o.recovery.WitnessRoute(route)
 		}
-		if err := o.tree.StartAgent(ctx, fromParent...); err != nil {
+		if err := o.uplink.StartAgent(ctx, fromParent...); err != nil {
 			return err
 		}
 	}
@@ -67,7 +67,7 @@ func (o *Overlord) prepareRegistrar() error {
 	o.events.PrepareHooks()
 	r, err := enrol.New(enrol.Config{
 		Store: o.Storage.Enrolment(), RootCert: o.Keys.RootCert, Root: o.Keys.Root, Issuing: o.Keys.Issuing.Load(),
-		Overlord: o.Config.Name, LogID: o.Storage.LogID(), RootHost: o.rootHost, RootAway: o.hosts.RootAway(), Relay: o.tree.GrantRelay(), RelayRevoke: o.tree.RevokeRelay(), RenewAway: o.hosts.RenewalSigner(),
+		Overlord: o.Config.Name, LogID: o.Storage.LogID(), RootHost: o.rootHost, RootAway: o.hosts.RootAway(), Relay: o.uplink.GrantRelay(), RelayRevoke: o.uplink.RevokeRelay(), RenewAway: o.hosts.RenewalSigner(),
 		Glob: func(pattern string) (func(string) bool, error) {
 			p, err := target.Glob(pattern)
 			return p.Match, err

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/testing/fleettest/freeport"
@@ -272,7 +273,7 @@ func TestCopyNeedsAStoppedOverlordWithItsKeys(t *testing.T) {
 	t.Parallel()
 	cfg, to := freshConfig(t), filepath.Join(t.TempDir(), "copy.db")
 	copyStore := func() error {
-		_, err := CopyStore(t.Context(), cfg.State, "", to, func(int64, int64, string) {})
+		_, err := storage.CopyStore(t.Context(), cfg.State, "", to, func(int64, int64, string) {})
 		return err
 	}
 	wantError(t, copyStore(), "is not the state directory of an overlord")

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store/pgurl"
 )
 
@@ -65,7 +65,7 @@ SQLite, remove that line instead.`,
 
 func (a *app) storeCopy(ctx context.Context, from, to string) error {
 	bar := a.Bar()
-	did, err := overlord.CopyStore(ctx, a.StateDir(), from, to, func(done, total int64, what string) {
+	did, err := storage.CopyStore(ctx, a.StateDir(), from, to, func(done, total int64, what string) {
 		bar.ShowText(fmt.Sprintf("%d/%d %s", done, total, what))
 	})
 	bar.Clear()

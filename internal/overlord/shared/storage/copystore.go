@@ -1,4 +1,4 @@
-package overlord
+package storage
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/statedir"
-	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/snapshot"
 	"dominion/internal/trust/pki"
@@ -37,7 +36,7 @@ func CopyStore(ctx context.Context, state, from, to string, progress func(done, 
 	if err := errors.Join(nameErr, err); err != nil {
 		return snapshot.Copied{}, err
 	}
-	outside := func() ([]byte, error) { return storage.ReadCheckpoint(dir) }
+	outside := func() ([]byte, error) { return ReadCheckpoint(dir) }
 	file := filepath.Join(state, statedir.Store)
 	return snapshot.Copy(ctx, cmp.Or(from, file), cmp.Or(to, file), store.Options{Overlord: name, LogKey: key, Outside: outside}, progress)
 }
