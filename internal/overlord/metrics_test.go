@@ -156,6 +156,6 @@ func TestStatusAndMetricsShowTheSizeOfTheStore(t *testing.T) {
 	if size == 0 {
 		t.Error("the status has no size")
 	}
-	part := core.Part{Collect: o.collectStoreSize}
-	coretest.WantSeries(t, part, core.Scrape{}, fmt.Sprint("store_size_bytes ", size))
+	coretest.WantSeries(t, o.status.Part(), core.Scrape{}, fmt.Sprint("store_size_bytes ", size),
+		"problems failure audit 0", "problems failure store 0", "store_reachable 1")
 }
