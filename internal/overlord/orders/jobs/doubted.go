@@ -9,7 +9,6 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
@@ -20,7 +19,7 @@ import (
 
 // StopAfterRestore lets only the running calls and the cleanup of steps go on, because the parent doubts the order.
 func (r *Running) StopAfterRestore() {
-	r.refuse(recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: lostorders.ErrDoubted, AllowsCleanup: true})
+	r.refuse(recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: errDoubted, AllowsCleanup: true})
 	r.jm.keepStops()
 }
 
@@ -75,7 +74,7 @@ func (jm *Manager) answerStop(ctx context.Context, raw []byte) (out session.Stop
 	if isDoubted, err := jm.IsDoubted(ctx, id); !isDoubted {
 		return out, err
 	}
-	return lostorders.Relay(ctx, &jm.Fleet, id, in.Refused, belowTime)
+	return relayLost(ctx, &jm.Fleet, id, in.Refused, belowTime)
 }
 
 // listReviewed returns the jobs of Table, and a copy of each held job that does not run.

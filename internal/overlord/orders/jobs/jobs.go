@@ -10,7 +10,6 @@ import (
 
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
-	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/core"
@@ -52,7 +51,7 @@ type Manager struct {
 
 	held      sync.Map // held has the *Running of each job that HoldOpen kept out of Table, or nil, by its id.
 	strays    *semaphore.Weighted
-	withdrawn lostorders.Withdrawn
+	withdrawn withdrawnOrders
 
 	announcing sync.Mutex     // announcing keeps the announcements in their order, and guards fromParent.
 	fromParent backlog.Notice // fromParent has the orders that have waited for this sub-overlord.

@@ -9,7 +9,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
@@ -105,7 +104,7 @@ func (jm *Manager) withdrawStrays(s *session.Session, announced [][]byte) {
 		defer jm.strays.Release(int64(len(orders)))
 		var begun []string
 		if jm.Storage.Held() {
-			begun = lostorders.ListBegunSteps(jm.Life, s)
+			begun = listBegunSteps(jm.Life, s)
 		}
 		for left := slices.Clone(orders); s.Err() == nil; {
 			left = slices.DeleteFunc(left, func(id call.JobID) bool {
@@ -141,7 +140,7 @@ func (jm *Manager) withdrawStray(s *session.Session, id call.JobID, hasBegun boo
 	if s.Ask(ctx, session.MethodJob, args, &told) == nil && told.State == session.JobRunning {
 		args.Cancel = !hasBegun
 		if hasBegun {
-			args.Refuse = lostorders.DescribeDoubt()
+			args.Refuse = DescribeDoubt()
 		}
 		if s.Ask(ctx, session.MethodJob, args, &told) == nil {
 			jm.NoteWithdrawn(id, s.Peer().Name)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/store"
 	"dominion/internal/sys/wallclock"
 	"dominion/internal/wire/session"
@@ -161,13 +160,13 @@ func TestWithdrawnOrdersAreAuditedOnceAndTheirListIsBounded(t *testing.T) {
 		for _, from := range []string{"m2", "m1", "m2"} {
 			g.NoteWithdrawn(id, from)
 		}
-		for range lostorders.MaxWithdrawn - 1 {
+		for range maxWithdrawn - 1 {
 			g.withdrawn.Add(call.NewJobID(time.Now()), "m1")
 		}
 		g.NoteWithdrawn(call.NewJobID(time.Now()), "m1")
 		g.NoteWithdrawn(id, "m3")
 		got, records := g.Withdrawn(), g.audited("restore.withdrawn", id)
-		if len(got) != lostorders.MaxWithdrawn || got[0].Machines != "m[1,2,3]" || records != 1 {
+		if len(got) != maxWithdrawn || got[0].Machines != "m[1,2,3]" || records != 1 {
 			t.Errorf("%d orders are listed, the oldest as %v with %d records", len(got), got[0], records)
 		}
 	})

@@ -6,7 +6,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/orders/jobs"
-	"dominion/internal/overlord/orders/lostorders"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
@@ -33,7 +32,7 @@ func (sv *Service) stopDoubtedList(s *session.Session, id call.JobID) {
 	isDoubted, _ := sv.Jobs.IsDoubted(ctx, id) // The machine is asked again after the hold.
 	switch j, err := sv.Storage.DB.Job(ctx, id); {
 	case isDoubted && (errors.Is(err, store.ErrNotFound) || jobs.IsFromParent(nil, j)):
-		args.Refuse = lostorders.DescribeDoubt()
+		args.Refuse = jobs.DescribeDoubt()
 	case !j.Cancelled.IsZero() && id.Time().Before(sv.Storage.Restore().Ended):
 		args.Cancel = true // This limits the time of the cleanup.
 	default:

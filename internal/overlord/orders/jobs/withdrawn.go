@@ -1,4 +1,4 @@
-package lostorders
+package jobs
 
 import (
 	"maps"
@@ -10,18 +10,18 @@ import (
 	"dominion/target"
 )
 
-// MaxWithdrawn limits the orders in a Withdrawn.
-const MaxWithdrawn = 1000
+// maxWithdrawn limits the orders in a withdrawnOrders.
+const maxWithdrawn = 1000
 
-// Withdrawn lists, by order, the machines and sub-overlords from which it was withdrawn after a restore.
-type Withdrawn struct {
+// withdrawnOrders lists, by order, the machines and sub-overlords from which it was withdrawn after a restore.
+type withdrawnOrders struct {
 	mu        sync.Mutex
 	cancelled map[call.JobID][]string // cancelled has the sorted machines that Cancel has reached.
 	from      map[call.JobID][]string
 }
 
 // Add notes a peer of an order, and reports whether it has added the order too.
-func (w *Withdrawn) Add(order call.JobID, from string) (isNew bool) {
+func (w *withdrawnOrders) Add(order call.JobID, from string) (isNew bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.from == nil {
@@ -29,7 +29,7 @@ func (w *Withdrawn) Add(order call.JobID, from string) (isNew bool) {
 	}
 
 	names, known := w.from[order]
-	if !known && len(w.from) >= MaxWithdrawn {
+	if !known && len(w.from) >= maxWithdrawn {
 		return false
 	}
 	if i, there := slices.BinarySearch(names, from); !there {
@@ -39,7 +39,7 @@ func (w *Withdrawn) Add(order call.JobID, from string) (isNew bool) {
 }
 
 // List returns the orders, oldest first.
-func (w *Withdrawn) List() (out []*apipb.WithdrawnOrder) {
+func (w *withdrawnOrders) List() (out []*apipb.WithdrawnOrder) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	byTime := func(a, b call.JobID) int { return a.Time().Compare(b.Time()) }

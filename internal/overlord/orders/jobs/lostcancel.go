@@ -1,4 +1,4 @@
-package lostorders
+package jobs
 
 import (
 	"context"
@@ -15,22 +15,22 @@ import (
 
 // Cancel cancels an order on all connected machines, and returns those that had it. A repetition that finds further
 // machines is meant for them. One that finds none is a second cancellation, and also stops the cleanup.
-func (w *Withdrawn) Cancel(
+func (w *withdrawnOrders) Cancel(
 	ctx context.Context, peers *sessiontable.Fleet, order call.JobID, limit time.Duration,
 ) ([]string, error) {
 	f := session.Refusal{Code: uint32(call.Cancelled)}
-	had, _, err := Stop(ctx, peers, order, f, limit)
+	had, _, err := stopLost(ctx, peers, order, f, limit)
 	if len(had) == 0 || w.noteCancelled(order, had) {
 		return had, err
 	}
 
 	f.Detail, f.Machines = recheck.ErrHalted.Detail, target.Fold(had)
-	_, _, err = Stop(ctx, peers, order, f, limit)
+	_, _, err = stopLost(ctx, peers, order, f, limit)
 	return had, err
 }
 
 // noteCancelled reports whether any of the sorted machines has heard the cancellation for the first time.
-func (w *Withdrawn) noteCancelled(order call.JobID, machines []string) bool {
+func (w *withdrawnOrders) noteCancelled(order call.JobID, machines []string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.cancelled == nil {

@@ -1,4 +1,4 @@
-package lostorders
+package jobs
 
 import (
 	"context"
@@ -7,13 +7,13 @@ import (
 	"dominion/internal/wire/session"
 )
 
-// DescribeDoubt returns ErrDoubted for a machine.
+// DescribeDoubt returns errDoubted for a machine.
 func DescribeDoubt() *session.Refusal {
-	return &session.Refusal{Code: uint32(ErrDoubted.Code), Detail: ErrDoubted.Detail}
+	return &session.Refusal{Code: uint32(errDoubted.Code), Detail: errDoubted.Detail}
 }
 
-// ListBegunSteps returns the orders whose steps a machine has begun. It returns none if the machine cannot tell.
-func ListBegunSteps(ctx context.Context, s *session.Session) []string {
+// listBegunSteps returns the orders whose steps a machine has begun. It returns none if the machine cannot tell.
+func listBegunSteps(ctx context.Context, s *session.Session) []string {
 	if !s.PeerAnswers(session.MethodChanges) {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package lostorders
+package jobs
 
 import (
 	"encoding/json"
@@ -34,9 +34,9 @@ func TestOnlyMachinesThatHaveStoppedAreConfirmed(t *testing.T) {
 		connect("overlord/sub", session.StopResult{Known: "low[1,2],offline", Unreached: "low2"}, session.FeatureStop)
 
 		refusal := session.Refusal{Code: uint32(call.Denied), Machines: "busy,idle,low[1,2],offline,old,silent"}
-		got, err := Relay(t.Context(), &peers, call.NewJobID(time.Now()), []session.Refusal{refusal}, time.Second)
+		got, err := relayLost(t.Context(), &peers, call.NewJobID(time.Now()), []session.Refusal{refusal}, time.Second)
 		if want := (session.StopResult{Known: refusal.Machines, Unreached: "low2,offline,old,silent"}); got != want {
-			t.Errorf("Relay = %+v, %v; want %+v", got, err, want)
+			t.Errorf("relayLost = %+v, %v; want %+v", got, err, want)
 		}
 	})
 }

@@ -1,6 +1,4 @@
-// Package lostorders stops an order for which a restored overlord has no running job. It does not know which machines
-// have the order, so it asks them. The parent or the operator repeats what was not confirmed.
-package lostorders
+package jobs
 
 import (
 	"cmp"
@@ -20,14 +18,17 @@ import (
 	"dominion/target"
 )
 
-const maxAsking = 1024
+// This file stops an order for which a restored overlord has no running job. It does not know which machines have the
+// order, so it asks them. The parent or the operator repeats what was not confirmed.
 
-// ErrDoubted is the reason why steps stop after a restore.
-var ErrDoubted = call.Errorf(call.Denied, "an overlord was restored, and may have lost the cancellation of this order")
+const maxAskingLost = 1024
 
-// Stop passes a refusal to the machines that it names, or to all if it names none. Each peer has the time limit to
+// errDoubted is the reason why steps stop after a restore.
+var errDoubted = call.Errorf(call.Denied, "an overlord was restored, and may have lost the cancellation of this order")
+
+// stopLost passes a refusal to the machines that it names, or to all if it names none. Each peer has the time limit to
 // answer. It returns the machines that had the order, and the named ones that have not confirmed, both sorted.
-func Stop(
+func stopLost(
 	ctx context.Context, peers *sessiontable.Fleet, order call.JobID, f session.Refusal, limit time.Duration,
 ) (had, unreached []string, _ error) {
 	named, err := target.Unfold(f.Machines)
@@ -36,9 +37,9 @@ func Stop(
 	}
 	slices.Sort(named)
 
-	st := &stop{order: order.String(), refusal: f, limit: limit, isConfirmed: make(map[string]bool)}
+	st := &lostStop{order: order.String(), refusal: f, limit: limit, isConfirmed: make(map[string]bool)}
 	var g errgroup.Group
-	g.SetLimit(maxAsking)
+	g.SetLimit(maxAskingLost)
 	for _, s := range peers.Sessions() {
 		if len(named) == 0 || nameset.Contains(named, s.Peer().Name) {
 			g.Go(func() error { return st.tellMachine(ctx, s) })
@@ -53,23 +54,23 @@ func Stop(
 	return slices.Compact(st.had), slices.DeleteFunc(named, func(name string) bool { return st.isConfirmed[name] }), nil
 }
 
-// Relay is Stop for the refusals of a parent, and returns the answer to it.
-func Relay(
+// relayLost is stopLost for the refusals of a parent, and returns the answer to it.
+func relayLost(
 	ctx context.Context, peers *sessiontable.Fleet, order call.JobID, refusals []session.Refusal, limit time.Duration,
 ) (session.StopResult, error) {
 	var known, unreached []string
 	for _, f := range refusals {
-		had, missed, err := Stop(ctx, peers, order, f, limit)
+		had, missed, err := stopLost(ctx, peers, order, f, limit)
 		if err != nil {
 			return session.StopResult{}, err
 		}
-		named, _ := target.Unfold(f.Machines) // Stop has checked them.
+		named, _ := target.Unfold(f.Machines) // stopLost has checked them.
 		known, unreached = slices.Concat(known, had, named), append(unreached, missed...)
 	}
 	return session.StopResult{Known: target.Fold(known), Unreached: target.Fold(unreached)}, nil
 }
 
-type stop struct {
+type lostStop struct {
 	order   string
 	refusal session.Refusal
 	limit   time.Duration
@@ -80,7 +81,7 @@ type stop struct {
 }
 
 // noteAnswer lets a failure prevail, because clones share a name.
-func (st *stop) noteAnswer(machine string, hadOrder, isConfirmed bool) {
+func (st *lostStop) noteAnswer(machine string, hadOrder, isConfirmed bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if soFar, isKnown := st.isConfirmed[machine]; soFar || !isKnown {
@@ -91,7 +92,7 @@ func (st *stop) noteAnswer(machine string, hadOrder, isConfirmed bool) {
 	}
 }
 
-func (st *stop) tellMachine(ctx context.Context, s *session.Session) error {
+func (st *lostStop) tellMachine(ctx context.Context, s *session.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, st.limit)
 	defer cancel()
 
@@ -113,7 +114,7 @@ func (st *stop) tellMachine(ctx context.Context, s *session.Session) error {
 }
 
 // tellSub does not let a sub-overlord answer for this overlord's own machines.
-func (st *stop) tellSub(ctx context.Context, s *session.Session, own []string) error {
+func (st *lostStop) tellSub(ctx context.Context, s *session.Session, own []string) error {
 	ctx, cancel := context.WithTimeout(ctx, st.limit)
 	defer cancel()
 
