@@ -3,6 +3,7 @@ package repotest
 import (
 	"bytes"
 	"go/ast"
+	"go/parser"
 	"go/types"
 	"os"
 	"path"
@@ -21,6 +22,23 @@ func TestInternalHasOnlyAreasThatDescribeThemselves(t *testing.T) {
 		doc, _ := os.ReadFile(path.Join(top, "internal", entry.Name(), "doc.go"))
 		if !slices.Contains(areas, entry.Name()) || !bytes.HasPrefix(doc, []byte("// Package ")) {
 			t.Errorf("internal/%s needs a place in the order of areas, and a doc.go", entry.Name())
+		}
+	}
+}
+
+func TestOverlordHasOnlyFoldersThatItsDesignDescribes(t *testing.T) {
+	design, err := os.ReadFile(top + "/internal/overlord/DESIGN.md")
+	if err != nil || len(overlordFolders) > 8 {
+		t.Fatalf("the overlord has %d folders (%v); want at most 8", len(overlordFolders), err)
+	}
+
+	for file := range parse(t, top+"/internal/overlord", parser.PackageClauseOnly) {
+		pkg := path.Dir(file)
+		if pkg == "." {
+			continue
+		}
+		if locateInOverlord("overlord/"+pkg) < 0 || !bytes.Contains(design, []byte("`"+path.Base(pkg)+"`")) {
+			t.Fatalf("internal/overlord/%s needs a place in the order of folders, and a row in DESIGN.md", pkg)
 		}
 	}
 }

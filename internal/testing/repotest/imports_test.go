@@ -15,6 +15,11 @@ var areas = []string{
 	"overlord", "front", "cli", "testing",
 }
 
+// overlordFolders group the overlord's packages. Each imports only those before it, and the daemon joins them.
+var overlordFolders = []string{
+	"shared", "permissions", "targeting", "monitoring", "orders", "lifecycle", "server", "overlordtest",
+}
+
 // boundaries are stricter than the order of the areas. Each name includes the packages below it.
 var boundaries = []struct{ of, only, never, why string }{
 	{of: "confd", only: "confd", why: "it stands alone"},
@@ -56,6 +61,11 @@ func locateInOrder(pkg string) (reaches, usedFrom int) {
 	return slices.Index(areas, "sys"), 0 // The other public packages are libraries for all.
 }
 
+// locateInOverlord returns the place of a package in the order of overlordFolders, or -1 if it is in none.
+func locateInOverlord(pkg string) int {
+	return slices.IndexFunc(overlordFolders, func(folder string) bool { return isWithin(pkg, "overlord/"+folder) })
+}
+
 func isWithin(pkg, folders string) bool {
 	return slices.ContainsFunc(strings.Fields(folders), func(folder string) bool {
 		return strings.HasPrefix(pkg+"/", folder+"/")
@@ -81,6 +91,10 @@ func checkImport(file, importPath string) string {
 	reaches, _ := locateInOrder(from)
 	if _, usedFrom := locateInOrder(to); isOurs && usedFrom > reaches {
 		return "that comes later in the order of areas"
+	}
+
+	if place := locateInOverlord(from); place >= 0 && isOurs && locateInOverlord(to) > place {
+		return "that comes later in the order of the overlord's folders"
 	}
 
 	isStandard := !isOurs && !strings.Contains(importPath, ".")
@@ -130,6 +144,9 @@ func TestImportRuleRefuses(t *testing.T) {
 		{"internal/wire/session/read.go", "dominion/internal/work/journal", true},
 		{"internal/modules/file/edit.go", "dominion/internal/store", true},
 		{"internal/overlord/overlord.go", "dominion/internal/cli/nodes", true},
+		{"internal/overlord/orders/jobs/api.go", "dominion/internal/overlord/lifecycle/certs", true},
+		{"internal/overlord/lifecycle/certs/certs.go", "dominion/internal/overlord/orders/jobs", false},
+		{"internal/overlord/parts.go", "dominion/internal/overlord/server/status", false},
 		{"internal/cli/nodes/node.go", "dominion/internal/cli", false},
 		{"internal/front/order/send.go", "github.com/spf13/cobra", true},
 		{"internal/front/order/send.go", "dominion/internal/front/ui", true},
