@@ -28,17 +28,18 @@ var mayMatchErrorTexts = map[string]string{
 	"internal/modules/site/python.go":  "an error of Python",
 	"internal/text/config/syntax.go":   "errors of the YAML library",
 	"internal/text/input/text.go":      "errors of encoding/json",
+	"internal/text/errtext/errtext.go": "it pins the texts that stored results have",
 
 	"internal/deploy/install/ssh/invoker.go": "it only shortens a message",
 	"internal/text/phrase/phrase.go":         "it only avoids a repeated word",
 	"internal/text/private/private.go":       "it only removes secrets from a message",
 
-	"audit/record.go":                         "no error, but the stored form of an audit record",
-	"internal/front/support/overlord.go":      "no error, but the stored form of an audit record",
-	"internal/store/auditindex/block.go":      "no error, but the stored form of an audit record",
-	"internal/overlord/server/recovery/redo.go":      "no error, but the stored form of an audit record",
-	"internal/overlord/orders/scheduler/redact.go":   "no error, but the stored form of an audit record",
-	"internal/machine/where/packagedoubts.go": "no error, but a part of a version",
+	"audit/record.go":                              "no error, but the stored form of an audit record",
+	"internal/front/support/overlord.go":           "no error, but the stored form of an audit record",
+	"internal/store/auditindex/block.go":           "no error, but the stored form of an audit record",
+	"internal/overlord/server/recovery/redo.go":    "no error, but the stored form of an audit record",
+	"internal/overlord/orders/scheduler/redact.go": "no error, but the stored form of an audit record",
+	"internal/machine/where/packagedoubts.go":      "no error, but a part of a version",
 }
 
 // textFinder knows the variables of one declaration that hold the text of an error.
@@ -150,20 +151,20 @@ func TestSearchedWordsAreStillWritten(t *testing.T) {
 		}
 	}
 	for dir, texts := range map[string][]string{ // A bar stands for the start or the end of a literal.
-		"internal/cli/":              {": likely mistake: "},
-		"internal/front/admin/":      {"|not enrolled: "},
-		"internal/front/document/":   {"|unknown: "},
-		"internal/front/order/":      {"|left out %s"},
-		"internal/machine/where/":    {"|no machine is known ", "|version %s lacks "},
-		"internal/overlord/permissions/access/":  {" may not call "},
-		"internal/overlord/targeting/routes/":  {"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate"},
+		"internal/cli/":                         {": likely mistake: "},
+		"internal/front/admin/":                 {"|not enrolled: "},
+		"internal/front/document/":              {"|unknown: "},
+		"internal/front/order/":                 {"|left out %s"},
+		"internal/machine/where/":               {"|no machine is known ", "|version %s lacks "},
+		"internal/overlord/permissions/access/": {" may not call "},
+		"internal/overlord/targeting/routes/":   {"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate"},
 		"internal/overlord/monitoring/rules/":   {"|serial %d; %s|"},
-		"internal/overlord/targeting/targets/": {"|no machine has the label ", "|left out, "},
-		"internal/store/":            {"|(removed by audit redact)|"},
-		"internal/store/auditindex/": {"|policy, for |", "| refusals before this one are not recorded)|", "|by |"},
-		"internal/work/maintenance/": {"|until %s, by %s|", "|from |", "|2006-01-02 15:04:05 UTC|"},
-		"internal/work/mistake/":     {"|no machine matches "},
-		"internal/work/steps/":       {"|(dry run) |"},
+		"internal/overlord/targeting/targets/":  {"|no machine has the label ", "|left out, "},
+		"internal/store/":                       {"|(removed by audit redact)|"},
+		"internal/store/auditindex/":            {"|policy, for |", "| refusals before this one are not recorded)|", "|by |"},
+		"internal/work/maintenance/":            {"|until %s, by %s|", "|from |", "|2006-01-02 15:04:05 UTC|"},
+		"internal/work/mistake/":                {"|no machine matches "},
+		"internal/work/steps/":                  {"|(dry run) |"},
 		"internal/trust/roster/": {
 			"|was removed, but that person's ssh key still counts|",
 			"|the roster may still deny it, or want an approval; see: dominion roster show|",
