@@ -173,7 +173,8 @@ func (c *Conn) SelectRerun(ctx context.Context, word string, includeUnknown bool
 			continue
 		}
 		names = append(names, g.Names...)
-		if !includeUnknown && errtext.IsBeforeRestore(g.Detail) {
+		mayHaveRun := info.ClosedBeforeRestore || errtext.IsBeforeRestore(g.Detail)
+		if mayHaveRun && !includeUnknown {
 			leftOut = append(leftOut, g.Names...)
 		}
 	}
@@ -184,7 +185,8 @@ func (c *Conn) SelectRerun(ctx context.Context, word string, includeUnknown bool
 		if g.Status == call.Answered {
 			answered = append(answered, g.Names...)
 		}
-		if !errtext.IsBeforeRestore(g.Detail) {
+		isKnown := !info.ClosedBeforeRestore && !errtext.IsBeforeRestore(g.Detail)
+		if isKnown || g.Status == call.Answered {
 			known = append(known, g.Names...)
 		}
 	}

@@ -172,6 +172,9 @@ type JobInfo struct {
 
 	DuringMaintenance bool // It is as in Options, and false in a list.
 
+	// ClosedBeforeRestore reports whether the overlord was restored since the job closed, and may have lost a rerun.
+	ClosedBeforeRestore bool
+
 	Notes *apipb.JobNotes // Notes has what calls wait for, and the warnings of results. It may be nil.
 }
 
@@ -192,6 +195,6 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
 		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(),
-		DuringMaintenance: j.GetDuringMaintenance(),
+		DuringMaintenance: j.GetDuringMaintenance(), ClosedBeforeRestore: j.GetClosedBeforeRestore(),
 	}, nil
 }

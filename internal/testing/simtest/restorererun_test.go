@@ -81,6 +81,27 @@ func TestRerunLeavesOutWhatJournalsHaveForgotten(t *testing.T) {
 	})
 }
 
+func TestRerunThatARestoreHasLostIsNotRepeated(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		s.away("m02")
+		ran := s.ledger("ran")
+		job := s.root.do("run m01,m02 --async --shell --", ran.Line).word()
+		s.root.ends(3, "job watch "+job)
+		s.root.do("backup backup.tar.gz")
+		s.minion("m02")
+		s.Await(2)
+		s.root.do("job rerun "+job+" --", ran.Line)
+
+		s.bubble.Pass(time.Minute)
+		s.restoreInPlace()
+		s.Await(2)
+		s.root.do("recover --confirm")
+		s.root.try("job rerun "+job+" --", ran.Line).exits(4).tells("leaving out m02,", "--include-unknown")
+		ran.once(2)
+	})
+}
+
 func TestTimedOrderThatStillWaitsAfterARestoreIsSkipped(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(1)

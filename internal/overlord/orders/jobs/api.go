@@ -439,6 +439,7 @@ func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 	out.ClosedMs, out.CancelledMs, out.Reason = apipb.Millis(j.Closed), apipb.Millis(j.Cancelled), j.Reason
 	out.Dropped, out.Bare, out.Late = j.Dropped, j.Bare, uint64(j.Late)
 	out.Line, _ = j.Note.Text()
+	out.ClosedBeforeRestore = jm.wasClosedBeforeRestore(j)
 	if r := jm.Table.job(j.ID); r != nil && j.Closed.IsZero() {
 		j.Counts = r.Run.Watch(0).Counts
 		out.Waiting = target.Fold(r.Run.Waiting(maxWaiting))

@@ -67,6 +67,15 @@ func (jm *Manager) predatesRestore(p *job.Plan) bool {
 	return jm.isHeld(p.ID) || began.Before(jm.Storage.Restore().Ended)
 }
 
+// wasClosedBeforeRestore reports whether a job was closed in the backup. The store then cannot know of its reruns.
+func (jm *Manager) wasClosedBeforeRestore(j store.Job) bool {
+	if j.Closed.IsZero() {
+		return false
+	}
+	restore := jm.Storage.Restore()
+	return restore.Held() || j.Closed.UnixMilli() < restore.Ended.UnixMilli()
+}
+
 // CheckNotLost returns an error with the code Unknown if a restore may have lost the job of an order.
 func (jm *Manager) CheckNotLost(ctx context.Context, order call.JobID) error {
 	if isDoubted, err := jm.IsDoubted(ctx, order); !isDoubted {
