@@ -91,6 +91,10 @@ func adviseOnLost(c *apipb.LostChange) string {
 		return ""
 	}
 
+	if c.Action == "node.set" {
+		return "; check it, but do not repeat boot=provision: the node may have been installed since"
+	}
+
 	switch kind, _, _ := strings.Cut(c.Action, "."); kind {
 	case "job", "token", "request", "schedule", "revoked", "renamed", "roster", "parent", "cleanup":
 		return ""

@@ -313,3 +313,22 @@ func TestLostChangesOfPeopleOutlastEnrolmentsAndACutIsNamed(t *testing.T) {
 			prints("is cut", "these kinds: by-token, groups.set\n")
 	})
 }
+
+func TestRecoverDoesNotAdviseToRepeatAnInstallation(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		var servers installations
+		servers.start(s)
+		s.start(1)
+		db1 := servers.newServer(false)
+		s.root.do("node add " + db1.mac + " db1")
+		s.root.do("node set db1 boot=local")
+		s.root.do("backup backup.tar.gz")
+		s.root.do("node set db1 boot=provision")
+		db1.boot(wire.Installed)
+
+		s.restoreInPlace()
+		s.bubble.Pass(time.Minute)
+		s.root.do("recover --confirm").prints("node.set db1", "do not repeat boot=provision").lacks("repeat it")
+		db1.wantAnswer("its own disk")
+	})
+}
