@@ -33,6 +33,17 @@ func (db *DB) measureFreeSpace() int64 {
 
 func (db *DB) hasFreeSpace() bool { return db.measureFreeSpace() >= FullBelow }
 
+// IsDiskCrowded reports whether less than a fifth of an SQLite store's disk is free. Large outputs and backups fail
+// long before the disk is full, so the space of deleted rows should then go back to it.
+func (db *DB) IsDiskCrowded() bool {
+	file, isFile := db.engine.(sqlite.File)
+	if !isFile {
+		return false
+	}
+	free, total, ok := diskfree.Of(string(file))
+	return ok && free < total/5
+}
+
 // DiskProblem says that the store's disk is full and what to do, or returns "". Unlike Problem, it outlasts a write
 // that succeeds on the reserve.
 func (db *DB) DiskProblem() string {
@@ -48,8 +59,8 @@ func (db *DB) describeFullDisk() string {
 		"and restart the overlord", db.place)
 }
 
-// Shrink is for a full disk. It drops the outputs beyond MaxOutput, and gives the space of all deleted rows of an
-// SQLite store back to the disk.
+// Shrink is for a full or crowded disk. It drops the outputs beyond MaxOutput, and gives the space of all deleted
+// rows of an SQLite store back to the disk.
 func (db *DB) Shrink(ctx context.Context) error { return askWriter(ctx, db.shrinks) }
 
 // A shrinker is a link that can give space back to its disk. Only SQLite's is one.

@@ -71,6 +71,25 @@ func TestFleetShorterRetentionFreesAFullDisk(t *testing.T) {
 	}
 }
 
+func TestFleetShorterRetentionFreesADiskThatTheStoreHasNearlyFilled(t *testing.T) {
+	t.Parallel()
+	s, disk := onSmallDisk(t, withoutHooks(t, ""))
+	storeOutputs(s, 30)
+	s.overlord.stop()
+	free, total, _ := diskfree.Of(disk)
+	noError(t, os.WriteFile(filepath.Join(disk, "other"), make([]byte, free-total/12), 0o600))
+
+	s.write("overlord.yaml", withoutHooks(t, "retention: {outputs: 2M}"))
+	s.up()
+	s.await(1)
+	s.until("the disk has the space of the outputs", func() bool {
+		free, _, _ := diskfree.Of(disk)
+		return free > total/12+10<<20
+	})
+	s.root.run("job", "results", storeOutputs(s, 1)[0], "-o", "json").exits(0).prints("xxxxxxxx")
+	s.root.run("audit", "verify").exits(0)
+}
+
 func TestFleetFullDiskLosesNothingThatTheSettingsKeep(t *testing.T) {
 	t.Parallel()
 	s, disk := onSmallDisk(t, withoutHooks(t, ""))

@@ -52,7 +52,11 @@ func (c *Cleaner) Part() core.Part { return core.Part{Run: c.Run} }
 func (c *Cleaner) Run(ctx context.Context) {
 	keep, db := c.Config.Retention, c.Storage.DB
 	c.clockStored = time.Now() // This host may have stood by for long.
-	next := time.NewTimer(min(FirstDelay, keep.PruneInterval()))
+	delay := min(FirstDelay, keep.PruneInterval())
+	if db.IsDiskCrowded() { // The administrator may have lowered the settings for this start.
+		delay = min(delay, checkDiskEvery)
+	}
+	next := time.NewTimer(delay)
 	defer next.Stop()
 
 	for {
@@ -62,12 +66,22 @@ func (c *Cleaner) Run(ctx context.Context) {
 		case <-time.After(checkDiskEvery):
 		case <-next.C:
 			if db.Problem() == "" { // A problem is reported already.
-				c.logFailure(ctx, c.pruneByAge(ctx))
+				c.logFailure(ctx, c.prune(ctx))
 			}
 			next.Reset(keep.PruneInterval())
 		}
 		c.FreeFullDisk(ctx)
 	}
+}
+
+// prune is the regular run. It leaves a full disk to FreeFullDisk.
+func (c *Cleaner) prune(ctx context.Context) error {
+	db := c.Storage.DB
+	err := c.pruneByAge(ctx)
+	if err != nil || !db.IsDiskCrowded() || db.DiskProblem() != "" {
+		return err
+	}
+	return db.Shrink(ctx)
 }
 
 // pruneByAge removes nothing while the clock is in doubt, because a clock that is years ahead makes everything look
