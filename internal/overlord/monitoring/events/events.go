@@ -47,7 +47,6 @@ type Keeper struct {
 	targets                *targets.Resolver
 	hooksFailed, hooksLate prometheus.Counter
 
-	raised    map[string]*raisedNotice // The open events of notices belong to the caller of RaiseNotices.
 	unchecked uncheckedProblems
 
 	holds     atomic.Bool          // The store may have held events.
@@ -60,6 +59,8 @@ type Keeper struct {
 
 	replayed map[string]time.Time // These sources were last seen repeating their feeds. The mutex covers it too.
 	failedAt time.Time            // The last run of the hooks failed then, or else it is zero. Likewise.
+
+	cached map[string]openProblems // cached is by the prefix of the scope. The mutex covers only the outer map.
 }
 
 // New returns a Keeper. Open reads its state.

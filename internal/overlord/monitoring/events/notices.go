@@ -2,12 +2,12 @@ package events
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
-	"dominion/internal/store"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/truncate"
 )
@@ -20,11 +20,11 @@ const noticePrefix = "overlord-"
 const OutageSubject = "outage"
 
 // A text that names other things is raised anew when it has differed from the open event for firstDelay. The delay
-// doubles each time up to longestDelay, and is firstDelay again after the event was right for calmTime.
+// doubles each time up to 16 minutes, and is firstDelay again after the event was right for calmTime.
 const (
-	firstDelay   = 30 * time.Second
-	longestDelay = 16 * time.Minute
-	calmTime     = time.Hour
+	firstDelay    = 30 * time.Second
+	mostDoublings = 5
+	calmTime      = time.Hour
 )
 
 // quantity matches a word that begins with a digit, and its unit: a count, an age, a size or a time.
@@ -33,16 +33,8 @@ var quantity = lazyregexp.New(`(^|[ (])[0-9][^ ,;]*( [A-Za-z]+)?`)
 // problems sums up the notices of one subject.
 type problems struct {
 	level event.Level
-	count int // It is 0 for the event of an earlier process.
+	count int
 	text  string
-}
-
-// raisedNotice is the open event of a subject.
-type raisedNotice struct {
-	problems
-	at         time.Time
-	delay      time.Duration
-	staleSince time.Time // It is zero while the text is right.
 }
 
 func sumUpNotices(notices []*apipb.Notice) map[string]problems {
@@ -80,76 +72,50 @@ func isSameWording(a, b string) bool {
 	return a == b
 }
 
-// review notes the present problems, and returns the event that must replace this one, or nil.
-func (r *raisedNotice) review(is problems, now time.Time) *raisedNotice {
-	if r == nil || r.level != is.level || r.count != 0 && r.count != is.count {
-		return &raisedNotice{problems: is, at: now, delay: firstDelay}
-	}
-	r.count = is.count
-	switch {
-	case isSameWording(r.text, is.text):
-		r.staleSince = time.Time{}
-		if now.Sub(r.at) > calmTime {
-			r.delay = firstDelay
+// isNoticeOutdated notes the present text, and reports whether the event has had another wording for its delay.
+func isNoticeOutdated(open *OpenProblem, text string, now time.Time) bool {
+	if isSameWording(open.Text, text) {
+		open.staleSince = time.Time{}
+		if now.Sub(open.RaisedAt) > calmTime {
+			open.rewordings = 0
 		}
-	case r.staleSince.IsZero():
-		r.staleSince = now
-	case now.Sub(r.staleSince) >= r.delay:
-		return &raisedNotice{problems: is, at: now, delay: min(2*r.delay, longestDelay)}
+		return false
 	}
-	return nil
-}
 
-// loadRaised reads the open events of notices at the first call.
-func (ek *Keeper) loadRaised(ctx context.Context) error {
-	if ek.raised != nil {
-		return nil
+	if open.staleSince.IsZero() {
+		open.staleSince = now
 	}
-	open, err := ek.Storage.DB.OpenEventsOf(ctx, ek.Config.Name)
-	if err != nil {
-		return err
-	}
-	ek.raised = make(map[string]*raisedNotice)
-	for _, e := range open {
-		if strings.HasPrefix(e.Name, noticePrefix) && e.Machine == ek.Config.Name {
-			was := problems{level: event.Level(e.Level), text: e.Text}
-			ek.raised[e.Name] = &raisedNotice{problems: was, at: e.Time, delay: firstDelay}
-		}
-	}
-	ek.unchecked.add(ek.raised)
-	return nil
+	return now.Sub(open.staleSince) >= firstDelay<<min(open.rewordings, mostDoublings)
 }
 
 // RaiseNotices opens an event for each subject with a problem, and closes the events of all others. Another level or
 // number of problems is a new event at once, and another wording after a delay. Another age or count in a text is none.
 // An event from before a start or a hold stays until its problems were checked again. Only one goroutine may call it.
 func (ek *Keeper) RaiseNotices(ctx context.Context, notices []*apipb.Notice) error {
-	if err := ek.loadRaised(ctx); err != nil {
+	scope := Scope{Prefix: noticePrefix, IsCached: true, IsOutdated: isNoticeOutdated}
+	isFirst := ek.findCached(scope) == nil
+	open, err := ek.findOpen(ctx, scope)
+	if err != nil {
 		return err
 	}
-	var news []store.Event
-	current, raised, now := sumUpNotices(notices), make(map[string]*raisedNotice), time.Now()
-	kept := ek.unchecked.review(ek.raised, current, ek.Storage.Held(), ek.IsSettled.Load())
-	for name := range ek.raised {
-		if _, still := current[name]; kept[name] {
-			raised[name] = ek.raised[name]
-			delete(current, name)
-		} else if !still {
-			text := strings.TrimPrefix(name, noticePrefix) + " is in order again"
-			news = append(news, store.Event{Name: name, Level: int(event.OK), Text: text, Since: now})
-		}
-	}
-	for name, is := range current {
-		raised[name] = ek.raised[name]
-		if next := raised[name].review(is, now); next != nil {
-			raised[name] = next
-			news = append(news, store.Event{Name: name, Level: int(is.level), Text: is.text, Since: now})
-		}
+	if isFirst {
+		ek.unchecked.add(open)
 	}
 
-	if err := ek.RaiseOwn(ctx, news, now); err != nil {
-		return err
+	current := sumUpNotices(notices)
+	kept := ek.unchecked.review(open, current, ek.Storage.Held(), ek.IsSettled.Load())
+	scope.DescribeEnd = func(p *OpenProblem) string {
+		if kept[p.Name] {
+			return ""
+		}
+		return strings.TrimPrefix(p.Name, noticePrefix) + " is in order again"
 	}
-	ek.raised = raised
-	return nil
+
+	var present []Problem
+	for name, is := range current {
+		if !kept[name] {
+			present = append(present, Problem{Name: name, Level: is.level, Key: strconv.Itoa(is.count), Text: is.text})
+		}
+	}
+	return ek.Sync(ctx, scope, present, time.Now())
 }

@@ -20,7 +20,7 @@ var closingEvidence = map[string]string{
 }
 
 func TestEachPartClosesItsEventsOnEvidence(t *testing.T) {
-	raises := regexp.MustCompile(`[eE]vents\.Raise\(|\.(RaiseOwn|AddEvent|AddNewEvent)\(`)
+	raises := regexp.MustCompile(`[eE]vents\.(Raise|Sync)\(|\.(RaiseOwn|AddEvent|AddNewEvent)\(`)
 	files, err := filepath.Glob("../../*/*/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)

@@ -18,19 +18,19 @@ type uncheckedProblems struct {
 }
 
 // add counts the problems of open events as unchecked.
-func (u *uncheckedProblems) add(raised map[string]*raisedNotice) {
+func (u *uncheckedProblems) add(raised openProblems) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.addLocked(raised)
 }
 
-func (u *uncheckedProblems) addLocked(raised map[string]*raisedNotice) {
+func (u *uncheckedProblems) addLocked(raised openProblems) {
 	if u.byEvent == nil {
 		u.byEvent = make(map[string]problems)
 	}
-	for name, r := range raised {
-		if _, isKnown := u.byEvent[name]; !isKnown {
-			u.byEvent[name] = r.problems
+	for _, p := range raised {
+		if _, isKnown := u.byEvent[p.Name]; !isKnown {
+			u.byEvent[p.Name] = problems{level: p.Level, text: p.Text}
 		}
 	}
 }
@@ -38,7 +38,7 @@ func (u *uncheckedProblems) addLocked(raised map[string]*raisedNotice) {
 // review forgets the problems that were checked, and returns the events that must stay as they are. A new problem of
 // the same subject still replaces its event, unless that would lower the level.
 func (u *uncheckedProblems) review(
-	raised map[string]*raisedNotice, current map[string]problems, isHeld, isSettled bool,
+	raised openProblems, current map[string]problems, isHeld, isSettled bool,
 ) map[string]bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -25,7 +25,8 @@ func TestEventStaysUntilItsProblemsWereChecked(t *testing.T) {
 		{name: "a hold has just begun", seen: []problems{{}}, isHeld: true, isSettled: true, isKept: true},
 	} {
 		var u uncheckedProblems
-		raised := map[string]*raisedNotice{"x": {problems: warn("a on 2 machines | b")}}
+		open := Problem{Name: "x", Level: event.Warning, Text: "a on 2 machines | b"}
+		raised := openProblems{open.id(): {Problem: open}}
 		if !tt.isHeld {
 			u.add(raised)
 		}
