@@ -5,11 +5,11 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
@@ -241,33 +241,19 @@ func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
 
 // raiseEndEvents keeps one event open for each kind of overdue certificate, and closes the others.
 func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.Time) error {
-	rows, err := cm.Storage.DB.OpenEventsOf(ctx, cm.Config.Name)
-	if err != nil {
-		return err
-	}
-	open := make(map[string]store.Event)
-	for _, r := range rows {
-		if r.Machine == cm.Config.Name && strings.HasPrefix(r.Name, eventOfEnd) {
-			open[r.Name] = r
-		}
-	}
-	var news []store.Event
+	var problems []events.Problem
 	for _, e := range late {
-		next := store.Event{Name: eventOfEnd + e.kind, Level: int(e.level(now)), Text: truncate.Line(e.text(now), event.MaxText), Since: now}
-		old, there := open[next.Name]
-		delete(open, next.Name)
-		if there {
-			next.Since = old.Since
-		}
-		if !there || old.Level != next.Level || old.Text != next.Text && now.Sub(old.Time) >= endsAgain {
-			news = append(news, next)
-		}
+		problems = append(problems, events.Problem{Name: eventOfEnd + e.kind, Level: e.level(now), Text: e.text(now)})
 	}
-	for name := range open {
-		news = append(news, store.Event{Name: name, Level: int(event.OK), Text: "the certificate was renewed, or no " +
-			"longer matters", Since: now})
+
+	scope := events.Scope{
+		Prefix: eventOfEnd, KeepsSince: true,
+		IsOutdated: func(open *events.OpenProblem, text string, now time.Time) bool {
+			return open.Text != text && now.Sub(open.RaisedAt) >= endsAgain
+		},
+		DescribeEnd: func(*events.OpenProblem) string { return "the certificate was renewed, or no longer matters" },
 	}
-	return cm.Events.RaiseOwn(ctx, news, now)
+	return cm.Events.Sync(ctx, scope, problems, now)
 }
 
 // EndsPB returns the next expiry and the overdue certificates, as of the last ReadEnds.

@@ -3,10 +3,10 @@ package rosters
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"dominion/internal/machine/event"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 	"dominion/internal/text/shellword"
 	"dominion/internal/text/truncate"
@@ -19,14 +19,17 @@ const (
 	alarmEvent   = "roster-"
 )
 
-func newEvent(name string, level event.Level, text string) store.Event {
-	return store.Event{Name: name, Level: int(level), Text: truncate.Line(text, event.MaxText), Since: time.Now()}
-}
+// expiredText closes the event of an old alarm, or of a request that is no longer kept.
+const expiredText = "it is more than a day old"
 
 // raiseAlarm opens a critical event for a day.
 func (k *Keeper) raiseAlarm(ctx context.Context, name, text string) error {
 	k.Log.Error("alarm of the roster", "what", text)
-	return k.Events.RaiseOwn(ctx, []store.Event{newEvent(alarmEvent+name, event.Critical, text)}, time.Now())
+	now := time.Now()
+	alarm := store.Event{
+		Name: alarmEvent + name, Level: int(event.Critical), Text: truncate.Line(text, event.MaxText), Since: now,
+	}
+	return k.Events.RaiseOwn(ctx, []store.Event{alarm}, now)
 }
 
 // raiseFork raises its alarm at most once an hour.
@@ -36,41 +39,39 @@ func (k *Keeper) raiseFork(ctx context.Context, text string) {
 	}
 }
 
-// updateEventsLocked keeps one event open for each request that waits.
+// updateEventsLocked keeps one event open for each request that waits, and closes those of old alarms.
 func (k *Keeper) updateEventsLocked(ctx context.Context) error {
 	now := time.Now()
 	if now.Sub(k.requests.eventsAt) < time.Hour {
 		return nil
 	}
-	open, err := k.Storage.DB.OpenEventsOf(ctx, k.Config.Name)
-	if err != nil {
+
+	var problems []events.Problem
+	for id, r := range k.requests.all {
+		p := events.Problem{Name: requestEvent + id, Level: event.OK, Text: r.stored.Summary + ": " + r.stored.Detail}
+		if r.stored.State == roster.Waiting {
+			p.Level = event.Warning
+			p.Text = fmt.Sprintf("%s asks for %s; %s; %s",
+				r.evidence.Author, r.stored.Summary, r.stored.Detail, k.describeWayTo(id))
+		}
+		problems = append(problems, p)
+	}
+	requests := events.Scope{Prefix: requestEvent, DescribeEnd: func(*events.OpenProblem) string { return expiredText }}
+	if err := k.Events.Sync(ctx, requests, problems, now); err != nil {
 		return err
 	}
-	var news []store.Event
-	isOpen := make(map[string]bool)
-	for _, e := range open {
-		id, isRequest := strings.CutPrefix(e.Name, requestEvent)
-		switch r := k.requests.all[id]; {
-		case e.Machine != k.Config.Name:
-		case isRequest && r == nil, strings.HasPrefix(e.Name, alarmEvent) && now.Sub(e.Time) > roster.MaxWait:
-			news = append(news, newEvent(e.Name, event.OK, "it is more than a day old"))
-		case isRequest && r.stored.State != roster.Waiting:
-			news = append(news, newEvent(e.Name, event.OK, r.stored.Summary+": "+r.stored.Detail))
-		default:
-			isOpen[id] = true
+
+	alarms := events.Scope{Prefix: alarmEvent, DescribeEnd: func(open *events.OpenProblem) string {
+		if now.Sub(open.RaisedAt) > roster.MaxWait {
+			return expiredText
 		}
+		return ""
+	}}
+	if err := k.Events.Sync(ctx, alarms, nil, now); err != nil {
+		return err
 	}
-	for id, r := range k.requests.all {
-		if r.stored.State == roster.Waiting && !isOpen[id] {
-			news = append(news, newEvent(requestEvent+id, event.Warning,
-				fmt.Sprintf("%s asks for %s; %s; %s",
-					r.evidence.Author, r.stored.Summary, r.stored.Detail, k.describeWayTo(id))))
-		}
-	}
-	if err = k.Events.RaiseOwn(ctx, news, now); err == nil {
-		k.requests.eventsAt = now
-	}
-	return err
+	k.requests.eventsAt = now
+	return nil
 }
 
 // describeWayTo says how to see a request. The events of a sub-overlord are read at the top, which lacks its requests.
