@@ -10,9 +10,11 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/shared/sessiontable"
-	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )
+
+// refusalScope has the events of single machines. Only a machine's answer closes one.
+var refusalScope = events.Scope{Prefix: sessiontable.RefusalEvent, IsForMachines: true}
 
 // NoteAnswer records a machine's answer to a checkpoint. audit is its reason for rejecting the log.
 func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.CheckpointResult) {
@@ -28,13 +30,11 @@ func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.Chec
 	}
 }
 
-// LoadRefusals reads which refusal events are open.
+// LoadRefusals marks the machines with an open refusal event, so that they are asked again.
 func (w *Watcher) LoadRefusals(ctx context.Context) error {
-	rows, err := w.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
-	for _, r := range rows {
-		if r.Name == sessiontable.RefusalEvent {
-			w.Fleet.SetRefusalEvent(r.Machine, true)
-		}
+	open, err := w.events.LoadProblems(ctx, refusalScope)
+	for p := range open {
+		w.Fleet.SetRefusalEvent(p.Machine, true)
 	}
 	return err
 }
@@ -80,45 +80,54 @@ func (w *Watcher) CheckRefusals() {
 	if err := w.raiseFleetRefusal(w.Life, most); err != nil {
 		w.Log.Warn("event about refused orders not stored; trying again", "error", err)
 	}
-	var news []store.Event
+
+	var problems []events.Problem
 	for i, s := range asked {
-		if st, ok := w.Fleet.State(s.Peer().Name); ok && heard[i] && st.Session == s {
-			if e, changed := st.Refusal.Event(s.Peer().Name, now); changed && (most == "" || e.Level == int(event.OK)) {
-				news = append(news, e)
-			}
+		name := s.Peer().Name
+		st, ok := w.Fleet.State(name)
+		if !ok || !heard[i] || st.Session != s {
+			continue
 		}
+
+		p := events.Problem{Machine: name, Name: sessiontable.RefusalEvent, Since: st.Refusal.Since}
+		switch {
+		case st.Refusal.Since.IsZero():
+			p.Level = event.OK
+			p.Text = "takes orders again"
+		case most == "" && st.Refusal.HasLasted(now):
+			p.Level = event.Critical
+			p.Text = st.Refusal.Why(now)
+		default:
+			continue
+		}
+		problems = append(problems, p)
 	}
-	if len(news) == 0 {
+	if len(problems) == 0 {
 		return
 	}
-	if err := w.events.Raise(w.Life, news); err != nil {
+
+	if err := w.events.Sync(w.Life, refusalScope, problems, now); err != nil {
 		w.Log.Warn("events about refused orders not stored; trying again", "error", err)
 		return
 	}
-	for _, e := range news {
-		w.Fleet.SetRefusalEvent(e.Machine, e.Level != int(event.OK))
+	for _, p := range problems {
+		w.Fleet.SetRefusalEvent(p.Machine, p.Level != event.OK)
 	}
 }
 
 // raiseFleetRefusal keeps an event about this overlord open while most machines refuse orders.
 func (w *Watcher) raiseFleetRefusal(ctx context.Context, why string) error {
-	rows, err := w.Storage.DB.OpenEventsOf(ctx, w.Config.Name)
-	if err != nil {
-		return err
+	var problems []events.Problem
+	if why != "" {
+		problems = append(problems, events.Problem{Name: sessiontable.RefusalEvent, Level: event.Critical, Text: why})
 	}
-	open, isInherited := false, false
-	for _, r := range rows {
-		if r.Machine == w.Config.Name && r.Name == sessiontable.RefusalEvent {
-			open, isInherited = true, r.Time.UnixMilli() < w.began.UnixMilli()
+
+	scope := events.Scope{Prefix: sessiontable.RefusalEvent, DescribeEnd: func(open *events.OpenProblem) string {
+		isInherited := open.RaisedAt.UnixMilli() < w.began.UnixMilli()
+		if isInherited && !w.IsSettled.Load() { // A refusal counts only once it has lasted.
+			return ""
 		}
-	}
-	if open == (why != "") || isInherited && !w.IsSettled.Load() { // A refusal counts only once it has lasted.
-		return nil
-	}
-	now := time.Now()
-	e := store.Event{Name: sessiontable.RefusalEvent, Level: int(event.Critical), Text: why, Since: now}
-	if open {
-		e.Level, e.Text = int(event.OK), "most machines take orders"
-	}
-	return w.events.RaiseOwn(ctx, []store.Event{e}, now)
+		return "most machines take orders"
+	}}
+	return w.events.Sync(ctx, scope, problems, time.Now())
 }

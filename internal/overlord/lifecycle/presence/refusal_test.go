@@ -10,6 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/wire/session"
 )
 
@@ -39,11 +40,19 @@ func TestRefusalHasOneEventThatSurvivesARestart(t *testing.T) {
 	if got := s.wantChecked("it refuses", "critical web1"); !strings.Contains(got, "its disk is full") {
 		t.Errorf("the event says %q", got)
 	}
+	state, _ := s.Fleet.State("web1")
+	open, err := s.Storage.DB.OpenEventsOf(t.Context(), events.OwnSource)
+	if err != nil || len(open) != 1 || open[0].Since.UnixMilli() != state.Refusal.Since.UnixMilli() {
+		t.Errorf("open are %v, %v; want one event since %s", open, err, state.Refusal.Since)
+	}
 	s.wantChecked("it still refuses", "")
 	s.Fleet.SetRefusalEvent("web1", false)
 	s.must(s.LoadRefusals(t.Context()))
 	s.wantChecked("after a restart", "")
 	a.refuses("")
+	s.NoteAnswer(a.Session, "", session.CheckpointResult{})
+	s.Fleet.SetRefusalEvent("web1", false) // After another restart, only its open event makes the overlord ask it.
+	s.must(s.LoadRefusals(t.Context()))
 	s.wantChecked("it is mended", "ok web1")
 	s.wantChecked("it is still mended", "")
 	s.wantLogged("a minion takes orders again", 1)

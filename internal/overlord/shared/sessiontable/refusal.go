@@ -8,7 +8,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -150,18 +149,9 @@ func (m *State) Problem(now time.Time, list uint64) string {
 	return ""
 }
 
-// Event returns the event that opens or closes the refusal, if one is due.
-func (r *refusal) Event(machine string, now time.Time) (store.Event, bool) {
-	e := store.Event{Machine: machine, Name: RefusalEvent, Time: now, Since: now, Received: now}
-	switch {
-	case !r.told && !r.Since.IsZero() && now.Sub(r.Since) >= refusalAfter:
-		e.Level, e.Text, e.Since = int(event.Critical), truncate.Line(r.Why(now), event.MaxText), r.Since
-		return e, true
-	case r.told && r.Since.IsZero():
-		e.Level, e.Text = int(event.OK), "takes orders again"
-		return e, true
-	}
-	return e, false
+// HasLasted reports whether the machine has refused orders for long enough to get an event.
+func (r *refusal) HasLasted(now time.Time) bool {
+	return !r.Since.IsZero() && now.Sub(r.Since) >= refusalAfter
 }
 
 // AddRefusals adds the machines that refuse orders to a status.
@@ -184,7 +174,7 @@ func (f *Fleet) RefusedByMost(now time.Time) string {
 	defer f.mu.RUnlock()
 	refuse, why := 0, ""
 	for _, n := range f.names {
-		if m := f.known[n]; m.Session != nil && !m.Refusal.Since.IsZero() && now.Sub(m.Refusal.Since) >= refusalAfter {
+		if m := f.known[n]; m.Session != nil && m.Refusal.HasLasted(now) {
 			if refuse++; why == "" {
 				why = n + " " + m.Refusal.Why(now)
 			}

@@ -4,11 +4,9 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"dominion/internal/machine/event"
 )
 
-// A machine refuses orders for as long as one reason for it lasts, and is told of once.
+// A machine refuses orders for as long as one reason for it lasts, and gets its event only after a while.
 func TestRefusal(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -35,20 +33,17 @@ func TestRefusal(t *testing.T) {
 
 	r := refusal{audit: "an older copy"}
 	r.updateSince(now)
-	if _, due := r.Event("m01", now); due {
-		t.Error("there is an event at once")
+	if r.HasLasted(now) {
+		t.Error("an event is due at once")
 	}
-	r.updateSince(now.Add(refusalAfter))
-	if e, due := r.Event("m01", now.Add(refusalAfter)); !due || e.Level != int(event.Critical) || !e.Since.Equal(now) || !strings.Contains(e.Text, "older copy") {
-		t.Errorf("after a while the event is %+v, %v", e, due)
-	}
-	r.told = true
-	if _, due := r.Event("m01", now.Add(time.Hour)); due {
-		t.Error("there is a second event")
+	later := now.Add(refusalAfter)
+	r.updateSince(later)
+	if !r.HasLasted(later) || !r.Since.Equal(now) {
+		t.Errorf("after a while the refusal is %+v; want an event, since %s", r, now)
 	}
 	r.audit = ""
-	r.updateSince(now)
-	if e, due := r.Event("m01", now); !due || e.Level != int(event.OK) {
-		t.Errorf("at the end the event is %+v, %v", e, due)
+	r.updateSince(later)
+	if r.HasLasted(later) || !r.Since.IsZero() {
+		t.Errorf("at the end the refusal is %+v", r)
 	}
 }
