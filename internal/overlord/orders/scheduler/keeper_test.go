@@ -105,8 +105,11 @@ func (s *site) report(from, machine string, code call.Code) {
 func (s *site) want(text string) {
 	s.t.Helper()
 	d := s.describePing()
-	c := d.Runs[0].Counts
-	if got := fmt.Sprintf("%d ok, %d failed, %d missed, %v", c.Answered, c.Failed, d.Missed, s.ledger.problems); got != text {
+	c, problems := d.Runs[0].Counts, make(map[problemKey]string)
+	for open := range s.Events.ListProblems(eventScope) {
+		problems[findProblemKey(open)] = open.Key
+	}
+	if got := fmt.Sprintf("%d ok, %d failed, %d missed, %v", c.Answered, c.Failed, d.Missed, problems); got != text {
 		s.t.Errorf("%s; want %s", got, text)
 	}
 }

@@ -31,9 +31,8 @@ type ledger struct {
 
 	// Keeper.writing guards the following fields, and is held to replace a book.
 	written   *written
-	problems  map[problemKey]string // problems has the value of each open event.
-	deferred  map[string]failure    // deferred is tree.Deferred.
-	deferrals int                   // deferrals counts the changes of deferred.
+	deferred  map[string]failure // deferred is tree.Deferred.
+	deferrals int                // deferrals counts the changes of deferred.
 
 	mu         sync.Mutex              // mu comes after Keeper.mu, and is never held across the store.
 	reported   usedTable               // reported caches the marks of the histories.

@@ -10,7 +10,6 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/monitoring/events"
-	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
@@ -23,15 +22,16 @@ const eventPrefix = "schedule-"
 
 type problemKey struct{ schedule, machine string }
 
+// eventScope has an event for each machine whose last run of a schedule had a problem. Keeper.writing guards it.
+var eventScope = events.Scope{Prefix: eventPrefix, IsForMachines: true, StoresKey: true, IsCached: true}
+
 func (l *ledger) loadProblems(ctx context.Context) error {
-	open, err := l.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
-	l.problems = make(map[problemKey]string)
-	for _, e := range open {
-		if name, ours := strings.CutPrefix(e.Name, eventPrefix); ours {
-			l.problems[problemKey{name, e.Machine}] = e.Value
-		}
-	}
+	_, err := l.Events.LoadProblems(ctx, eventScope)
 	return err
+}
+
+func findProblemKey(p *events.OpenProblem) problemKey {
+	return problemKey{schedule: strings.TrimPrefix(p.Name, eventPrefix), machine: p.Machine}
 }
 
 // describeProblem returns the value and the text of a result's event. The value is empty if all is well. The text
@@ -62,7 +62,7 @@ func (e *entry) describeProblem(r schedules.Run) (value, text string) {
 // raiseEvents raises an event for each machine whose newest result differs in kind from its last one.
 func (l *ledger) raiseEvents(ctx context.Context, e *entry, results []schedules.Run) error {
 	p := l.plan.Load()
-	var news []store.Event
+	var problems []events.Problem
 	for _, r := range results {
 		if newest := e.newest[r.Machine]; r.Slot.Unix() < newest && newest <= time.Now().Add(call.Tolerance).Unix() {
 			continue
@@ -78,15 +78,13 @@ func (l *ledger) raiseEvents(ctx context.Context, e *entry, results []schedules.
 		switch key := (problemKey{e.Name, r.Machine}); {
 		case value == "" || !p.isResting(r.Machine):
 			l.dropDeferred(key)
-			if value != l.problems[key] {
-				news = append(news, newEvent(key, value, text))
-			}
+			problems = append(problems, newProblem(key, value, text))
 		case !isMissed(r):
 			l.deferred[key.encode()] = failure{e.Name, r.Machine, value, text}
 			l.deferrals++
 		}
 	}
-	return l.storeEvents(ctx, news)
+	return l.Events.Sync(ctx, eventScope, problems, time.Now())
 }
 
 // failure is the event of a run that has failed during a maintenance.
@@ -109,7 +107,7 @@ func (l *ledger) dropDeferred(key problemKey) {
 // raiseDeferred raises the failures that have outlasted the maintenance of their machines.
 func (l *ledger) raiseDeferred(ctx context.Context) error {
 	p := l.plan.Load()
-	var news []store.Event
+	var problems []events.Problem
 	var due []problemKey
 	for _, f := range l.deferred {
 		if p.isResting(f.Machine) {
@@ -118,12 +116,12 @@ func (l *ledger) raiseDeferred(ctx context.Context) error {
 
 		key := problemKey{f.Schedule, f.Machine}
 		due = append(due, key)
-		if p.concerns(f.Schedule, f.Machine) && f.Value != l.problems[key] {
-			news = append(news, newEvent(key, f.Value, f.Text))
+		if p.concerns(f.Schedule, f.Machine) {
+			problems = append(problems, newProblem(key, f.Value, f.Text))
 		}
 	}
 
-	if err := l.storeEvents(ctx, news); err != nil {
+	if err := l.Events.Sync(ctx, eventScope, problems, time.Now()); err != nil {
 		return err
 	}
 	for _, key := range due {
@@ -141,36 +139,20 @@ func (p *plan) concerns(name, machine string) bool {
 
 // closeVoidProblems closes the events that no run will close.
 func (l *ledger) closeVoidProblems(ctx context.Context) error {
-	p := l.plan.Load()
-	var news []store.Event
-	for key := range l.problems {
-		if !p.concerns(key.schedule, key.machine) {
-			news = append(news, newEvent(key, "", "the machine no longer has the schedule"))
+	p, scope := l.plan.Load(), eventScope
+	scope.DescribeEnd = func(open *events.OpenProblem) string {
+		if key := findProblemKey(open); p.concerns(key.schedule, key.machine) {
+			return ""
 		}
+		return "the machine no longer has the schedule"
 	}
-	return l.storeEvents(ctx, news)
+	return l.Events.Sync(ctx, scope, nil, time.Now())
 }
 
-func newEvent(key problemKey, value, text string) store.Event {
-	now, level := time.Now(), event.Warning
+func newProblem(key problemKey, value, text string) events.Problem {
+	level := event.Warning
 	if value == "" {
 		level = event.OK
 	}
-	return store.Event{
-		Source: events.OwnSource, Machine: key.machine, Name: eventPrefix + key.schedule, Level: int(level),
-		Text: truncate.Line(text, event.MaxText), Value: value, Time: now, Since: now, Received: now,
-	}
-}
-
-func (l *ledger) storeEvents(ctx context.Context, news []store.Event) error {
-	if err := l.Events.Raise(ctx, news); err != nil {
-		return err
-	}
-	for _, e := range news {
-		key := problemKey{strings.TrimPrefix(e.Name, eventPrefix), e.Machine}
-		if l.problems[key] = e.Value; e.Value == "" {
-			delete(l.problems, key)
-		}
-	}
-	return nil
+	return events.Problem{Machine: key.machine, Name: eventPrefix + key.schedule, Level: level, Key: value, Text: text}
 }

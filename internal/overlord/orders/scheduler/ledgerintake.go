@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
+	"dominion/internal/machine/event"
+	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/store"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
@@ -85,11 +87,13 @@ func (in *intake) recordRepeat(ctx context.Context, tx *store.Tx, r schedules.Ru
 		return err
 	}
 
-	news := newEvent(problemKey{doc.Name, r.Machine}, slot, fmt.Sprintf("the run of %s was repeated or resumed (%s), "+
-		"so the machine was reverted or cloned; check it, and then: dominion events close %s %s",
-		slot, r.Code, r.Machine, repeatPrefix+doc.Name))
-	news.Name = repeatPrefix + doc.Name
-	in.lastEvent, err = tx.AddNewEvent(ctx, news)
+	name, now := repeatPrefix+doc.Name, time.Now()
+	text := fmt.Sprintf("the run of %s was repeated or resumed (%s), so the machine was reverted or cloned; "+
+		"check it, and then: dominion events close %s %s", slot, r.Code, r.Machine, name)
+	in.lastEvent, err = tx.AddNewEvent(ctx, store.Event{
+		Source: events.OwnSource, Machine: r.Machine, Name: name, Level: int(event.Warning),
+		Text: truncate.Line(text, event.MaxText), Value: slot, Time: now, Since: now, Received: now,
+	})
 	return err
 }
 

@@ -36,9 +36,10 @@ func (l *ledger) publishMetrics() {
 		}
 	}
 
-	for key, value := range l.problems {
+	for open := range l.Events.ListProblems(eventScope) {
+		key := findProblemKey(open)
 		if m := all[key.schedule]; m != nil && m.state == active && !p.isResting(key.machine) {
-			kind, _, _ := strings.Cut(value, " ")
+			kind, _, _ := strings.Cut(open.Key, " ")
 			m.problems[kind]++
 		}
 	}
