@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"slices"
+	"time"
 
 	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
@@ -13,7 +14,7 @@ import (
 
 // makeSessionOffer is makeOffer with the strays to cancel, and a final stop for each copied run.
 func (k *Keeper) makeSessionOffer(p *plan, s *session.Session) schedules.Offer {
-	offer, name := p.makeOffer(s.Peer()), s.Peer().Name
+	offer, name := p.makeOffer(s.Peer(), time.Now()), s.Peer().Name
 	offer.Cancel = append(offer.Cancel, k.peers.listStoppedStrays(p, name)...)
 	for _, e := range p.entries {
 		begun := k.ledger.findBegun(e, name)

@@ -23,9 +23,10 @@ type toldReceipt struct {
 }
 
 func (k *Keeper) makeReceipt(p *plan) schedules.Receipt {
-	all := slices.Collect(maps.Keys(p.via))
+	all, now := slices.Collect(maps.Keys(p.via)), time.Now()
+	resting := filter(all, func(name string) bool { return p.isResting(name, now) })
 	r := schedules.Receipt{
-		Machines: fold(all), Resting: fold(filter(all, p.isResting)), MayRun: p.collectMayRun(),
+		Machines: fold(all), Resting: fold(resting), MayRun: p.collectMayRun(),
 		Unconfirmed: fold(k.listUnconfirmed(p)), Outdated: fold(p.findOutdated()),
 		Renames: p.listRenames(),
 	}

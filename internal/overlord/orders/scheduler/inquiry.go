@@ -109,14 +109,14 @@ func (ps *peers) awaitsHoldings(p *plan, peer string) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	s := ps.Fleet.Session(peer)
-	return p.isInquiring() && !ps.asked[peer] && s != nil && !isOutdated(s)
+	return p.isInquiring(time.Now()) && !ps.asked[peer] && s != nil && !isOutdated(s)
 }
 
 // findUnasked returns the machines that may have schedules, or versions, that a restore has lost.
 func (ps *peers) findUnasked(p *plan) []string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if !p.isInquiring() {
+	if !p.isInquiring(time.Now()) {
 		return nil
 	}
 	return filter(p.judged, func(name string) bool {

@@ -43,7 +43,7 @@ func TestFreezeStopsTheRunOfAnEarlierVersion(t *testing.T) {
 
 				for _, want := range []bool{false, true} {
 					s.pass(40 * time.Second)
-					offer := s.readPlan().makeOffer(m1)
+					offer := s.readPlan().makeOffer(m1, time.Now())
 					if stop, hasStop := offer.FindStop(run.Schedule); hasStop != want || stop.IsFinal {
 						t.Errorf("offer = %+v; want a stop with cleanup: %t", offer, want)
 					}
@@ -92,7 +92,7 @@ func TestNewVersionLiftsNoStopOfARun(t *testing.T) {
 				}
 
 				s.restart()
-				offer := s.readPlan().makeOffer(m1)
+				offer := s.readPlan().makeOffer(m1, time.Now())
 				if slices.Contains(offer.Finish, run.Schedule) || !offer.Withdraws(run.Schedule) {
 					t.Errorf("offer = %+v; want the run of %s stopped", offer, run.Schedule)
 				}
@@ -130,7 +130,7 @@ func TestHoldStopsTheScheduleOfASignerWhomTheBackupLacks(t *testing.T) {
 		s.must(s.Access.Ban(t.Context(), pki.Identity{Role: pki.Operator, Name: "ann"}, "she has left"))
 		s.pass(time.Second)
 
-		offer := s.readPlan().makeOffer(m1)
+		offer := s.readPlan().makeOffer(m1, time.Now())
 		if stop, _ := offer.FindStop(s.find("ping").ID); !stop.IsFinal {
 			t.Errorf("offer = %+v; want a final stop", offer)
 		}

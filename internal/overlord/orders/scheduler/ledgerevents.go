@@ -76,7 +76,7 @@ func (l *ledger) raiseEvents(ctx context.Context, e *entry, results []schedules.
 		}
 
 		switch key := (problemKey{e.Name, r.Machine}); {
-		case value == "" || !p.isResting(r.Machine):
+		case value == "" || !p.isResting(r.Machine, time.Now()):
 			l.dropDeferred(key)
 			problems = append(problems, newProblem(key, value, text))
 		case !isMissed(r):
@@ -110,7 +110,7 @@ func (l *ledger) raiseDeferred(ctx context.Context) error {
 	var problems []events.Problem
 	var due []problemKey
 	for _, f := range l.deferred {
-		if p.isResting(f.Machine) {
+		if p.isResting(f.Machine, time.Now()) {
 			continue
 		}
 

@@ -61,7 +61,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 				absent.Detail += errtext.BeforeRestore
 			}
 			missing, news = append(missing, name), append(news, absent)
-		case p.isResting(name), l.isSkipped(p, schedules.AnyName, e, name, r.Slot):
+		case p.isResting(name, time.Now()), l.isSkipped(p, schedules.AnyName, e, name, r.Slot):
 			absent.Code, absent.Detail = call.Stopped, schedules.InMaintenance
 		case !nameset.Contains(running, name) && e.State != ended, l.isSkipped(p, e.Name, e, name, r.Slot):
 			absent.Code, absent.Detail = call.Stopped, "the schedule has been stopped or changed for this machine"

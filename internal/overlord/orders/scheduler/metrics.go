@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"strings"
+	"time"
 
 	"dominion/internal/overlord/shared/core"
 )
@@ -38,7 +39,7 @@ func (l *ledger) publishMetrics() {
 
 	for open := range l.Events.ListProblems(eventScope) {
 		key := findProblemKey(open)
-		if m := all[key.schedule]; m != nil && m.state == active && !p.isResting(key.machine) {
+		if m := all[key.schedule]; m != nil && m.state == active && !p.isResting(key.machine, time.Now()) {
 			kind, _, _ := strings.Cut(open.Key, " ")
 			m.problems[kind]++
 		}

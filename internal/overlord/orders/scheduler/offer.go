@@ -109,7 +109,7 @@ func (k *Keeper) composeOffer(s *session.Session) *delivery.Message {
 		if x.peer.Role != pki.Overlord && !isGreeted && !p.isHeld {
 			x.opening = k.makeOpening(p, x.offer, x.peer.Name)
 		}
-	case !isGreeted && p.isInquiring():
+	case !isGreeted && p.isInquiring(time.Now()):
 		x.inquiry = new(inquiry)
 	}
 

@@ -158,7 +158,7 @@ func TestPlannedMaintenanceIsOfferedToItsMachinesAtEachLevel(t *testing.T) {
 		s.restart()
 
 		for _, machine := range []string{"m1", "m2"} {
-			offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine})
+			offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}, time.Now())
 			want := []schedules.Rest{{Machines: machine, From: own.Since, Until: own.Until}}
 			if encode(offer.Planned) != encode(want) || offer.Rests != nil {
 				t.Errorf("offer = %+v; want only the planned %+v", offer, want)

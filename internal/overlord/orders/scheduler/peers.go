@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"sync"
+	"time"
 
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/text/nameset"
@@ -147,7 +148,7 @@ func (ps *peers) listUnconfirmed(p *plan) (names []string) {
 	for sub, below := range p.below {
 		names = append(names, intersect(unfold(p.receipts[sub].Unconfirmed), below)...)
 	}
-	if !p.isRecentlyRestored() {
+	if !p.isRecentlyRestored(time.Now()) {
 		return names
 	}
 

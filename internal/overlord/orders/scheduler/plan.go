@@ -34,7 +34,8 @@ type view struct {
 	ownRenames []storage.Rename
 }
 
-// plan says which machines run which version. It never changes, so it is read without a lock.
+// plan says which machines run which version. It never changes, and may be used long after its view's time, so
+// a method that asks about the present gets the time from its caller.
 type plan struct {
 	versions
 	view
@@ -251,7 +252,7 @@ func (p *plan) updateMachines(e *entry) (lost []string) {
 }
 
 // isResting reports whether a machine is in maintenance now, here or at its sub-overlord.
-func (p *plan) isResting(machine string) bool {
-	return p.Maintenance.Covers(machine, time.Now()) ||
+func (p *plan) isResting(machine string, now time.Time) bool {
+	return p.Maintenance.Covers(machine, now) ||
 		p.via[machine] != machine && target.Contains(p.receipts[p.via[machine]].Resting, machine)
 }

@@ -2,6 +2,10 @@ package scheduler
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,6 +52,24 @@ func TestPlanDependsOnlyOnItsArguments(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPlanReadsNoClock(t *testing.T) {
+	clock := regexp.MustCompile(`\btime\.(Now|Since|Until)\b|\.TrustedTime\b`)
+	files, err := filepath.Glob("plan*.go")
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found := clock.Find(text); found != nil && !strings.HasSuffix(file, "_test.go") {
+			t.Errorf("%s uses %s; take the time from the view, or from the caller", file, found)
+		}
+	}
 }
 
 func TestNoTransitionRevivesAVersion(t *testing.T) {

@@ -52,8 +52,8 @@ func (p *plan) isJudgedAbove(machines []string) bool {
 }
 
 // isRecentlyRestored reports whether a machine may still have a lease from before a restore.
-func (p *plan) isRecentlyRestored() bool {
-	return p.Restore.Held() || time.Since(p.Restore.Ended) < schedules.LeaseLife
+func (p *plan) isRecentlyRestored(now time.Time) bool {
+	return p.Restore.Held() || now.Sub(p.Restore.Ended) < schedules.LeaseLife
 }
 
-func (p *plan) isInquiring() bool { return p.isTop && p.isRecentlyRestored() }
+func (p *plan) isInquiring(now time.Time) bool { return p.isTop && p.isRecentlyRestored(now) }

@@ -19,13 +19,13 @@ func (p *plan) listMachines(peer pki.Identity) []string {
 }
 
 // makeOffer leaves out the schedules that none of a peer's machines may run, since they may hold secrets.
-func (p *plan) makeOffer(peer pki.Identity) (offer schedules.Offer) {
+func (p *plan) makeOffer(peer pki.Identity, now time.Time) (offer schedules.Offer) {
 	machines := p.listMachines(peer)
 	offer.IsPartial = p.isHeld && !p.isJudgedAbove(machines)
 	if peer.Role == pki.Overlord {
 		offer.Machines = target.Fold(intersect(machines, p.judged))
 	}
-	for _, m := range p.Maintenance.DescribeImminent(machines) {
+	for _, m := range p.Maintenance.DescribeImminent(machines, now) {
 		offer.Rests = append(offer.Rests, schedules.Rest{Machines: m.Machines, Until: time.UnixMilli(m.UntilMs)})
 	}
 	for _, m := range p.Maintenance.ListPeriods(machines) {
@@ -35,13 +35,13 @@ func (p *plan) makeOffer(peer pki.Identity) (offer schedules.Offer) {
 		}
 	}
 	if p.hasHeardParent || !p.isHeld {
-		passDown(&offer, p.above, peer)
+		passDown(&offer, p.above, peer, now)
 	}
 
 	for _, e := range p.entries {
 		switch {
 		case intersect(machines, e.allowed) == nil:
-			p.addWithdrawal(&offer, e, machines)
+			p.addWithdrawal(&offer, e, machines, now)
 		case !offer.IsPartial:
 			denied := target.Fold(intersect(machines, e.denied))
 			offer.Grants = append(offer.Grants, schedules.Grant{ID: e.ID, Lease: e.Lease, Denied: denied})
@@ -57,7 +57,7 @@ func (p *plan) makeOffer(peer pki.Identity) (offer schedules.Offer) {
 }
 
 // passDown copies what the parent has taken away.
-func passDown(offer *schedules.Offer, above schedules.Offer, peer pki.Identity) {
+func passDown(offer *schedules.Offer, above schedules.Offer, peer pki.Identity, now time.Time) {
 	concerns := func(folded string) bool { return peer.Role == pki.Overlord || target.Contains(folded, peer.Name) }
 
 	offer.Finish = slices.Clone(above.Finish)
@@ -73,19 +73,19 @@ func passDown(offer *schedules.Offer, above schedules.Offer, peer pki.Identity) 
 		offer.Stops = append(offer.Stops, s)
 	}
 
-	isVoid := func(r schedules.Rest) bool { return !r.Until.After(time.Now()) || !concerns(r.Machines) }
+	isVoid := func(r schedules.Rest) bool { return !r.Until.After(now) || !concerns(r.Machines) }
 	offer.Rests = append(offer.Rests, slices.DeleteFunc(slices.Clone(above.Rests), isVoid)...)
 	offer.Planned = append(offer.Planned, slices.DeleteFunc(slices.Clone(above.Planned), isVoid)...)
 }
 
 // addWithdrawal says what becomes of the runs of a schedule that none of the machines may have.
-func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string) {
+func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string, now time.Time) {
 	switch {
 	case e.Halted:
 		offer.Halt = append(offer.Halt, e.ID)
 	case intersect(machines, e.cloned) != nil:
 		offer.Finish = append(offer.Finish, e.ID)
-	case e.State == active, e.State == lapsed, e.State == withdrawn, p.isLeftAlone(e), !e.mayBeRunning(time.Now()):
+	case e.State == active, e.State == lapsed, e.State == withdrawn, p.isLeftAlone(e), !e.mayBeRunning(now):
 	case e.State == revoked, e.ReplacedIn == revoked:
 		offer.Stops = append(offer.Stops, schedules.Stop{ID: e.ID, IsFinal: true})
 	case p.hasEndedAs(e, stopped):

@@ -61,7 +61,7 @@ func (k *Keeper) sortOut(from pki.Identity, report schedules.Report) (*intake, e
 		}
 
 		in.strange = append(in.strange, r)
-		if p.isInquiring() && p.outdated[from.Name] { // Only its results tell what it has.
+		if p.isInquiring(time.Now()) && p.outdated[from.Name] { // Only its results tell what it has.
 			k.peers.noteStray(p, from.Name, r.Schedule, "")
 		}
 	}

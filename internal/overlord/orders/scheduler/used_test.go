@@ -101,7 +101,7 @@ func TestFreezeIsSoftAndItsSlotsStaySkipped(t *testing.T) {
 		s.must(s.Access.LoadPolicy())
 		s.pass(time.Second)
 		for machine, isFinal := range map[string]bool{"m1": false, "m2": true} {
-			offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine})
+			offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}, time.Now())
 			if len(offer.Stops) != 1 || offer.Stops[0].IsFinal != isFinal || offer.Grants != nil {
 				t.Errorf("offer for %s = %+v; want one stop with final = %v", machine, offer, isFinal)
 			}
@@ -196,7 +196,7 @@ func TestHoldPassesOnOnlyRightsLostDuringIt(t *testing.T) {
 			s.pass(time.Minute)
 			got := ""
 			for _, machine := range []string{"m1", "m2"} {
-				for _, stop := range s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}).Stops {
+				for _, stop := range s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}, time.Now()).Stops {
 					got += fmt.Sprintf("%s final=%v", machine, stop.IsFinal)
 				}
 			}

@@ -86,20 +86,20 @@ func (m *Maintenance) Machines() []string { return m.names }
 
 // Describe returns the longest period that covers each of some machines now, once with all its machines.
 func (m *Maintenance) Describe(machines []string) []*apipb.Maintenance {
-	return m.describeAhead(machines, 0)
+	return m.describeAhead(machines, time.Now(), 0)
 }
 
-// DescribeImminent is Describe, but also has the planned periods that are about to begin.
-func (m *Maintenance) DescribeImminent(machines []string) []*apipb.Maintenance {
-	return m.describeAhead(machines, maintenanceLead)
+// DescribeImminent is Describe for a time, but also has the planned periods that are about to begin.
+func (m *Maintenance) DescribeImminent(machines []string, now time.Time) []*apipb.Maintenance {
+	return m.describeAhead(machines, now, maintenanceLead)
 }
 
-func (m *Maintenance) describeAhead(machines []string, lead time.Duration) []*apipb.Maintenance {
+func (m *Maintenance) describeAhead(machines []string, now time.Time, lead time.Duration) []*apipb.Maintenance {
 	if m.IsEmpty() {
 		return nil
 	}
 
-	longest, now := make(maintenance.Table), time.Now()
+	longest := make(maintenance.Table)
 	for _, name := range machines {
 		p, found := m.periods.FindLongest(name, now.Add(lead))
 		if !found {

@@ -16,7 +16,7 @@ func TestPlannedMaintenanceIsAnnouncedBeforeItBegins(t *testing.T) {
 	if _, err := k.BeginMaintenance(t.Context(), "operator/ann", machines, plan); err != nil {
 		t.Fatal(err)
 	}
-	if got := k.Maintenance().DescribeImminent(machines); got != nil {
+	if got := k.Maintenance().DescribeImminent(machines, time.Now()); got != nil {
 		t.Errorf("DescribeImminent an hour before = %v; want nothing", got)
 	}
 
@@ -35,7 +35,7 @@ func TestPlannedMaintenanceIsAnnouncedBeforeItBegins(t *testing.T) {
 	if _, err := k.BeginMaintenance(t.Context(), "operator/ann", machines, plan); err != nil {
 		t.Fatal(err)
 	}
-	if got := k.Maintenance().DescribeImminent(machines); len(got) != 1 {
+	if got := k.Maintenance().DescribeImminent(machines, time.Now()); len(got) != 1 {
 		t.Errorf("DescribeImminent just before = %v; want the plan", got)
 	}
 }
