@@ -142,7 +142,20 @@ type Excuse struct {
 	ID       string `json:"id,omitempty"` // Empty means all schedules.
 	Machines string `json:"machines"`
 	Why      string `json:"why"`
+
+	// Cause is neither sent nor stored, because released peers have only the sentence. The receiver sets it.
+	Cause Cause `json:"-"`
 }
+
+// Cause is the kind of an Excuse.
+type Cause int
+
+// The causes.
+const (
+	CauseOther         Cause = iota
+	CauseRoster              // The roster refuses the schedule.
+	CauseRosterWithFix       // The roster refuses it, and a sub-overlord has added the fix to the sentence.
+)
 
 // Report brings results up the tree.
 type Report struct {

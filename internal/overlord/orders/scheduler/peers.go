@@ -4,10 +4,12 @@ import (
 	"crypto/sha256"
 	"maps"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -42,7 +44,10 @@ func newPeers(co *core.Core) *peers {
 
 // load runs before any session.
 func (ps *peers) load(stored tree) {
-	maps.Copy(ps.receipts, stored.Receipts)
+	for peer, receipt := range stored.Receipts {
+		classifyExcuses(receipt.Unable)
+		ps.receipts[peer] = receipt
+	}
 	for _, peer := range unfold(stored.Outdated) {
 		ps.outdated[peer] = true
 	}
@@ -92,6 +97,8 @@ func (ps *peers) noteVersion(s *session.Session) {
 }
 
 func (ps *peers) keepReceipt(name string, receipt schedules.Receipt) {
+	classifyExcuses(receipt.Unable)
+
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if reflect.DeepEqual(receipt, ps.receipts[name]) {
@@ -106,6 +113,18 @@ func (ps *peers) keepReceipt(name string, receipt schedules.Receipt) {
 		delete(ps.receipts, name)
 	}
 	ps.news++
+}
+
+// classifyExcuses sets each cause by the sentence, which is all that peers send and the store has.
+func classifyExcuses(excuses []schedules.Excuse) {
+	for i, x := range excuses {
+		switch {
+		case strings.HasPrefix(x.Why, errtext.StoppedByRoster):
+			excuses[i].Cause = schedules.CauseRosterWithFix
+		case strings.Contains(x.Why, errtext.Roster):
+			excuses[i].Cause = schedules.CauseRoster
+		}
+	}
 }
 
 // boundReceipt keeps only what a peer of its role may say.

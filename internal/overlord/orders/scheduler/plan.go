@@ -164,6 +164,7 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 	}
 	slices.Sort(e.denied)
 	e.allowed = nameset.Subtract(machines, e.denied)
+	causes := make(map[string]schedules.Cause)
 	for peer, receipt := range p.receipts {
 		for _, x := range receipt.Unable {
 			if x.ID != "" && x.ID != e.ID {
@@ -172,6 +173,7 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 			isIts := func(name string) bool { return p.via[name] == peer && nameset.Contains(e.allowed, name) }
 			if names := filter(unfold(x.Machines), isIts); len(names) > 0 {
 				e.unable[x.Why] = append(e.unable[x.Why], names...)
+				causes[x.Why] = x.Cause
 			}
 		}
 	}
@@ -180,7 +182,7 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 	if disputed = filter(disputed, func(name string) bool { return p.via[name] == "" }); len(disputed) > 0 {
 		e.unable[whyDisputed] = disputed
 	}
-	p.markStopped(e, machines)
+	p.markStopped(e, machines, causes)
 }
 
 // listLiteralNames returns the sorted names that the schedule's target spells out.
@@ -194,7 +196,8 @@ func (e *entry) listLiteralNames() []string {
 }
 
 // markStopped finds the machines on which the roster stops a schedule, and adds the fix to their reason.
-func (p *plan) markStopped(e *entry, machines []string) {
+// causes has the cause of each reason that a peer has given.
+func (p *plan) markStopped(e *entry, machines []string, causes map[string]schedules.Cause) {
 	v := p.Roster
 	if v == nil {
 		return
@@ -203,9 +206,13 @@ func (p *plan) markStopped(e *entry, machines []string) {
 	stopped, unable := slices.Clone(verdict.Denied), make(map[string][]string)
 	for why, names := range e.unable {
 		// A schedule without a personal signature is offered to all machines, and those with the roster refuse it.
-		if why == verdict.Why && verdict.Denied != nil || unsigned && strings.Contains(why, errtext.Roster) {
+		isRefusedThere := unsigned && causes[why] != schedules.CauseOther
+		isDeniedHere := why == verdict.Why && verdict.Denied != nil
+		if isRefusedThere || isDeniedHere {
 			stopped = append(stopped, names...)
-			why = describeStop(e, why, unsigned, verdict)
+			if causes[why] != schedules.CauseRosterWithFix {
+				why = describeStop(e, why, unsigned, verdict)
+			}
 		}
 		unable[why] = append(unable[why], names...)
 	}
@@ -214,9 +221,6 @@ func (p *plan) markStopped(e *entry, machines []string) {
 }
 
 func describeStop(e *entry, why string, unsigned bool, verdict *roster.Verdict) string {
-	if strings.HasPrefix(why, errtext.StoppedByRoster) { // A sub-overlord has described it.
-		return why
-	}
 	fix := fmt.Sprintf("%s runs: dominion schedule sign %s", e.Operator(), e.Name)
 	switch {
 	case unsigned:

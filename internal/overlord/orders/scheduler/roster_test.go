@@ -28,6 +28,7 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 		name, lines   string
 		key, approver string            // These people's keys have signed.
 		excuses       map[string]string // The machines have said this.
+		restarts      bool
 		state         string
 		says          []string // The reasons have these texts. There are no reasons without any.
 	}{
@@ -59,6 +60,15 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 			state: "blocked", says: []string{"m[1,2]" + stopped, setAnew},
 		},
 		{
+			name: "unsigned, with a stored refusal", lines: open, excuses: map[string]string{"m1": refusal},
+			restarts: true, state: active, says: []string{"m1" + stopped, setAnew},
+		},
+		{
+			name: "unsigned, and the fix was added below", lines: open, state: "blocked",
+			excuses: map[string]string{"m1": stopped[2:] + refusal, "m2": stopped[2:] + refusal},
+			says:    []string{"m[1,2]" + stopped + refusal + "\n"},
+		},
+		{
 			name: "unsigned, with another reason", lines: open, excuses: map[string]string{"m1": refusal, "m2": "no disk"},
 			state: active, says: []string{"m1" + stopped, "m2: no disk"},
 		},
@@ -74,6 +84,9 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 					s.peers.keepReceipt(machine, schedules.Receipt{Unable: []schedules.Excuse{{Machines: machine, Why: why}}})
 				}
 				s.pass(time.Second)
+				if tt.restarts {
+					s.restart()
+				}
 				s.Access.Roster.Store(v)
 
 				list := rt.Must(s.ListSchedules(t.Context(), connect.NewRequest(new(apipb.ListSchedulesRequest))))

@@ -196,7 +196,8 @@ func TestHoldPassesOnOnlyRightsLostDuringIt(t *testing.T) {
 			s.pass(time.Minute)
 			got := ""
 			for _, machine := range []string{"m1", "m2"} {
-				for _, stop := range s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}, time.Now()).Stops {
+				offer := s.readPlan().makeOffer(pki.Identity{Role: pki.Minion, Name: machine}, time.Now())
+				for _, stop := range offer.Stops {
 					got += fmt.Sprintf("%s final=%v", machine, stop.IsFinal)
 				}
 			}
