@@ -15,7 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/lifecycle/cluster"
+	"dominion/internal/overlord/lifecycle/confddata"
 	"dominion/internal/overlord/lifecycle/ephemeral"
 	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
@@ -75,7 +75,7 @@ type Overlord struct {
 	streams     *streams.Service
 	presence    *presence.Watcher
 	ephemeral   *ephemeral.Keeper
-	cluster     *cluster.Keeper
+	cluster     *confddata.Keeper
 	nodes       *nodes.Service
 	hosts       *hosts.Host
 	certs       *certs.Manager

@@ -8,7 +8,7 @@ import (
 
 	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/lifecycle/cluster"
+	"dominion/internal/overlord/lifecycle/confddata"
 	"dominion/internal/overlord/lifecycle/ephemeral"
 	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
@@ -112,7 +112,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.annotations = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
 	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
-	o.cluster = cluster.New(co, o.access)
+	o.cluster = confddata.New(co, o.access)
 	o.hosts = hosts.New(co, o.access, m, o.serveSession)
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events, o.hosts.ListForNode)
 	o.certs = certs.New(co, certs.Parts{

@@ -1,4 +1,4 @@
-package cluster
+package confddata
 
 import (
 	"bytes"
@@ -92,7 +92,7 @@ func TestAutomaticChangesAreTriedAgainAfterAFault(t *testing.T) {
 	l.enrol("web1", "web2")
 	must(t, l.Dir.Remove(statedir.TLSCert))
 	must(t, l.Keys.Renew(before.made))
-	faults.FailAll("cluster.(*Keeper)")
+	faults.FailAll("confddata.(*Keeper)")
 	l.signAgain(t.Context())
 	l.sync(t.Context())
 	log := l.log.String()

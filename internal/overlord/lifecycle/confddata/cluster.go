@@ -1,5 +1,5 @@
-// Package cluster makes signed versions of the cluster data, and announces them to the candidates.
-package cluster
+// Package confddata makes signed versions of the cluster data, and announces them to the candidates.
+package confddata
 
 import (
 	"bytes"

@@ -1,6 +1,6 @@
 //go:build system
 
-package cluster
+package confddata
 
 import (
 	"os"
