@@ -1,5 +1,5 @@
-// Package rules keeps the event rules that operators sign for groups, and sends them to the machines.
-package rules
+// Package eventrules keeps the event rules that operators sign for groups, and sends them to the machines.
+package eventrules
 
 import (
 	"cmp"
