@@ -25,7 +25,7 @@ func TestStatusReportsAStoreThatIsDown(t *testing.T) {
 	cfg := freshConfig(t)
 	cfg.Provision.Enabled = true
 	o := openIdle(t, cfg)
-	for _, within := range []string{"PendingCount", "nodes.(*Service).Counts"} {
+	for _, within := range []string{"PendingCount", "provisioning.(*Service).Counts"} {
 		o.faults.FailAll(within)
 		if got := ask(t, o.status.Status, &apipb.StatusRequest{}).StoreProblem; !strings.Contains(got, faulttest.Text) {
 			t.Errorf("with a fault in %s the problem is %q", within, got)

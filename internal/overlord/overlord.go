@@ -17,8 +17,8 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/confddata"
 	"dominion/internal/overlord/lifecycle/ephemeral"
-	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
+	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/eventrules"
@@ -76,7 +76,7 @@ type Overlord struct {
 	presence    *presence.Watcher
 	ephemeral   *ephemeral.Keeper
 	cluster     *confddata.Keeper
-	nodes       *nodes.Service
+	nodes       *provisioning.Service
 	hosts       *hosts.Host
 	certs       *certs.Manager
 	uplink      *uplink.Link

@@ -10,8 +10,8 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/confddata"
 	"dominion/internal/overlord/lifecycle/ephemeral"
-	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
+	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/eventrules"
@@ -114,7 +114,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = confddata.New(co, o.access)
 	o.hosts = hosts.New(co, o.access, m, o.serveSession)
-	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events, o.hosts.ListForNode)
+	o.nodes = provisioning.New(co, o.access, o.targets, o.files, o.jobs, o.events, o.hosts.ListForNode)
 	o.certs = certs.New(co, certs.Parts{
 		Access: o.access, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,

@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/lifecycle/nodes"
+	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
@@ -116,7 +116,7 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 			return nil, err
 		}
 	}
-	keepsRules := slices.Contains(out.Kept, nodes.ApprovalRules)
+	keepsRules := slices.Contains(out.Kept, provisioning.ApprovalRules)
 	if keepsRules {
 		if err := sv.Nodes.ResumeApprovalRules(ctx, c.Actor()); err != nil {
 			return nil, err

@@ -17,8 +17,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
+	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/server/hosts"
@@ -41,7 +41,7 @@ type Parts struct {
 	Certs    *certs.Manager
 	Hosts    *hosts.Host
 	Jobs     *jobs.Manager
-	Nodes    *nodes.Service
+	Nodes    *provisioning.Service
 	Presence *presence.Watcher
 	Tree     *uplink.Link
 }

@@ -19,8 +19,8 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/lifecycle/nodes"
 	"dominion/internal/overlord/lifecycle/presence"
+	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/cleanups"
@@ -82,7 +82,7 @@ func newSite(t *testing.T) *site {
 	sv := New(co, Parts{
 		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm),
 		Tree:  uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
-		Nodes: nodes.New(co, ac, tr, nil, jm, ek, nil),
+		Nodes: provisioning.New(co, ac, tr, nil, jm, ek, nil),
 	})
 	co.AllParts = append(co.AllParts, sv.Presence.Part(), sv.Part())
 	co.Registrar, err = enrol.New(enrol.Config{

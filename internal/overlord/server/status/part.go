@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/lifecycle/nodes"
+	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -24,7 +24,7 @@ type Parts struct {
 	Events *events.Keeper
 	Hosts  *hosts.Host
 	Jobs   *jobs.Manager
-	Nodes  *nodes.Service
+	Nodes  *provisioning.Service
 	Routes *routes.Router
 
 	// UpdateSettled sets Core.IsSettled.

@@ -1,4 +1,4 @@
-package nodes
+package provisioning
 
 import (
 	"context"
@@ -147,7 +147,7 @@ func TestFaultsOfTheStoreReachTheOperator(t *testing.T) {
 	t.Parallel()
 	s := newScene(t)
 	for _, p := range slices.DeleteFunc(slices.Clone(procedures), func(p string) bool { return p == "Boots" }) {
-		s.faults.Sweep(t, "nodes.(*Service)."+p, func() error {
+		s.faults.Sweep(t, "provisioning.(*Service)."+p, func() error {
 			_, err := s.prov.service.Delete(t.Context(), "local/root", s.nodeNames())
 			s.must(err)
 			s.add("n1", mac1, "old")

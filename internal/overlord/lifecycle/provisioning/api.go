@@ -1,5 +1,5 @@
-// Package nodes connects package provision to the ports, the store and the API.
-package nodes
+// Package provisioning connects package provision to the ports, the store and the API.
+package provisioning
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package nodes
+package provisioning
 
 import (
 	"net/netip"
@@ -110,6 +110,6 @@ func TestScrapeLeavesOutNodesThatCannotBeCounted(t *testing.T) {
 		if counted != want {
 			t.Errorf("the nodes are counted: %t; want %t", counted, want)
 		}
-		s.faults.FailAll("nodes.collector.Collect")
+		s.faults.FailAll("provisioning.collector.Collect")
 	}
 }
