@@ -10,7 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
@@ -45,7 +45,7 @@ func (s *Service) Labels(
 	}
 	coverage := s.targets.DescribeLeftOut(ctx)
 	if r.Msg.Delegate && coverage != nil {
-		var sites *membership.Finder
+		var sites *groupmembers.Finder
 		sites, coverage = s.askSites(ctx, below)
 		s.addSiteLabels(table, sites)
 	}

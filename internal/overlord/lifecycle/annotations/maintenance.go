@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
@@ -42,7 +42,7 @@ func (s *Service) ListMaintenance(
 	}
 	names = caller.ViewOf(ctx).Select(policy.Names, names)
 
-	sites := new(membership.Finder)
+	sites := new(groupmembers.Finder)
 	coverage := s.targets.DescribeLeftOut(ctx)
 	if r.Msg.Delegate && coverage != nil {
 		sites, coverage = s.askSites(ctx, below)

@@ -10,7 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -18,15 +18,15 @@ import (
 )
 
 // askSites returns the routes to those of some machines that are below sub-overlords, with records of this moment.
-func (s *Service) askSites(ctx context.Context, machines []string) (*membership.Finder, *apipb.Coverage) {
-	f := membership.NewFinder(s.Directory.Now(), s.Storage, caller.ViewOf(ctx).Select(policy.Names, machines))
+func (s *Service) askSites(ctx context.Context, machines []string) (*groupmembers.Finder, *apipb.Coverage) {
+	f := groupmembers.NewFinder(s.Directory.Now(), s.Storage, caller.ViewOf(ctx).Select(policy.Names, machines))
 	silent := s.targets.Records.Refresh(ctx, f.ListSites())
 	f.Directory = s.Directory.Last()
 	return f, &apipb.Coverage{Silent: target.Fold(silent)}
 }
 
 // visitRecords calls visit for each record on the routes that orders take, the highest overlord of a machine first.
-func visitRecords(f *membership.Finder, visit func(machine, site string, r directory.Record)) {
+func visitRecords(f *groupmembers.Finder, visit func(machine, site string, r directory.Record)) {
 	for _, r := range f.Routes {
 		if r.IsSecond {
 			continue
@@ -53,7 +53,7 @@ func (t labelTable) add(key, value, site, machine string) {
 }
 
 // addSiteLabels adds the labels of sub-overlords that no higher overlord overrides.
-func (s *Service) addSiteLabels(t labelTable, f *membership.Finder) {
+func (s *Service) addSiteLabels(t labelTable, f *groupmembers.Finder) {
 	last := ""
 	var taken []string
 	visitRecords(f, func(machine, site string, r directory.Record) {
@@ -92,7 +92,7 @@ func (t labelTable) describe() (labels []*apipb.Label) {
 
 // listSiteMaintenance returns the periods of sub-overlords that are not over. If onlyLongest is set, it returns for each
 // machine the one that has begun and lasts longest, unless one of this overlord lasts as long.
-func (s *Service) listSiteMaintenance(f *membership.Finder, onlyLongest bool) *apipb.MaintenanceList {
+func (s *Service) listSiteMaintenance(f *groupmembers.Finder, onlyLongest bool) *apipb.MaintenanceList {
 	type period struct {
 		session.MapMaintenance
 		site string
@@ -146,7 +146,7 @@ func sortByMachine(periods []*apipb.Maintenance) {
 }
 
 // describeLongest returns the longest period that covers each of some machines now, at any overlord of f.
-func (s *Service) describeLongest(f *membership.Finder, machines []string) []*apipb.Maintenance {
+func (s *Service) describeLongest(f *groupmembers.Finder, machines []string) []*apipb.Maintenance {
 	below := s.listSiteMaintenance(f, true).Maintenance
 	var covered []string
 	for _, p := range below {
@@ -172,7 +172,7 @@ func (s *Service) DescribeForOrder(ctx context.Context, folded string, delegates
 	}
 
 	var resting []string
-	visitRecords(membership.NewFinder(d, s.Storage, machines), func(machine, _ string, r directory.Record) {
+	visitRecords(groupmembers.NewFinder(d, s.Storage, machines), func(machine, _ string, r directory.Record) {
 		if len(r.Maintenance) > 0 {
 			resting = append(resting, machine)
 		}

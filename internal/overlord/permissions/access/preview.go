@@ -3,7 +3,7 @@ package access
 import (
 	"context"
 
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/trust/policy"
 )
 
@@ -25,7 +25,7 @@ func (ac *Control) BindPolicy(p *policy.Policy) *policy.Policy {
 }
 
 func (ac *Control) findSites(machines []string) policy.Sites {
-	return membership.NewFinder(ac.Directory.Last(), ac.Storage, machines)
+	return groupmembers.NewFinder(ac.Directory.Last(), ac.Storage, machines)
 }
 
 func (ac *Control) findRosterPolicy() *policy.Policy {

@@ -15,7 +15,7 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/sys/await"
@@ -194,7 +194,7 @@ func (k *Keeper) Refresh(ctx context.Context, paths []string) (silent []string) 
 
 // AwaitNewcomers waits a moment for the records of those machines that this overlord has heard of before a sub-overlord
 // between them has. That happens if it surveys the tree right after an enrolment.
-func (k *Keeper) AwaitNewcomers(ctx context.Context, routes []membership.Route, isSilent map[string]bool) {
+func (k *Keeper) AwaitNewcomers(ctx context.Context, routes []groupmembers.Route, isSilent map[string]bool) {
 	var deep []string
 	for _, r := range routes {
 		hops := strings.Split(r.Via, "/")

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -24,13 +24,13 @@ func (k *Keeper) RefreshForRights(ctx context.Context, r policy.Request, machine
 	}
 
 	withoutRecords := p.WithSites(func(machines []string) policy.Sites {
-		return membership.NewFinder(d.OmitRecords(), k.Storage, machines)
+		return groupmembers.NewFinder(d.OmitRecords(), k.Storage, machines)
 	})
 	var dependent []string
 	for _, c := range r.Calls {
 		dependent = append(dependent, withoutRecords.Decide(r, c, machines).Unknown.List()...)
 	}
-	finder := membership.NewFinder(d, k.Storage, dependent)
+	finder := groupmembers.NewFinder(d, k.Storage, dependent)
 	if silent := k.Refresh(ctx, finder.ListSites()); len(silent) == 0 {
 		k.AwaitNewcomers(ctx, finder.Routes, nil)
 	}

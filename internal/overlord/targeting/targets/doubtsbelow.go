@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -36,7 +36,7 @@ func unfoldDoubts(in []session.MatchDoubt, room *int) where.Doubts {
 
 // adviseOnCondition adds the doubts from below to this overlord's own, and describes them. A sub-overlord has
 // examined all its machines, so only those of the routes count.
-func (s *selector) adviseOnCondition(cond *where.Expr, routes []membership.Route, here Verdicts) (advice where.Advice) {
+func (s *selector) adviseOnCondition(cond *where.Expr, routes []groupmembers.Route, here Verdicts) (advice where.Advice) {
 	needsSite := func(name string) bool { return !s.tr.decidesAlone(cond, name) }
 	var tooOld []string
 	for _, r := range routes {

@@ -14,7 +14,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/machine/where"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/text/nameset"
@@ -41,7 +41,7 @@ type selector struct {
 
 	main *inquiry
 	// finder has no routes unless the result depends on sub-overlords.
-	finder *membership.Finder
+	finder *groupmembers.Finder
 }
 
 // newSelector returns a selector for some sorted machines of a scope, or for all if among is nil.
@@ -50,9 +50,9 @@ func (tr *Resolver) newSelector(ctx context.Context, scope Scope, among []string
 		Scope: scope, tr: tr, view: caller.ViewOf(ctx), machines: among,
 		own: make(map[string][]string), undecided: make(Undecided), main: tr.newInquiry(scope),
 	}
-	s.finder = &membership.Finder{
+	s.finder = &groupmembers.Finder{
 		Directory: tr.Directory.Last(), Storage: tr.Storage, IsSilent: make(map[string]bool),
-		GroupVerdicts: make(map[string]map[string]membership.Verdicts),
+		GroupVerdicts: make(map[string]map[string]groupmembers.Verdicts),
 	}
 	switch {
 	case among != nil:
@@ -92,7 +92,7 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 	}))
 
 	hasAsked := make(chan struct{})
-	hops := s.listHops(func(membership.Route) bool { return true })
+	hops := s.listHops(func(groupmembers.Route) bool { return true })
 	go func() {
 		defer close(hasAsked)
 		s.main.ask(ctx, hops, question)
@@ -141,7 +141,7 @@ func (s *selector) findRoutes() {
 		}
 	}
 
-	table := make(membership.RouteTable)
+	table := make(groupmembers.RouteTable)
 	var last delegation.Path
 	via := ""
 	for _, way := range routing.Paths {
@@ -159,12 +159,12 @@ func (s *selector) addSecondRoutes() {
 	isUsed := make(map[string]bool) // The key is a machine's path.
 	shared := s.finder.Directory.ListPlacesOfShared()
 	for _, m := range shared {
-		isUsed[m.Path()] = slices.ContainsFunc(s.finder.Routes, func(r membership.Route) bool {
+		isUsed[m.Path()] = slices.ContainsFunc(s.finder.Routes, func(r groupmembers.Route) bool {
 			return r.Via == m.Via && nameset.Contains(r.Machines, m.Name)
 		})
 	}
 
-	table := make(membership.RouteTable)
+	table := make(groupmembers.RouteTable)
 	for _, m := range shared {
 		isOneMachine := !s.finder.Directory.Conflicts.Has(m.Name)
 		if !isUsed[m.Path()] && isOneMachine && nameset.Contains(s.machines, m.Name) {
@@ -277,7 +277,7 @@ func (s *selector) listAllGroups() []string {
 }
 
 // listHops returns the direct sub-overlords of those routes that orders take, and that are wanted.
-func (s *selector) listHops(isWanted func(membership.Route) bool) (hops []string) {
+func (s *selector) listHops(isWanted func(groupmembers.Route) bool) (hops []string) {
 	for _, r := range s.finder.Routes {
 		hop, _, _ := strings.Cut(r.Via, "/")
 		if !r.IsSecond && !s.finder.IsSilent[hop] && isWanted(r) {
@@ -357,7 +357,7 @@ func (s *selector) askForGroupConditions(ctx context.Context, groups []*storage.
 // askForCondition asks those sub-overlords for a condition whose records cannot decide it.
 func (s *selector) askForCondition(ctx context.Context, cond *where.Expr, members map[string][]string) *inquiry {
 	answer := s.tr.newInquiry(s.Scope)
-	hops := s.listHops(func(r membership.Route) bool {
+	hops := s.listHops(func(r groupmembers.Route) bool {
 		return cond.TrustsMachine() || s.finder.Directory.ListWords(r.Via).HasReleased()
 	})
 	if len(hops) == 0 {

@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -239,7 +239,7 @@ func (g *inquiry) silentSuffix(err error) string {
 
 // verdicts are one overlord's results of a condition for its machines.
 type verdicts struct {
-	membership.Verdicts
+	groupmembers.Verdicts
 	doubts         where.Doubts
 	ignoresRelease bool
 }
@@ -284,8 +284,8 @@ func (g *inquiry) notePackages(seen where.SeenPackages) {
 }
 
 // listVerdicts returns the results of the condition, by path.
-func (g *inquiry) listVerdicts() map[string]membership.Verdicts {
-	out := make(map[string]membership.Verdicts, len(g.verdicts))
+func (g *inquiry) listVerdicts() map[string]groupmembers.Verdicts {
+	out := make(map[string]groupmembers.Verdicts, len(g.verdicts))
 	for via, v := range g.verdicts {
 		out[via] = v.Verdicts
 	}

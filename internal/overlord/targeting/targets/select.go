@@ -12,7 +12,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/machine/partial"
 	"dominion/internal/machine/where"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
@@ -262,7 +262,7 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 
 	routes := s.listRoutesTo(machines)
 	wide := s.prepareCondition(ctx, cond, groups, members)
-	all := membership.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
+	all := groupmembers.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
 	for _, r := range routes {
 		out := s.finder.Judge(ctx, wide, r)
 		all.Fit = append(all.Fit, out.Fit...)
@@ -280,7 +280,7 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 }
 
 // matchNarrowCondition leaves the decision to the wide result for the machines that this overlord judges by itself.
-func (s *selector) matchNarrowCondition(cond *where.Expr, own nameset.Set, routes []membership.Route) partial.Result {
+func (s *selector) matchNarrowCondition(cond *where.Expr, own nameset.Set, routes []groupmembers.Route) partial.Result {
 	if !s.isDual() {
 		return partial.Result{}
 	}
@@ -324,8 +324,8 @@ func (s *selector) findGroupsOf(ctx context.Context, cond *where.Expr) (map[stri
 // ones, so they are asked again if that makes a difference.
 func (s *selector) prepareCondition(
 	ctx context.Context, cond *where.Expr, groups map[string]partial.Group, members map[string][]string,
-) membership.Condition {
-	c := membership.Condition{Expr: cond, Verdicts: s.main.listVerdicts()}
+) groupmembers.Condition {
+	c := groupmembers.Condition{Expr: cond, Verdicts: s.main.listVerdicts()}
 	if len(s.finder.Routes) == 0 {
 		return c
 	}
@@ -348,7 +348,7 @@ func (s *selector) prepareCondition(
 }
 
 // listRoutesTo returns the routes that orders take to those of some machines that are below sub-overlords.
-func (s *selector) listRoutesTo(machines nameset.Set) (routes []membership.Route) {
+func (s *selector) listRoutesTo(machines nameset.Set) (routes []groupmembers.Route) {
 	for _, r := range s.finder.Routes {
 		r.Machines = nameset.Of(r.Machines...).Intersect(machines).List()
 		if !r.IsSecond && len(r.Machines) > 0 {

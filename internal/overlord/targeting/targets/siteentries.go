@@ -12,7 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/owners"
@@ -36,7 +36,7 @@ type Leftovers struct {
 // AskForLeftovers fetches the records of the sub-overlords that lead to some sorted machines.
 func (tr *Resolver) AskForLeftovers(ctx context.Context, machines []string) *Leftovers {
 	machines = caller.ViewOf(ctx).Select(policy.Names, machines)
-	l := tr.askSites(ctx, membership.NewFinder(tr.Directory.Now(), tr.Storage, machines).ListSites())
+	l := tr.askSites(ctx, groupmembers.NewFinder(tr.Directory.Now(), tr.Storage, machines).ListSites())
 	l.machines = machines
 	for _, via := range l.directory.ListIncompleteSites(machines) {
 		l.unheard = append(l.unheard, path.Base(via))

@@ -10,7 +10,7 @@ import (
 	"dominion/internal/machine/label"
 	"dominion/internal/machine/partial"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/membership"
+	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/text/nameset"
@@ -34,7 +34,7 @@ func (tr *Resolver) newTreeSelector(ctx context.Context, among []string, isUsabl
 // completeOwnGroup returns one of this overlord's groups as a target finds it. own has its members by this overlord's
 // own data, which bound the result without one_fleet.
 func (tr *Resolver) completeOwnGroup(
-	ctx context.Context, f *membership.Finder, dynamic *storage.LiveGroup, own []string,
+	ctx context.Context, f *groupmembers.Finder, dynamic *storage.LiveGroup, own []string,
 ) partial.Group {
 	group := f.CompleteOwnGroup(ctx, dynamic, own)
 	if tr.Config.OneFleet || len(f.Routes) == 0 {
@@ -163,7 +163,7 @@ func (tr *Resolver) askForOwnGroup(ctx context.Context, g *storage.LiveGroup, ow
 		s.refreshRecords(ctx, s.finder.ListSites())
 		s.askForGroupConditions(ctx, []*storage.LiveGroup{g})
 	} else {
-		s.finder = membership.NewFinder(tr.Directory.Last(), tr.Storage, own)
+		s.finder = groupmembers.NewFinder(tr.Directory.Last(), tr.Storage, own)
 	}
 	return nameset.Of(tr.completeOwnGroup(ctx, s.finder, g, own).Members...).List()
 }
@@ -175,8 +175,8 @@ func (tr *Resolver) AskForLabels(ctx context.Context, names []string) map[string
 		all[name] = tr.Storage.Labels.Of(name)
 	}
 
-	f := membership.NewFinder(tr.Directory.Now(), tr.Storage, names)
-	f.Routes = slices.DeleteFunc(f.Routes, func(r membership.Route) bool { return r.IsSecond })
+	f := groupmembers.NewFinder(tr.Directory.Now(), tr.Storage, names)
+	f.Routes = slices.DeleteFunc(f.Routes, func(r groupmembers.Route) bool { return r.IsSecond })
 	tr.Records.Refresh(ctx, f.ListSites())
 	f.Directory = tr.Directory.Last()
 	f.VisitLabels(func(machine string, labels label.Set, _ bool) { all[machine] = labels })
@@ -203,7 +203,7 @@ func (tr *Resolver) FindByRecords(ctx context.Context, name string, among []stri
 		return partial.Group{}, err
 	}
 
-	f := membership.NewFinder(tr.Directory.Last(), tr.Storage, among)
+	f := groupmembers.NewFinder(tr.Directory.Last(), tr.Storage, among)
 	group := tr.completeOwnGroup(ctx, f, tr.Storage.LiveGroup(name), own)
 	if tr.Config.OneFleet {
 		group.Add(f.FindGroupOfSites(ctx, name))
@@ -266,7 +266,7 @@ func (tr *Resolver) MatchByRecords(ctx context.Context, e *target.Expr, among []
 	known := caller.ViewOf(ctx).Select(policy.Names, among)
 	groups := make(map[string]partial.Group)
 	if e.UsesGroups() {
-		f := membership.NewFinder(tr.Directory.Last(), tr.Storage, known)
+		f := groupmembers.NewFinder(tr.Directory.Last(), tr.Storage, known)
 		for _, name := range e.Groups() {
 			own, isFixed := tr.Storage.Group(name)
 			if !isFixed {

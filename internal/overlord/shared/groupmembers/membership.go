@@ -1,6 +1,6 @@
-// Package membership finds out which machines below sub-overlords are in a group, or meet a condition. It reads the
+// Package groupmembers finds out which machines below sub-overlords are in a group, or meet a condition. It reads the
 // directory's records and the answers that it is given, and never waits. Targets and the policy both use it.
-package membership
+package groupmembers
 
 import (
 	"maps"
