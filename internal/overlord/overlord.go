@@ -25,7 +25,7 @@ import (
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
-	"dominion/internal/overlord/orders/rosters"
+	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
@@ -70,7 +70,7 @@ type Overlord struct {
 	schedules   *scheduler.Keeper
 	files       *files.Service
 	jobs        *jobs.Manager
-	rosters     *rosters.Keeper
+	rosters     *rosterapprovals.Keeper
 	annotations *annotations.Service
 	streams     *streams.Service
 	presence    *presence.Watcher

@@ -19,7 +19,7 @@ import (
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
-	"dominion/internal/overlord/orders/rosters"
+	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
@@ -76,7 +76,7 @@ func (o *Overlord) listParts() []core.Part {
 		backupstatus.RoomPart(o.Core),
 		policies.Part(),
 		previews.New(o.targets, o.annotations, o.rules, o.schedules, o.alerts, policies).Part(),
-		rosters.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
+		rosterapprovals.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
 		o.status.Part(),
 		o.fleetAPI.Part(),
@@ -105,7 +105,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	})
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files, missed)
-	o.rosters = rosters.New(co, rosters.Parts{
+	o.rosters = rosterapprovals.New(co, rosterapprovals.Parts{
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs,
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})

@@ -28,7 +28,7 @@ import (
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
-	"dominion/internal/overlord/orders/rosters"
+	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/server/hosts"
@@ -293,7 +293,7 @@ func newSub(t *testing.T) *sub {
 		Access: ac, Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
 		Routes: rt, Rules: p.Rules, Schedules: p.Schedules, OnOperatorRemoved: func(context.Context, string) {},
 	})
-	p.Rosters = rosters.New(co, rosters.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs})
+	p.Rosters = rosterapprovals.New(co, rosterapprovals.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs})
 	s.Link = New(co, p)
 	co.AllParts = core.PartList{p.Rosters.Part()}
 

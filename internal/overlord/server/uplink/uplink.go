@@ -11,7 +11,7 @@ import (
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
-	"dominion/internal/overlord/orders/rosters"
+	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
@@ -39,7 +39,7 @@ type Link struct {
 
 // Parts are the components that serve a parent's requests. All are required.
 type Parts struct {
-	Rosters   *rosters.Keeper
+	Rosters   *rosterapprovals.Keeper
 	Access    *access.Control
 	Certs     *certs.Manager
 	Events    *events.Keeper

@@ -1,6 +1,6 @@
-// Package rosters keeps the versions of the roster and the requests for an approval, and carries both. No machine and
+// Package rosterapprovals keeps the versions of the roster and the requests for an approval, and carries both. No machine and
 // no client relies on its checks: they serve honest mistakes, and machines without a roster.
-package rosters
+package rosterapprovals
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package rosters
+package rosterapprovals
 
 import (
 	"testing"
@@ -135,7 +135,7 @@ func TestPeopleWithoutALoginRaiseNothing(t *testing.T) {
 func TestRemovalIsStoredOnceTheStoreWorksAgain(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.begin(openLine)
-		s.faults.FailAll("rosters.(*Keeper).NoteRemoved")
+		s.faults.FailAll("rosterapprovals.(*Keeper).NoteRemoved")
 		s.NoteRemoved(t.Context(), "carol")
 		if !s.faults.Struck() {
 			t.Fatal("the store has not failed")
