@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/server/status"
+	"dominion/internal/overlord/server/fleetapi"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
@@ -31,8 +31,8 @@ func TestStatusReportsAStoreThatIsDown(t *testing.T) {
 			t.Errorf("with a fault in %s the problem is %q", within, got)
 		}
 	}
-	o.faults.FailAll("status.(*Reporter).Status")
-	if got := ask(t, o.status.Status, &apipb.StatusRequest{Brief: true}); got.Level != status.APILevel || o.faults.Struck() {
+	o.faults.FailAll("fleetapi.(*Reporter).Status")
+	if got := ask(t, o.status.Status, &apipb.StatusRequest{Brief: true}); got.Level != fleetapi.APILevel || o.faults.Struck() {
 		t.Errorf("the brief status is %v; want the level, without a look at the store", got)
 	}
 	o.faults.Mend()

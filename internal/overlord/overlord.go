@@ -34,7 +34,6 @@ import (
 	"dominion/internal/overlord/server/fleetapi"
 	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/recovery"
-	"dominion/internal/overlord/server/status"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
@@ -82,7 +81,7 @@ type Overlord struct {
 	uplink      *uplink.Link
 	recovery    *recovery.Service
 	audit       *auditlog.Service
-	status      *status.Reporter
+	status      *fleetapi.Reporter
 	fleetAPI    *fleetapi.API
 }
 

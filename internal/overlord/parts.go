@@ -31,7 +31,6 @@ import (
 	"dominion/internal/overlord/server/previews"
 	"dominion/internal/overlord/server/recovery"
 	"dominion/internal/overlord/server/retention"
-	"dominion/internal/overlord/server/status"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
@@ -129,7 +128,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Tree: o.uplink,
 	})
 	o.audit = auditlog.New(co, o.targets, o.recovery.RecoverLog)
-	o.status = status.New(co, status.Parts{
+	o.status = fleetapi.NewReporter(co, fleetapi.ReporterParts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes,
 		Routes: o.routes, UpdateSettled: o.updateSettled,
 	})

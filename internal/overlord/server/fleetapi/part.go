@@ -1,5 +1,5 @@
 // Package fleetapi lists, pings and resolves this overlord's machines, sets their addresses, and receives their facts.
-// It also joins the parts that serve dominion.v1.FleetService together.
+// It also gathers dominion status from all parts, and joins those that serve dominion.v1.FleetService.
 package fleetapi
 
 import (
@@ -12,7 +12,6 @@ import (
 	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/status"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/targeting/routes"
@@ -25,7 +24,7 @@ type Parts struct {
 	Access      *access.Control
 	Annotations *annotations.Service
 	Jobs        *jobs.Manager
-	Reporter    *status.Reporter
+	Reporter    *Reporter
 	Routes      *routes.Router
 	Targets     *targets.Resolver
 
@@ -47,7 +46,7 @@ func New(co *core.Core, parts Parts) *API {
 // fleetService is the whole of dominion.v1.FleetService.
 type fleetService struct {
 	*API
-	*status.Reporter
+	*Reporter
 	*jobs.Manager
 	*targets.Resolver
 }

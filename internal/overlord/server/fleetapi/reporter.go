@@ -1,6 +1,4 @@
-// Package status answers dominion status, and turns the problems that it shows into events and metrics. Each part finds
-// its own problems, and returns them from core.Part.Notices.
-package status
+package fleetapi
 
 import (
 	"context"
@@ -17,8 +15,8 @@ import (
 	"dominion/internal/overlord/targeting/routes"
 )
 
-// Parts are the parts of the overlord on which a Reporter reports. All are required.
-type Parts struct {
+// ReporterParts are the parts of the overlord on which a Reporter reports. All are required.
+type ReporterParts struct {
 	Access *access.Control
 	Certs  *certs.Manager
 	Events *events.Keeper
@@ -31,15 +29,16 @@ type Parts struct {
 	UpdateSettled func()
 }
 
-// Reporter serves the method Status of dominion.v1.FleetService.
+// Reporter answers dominion status, and turns its problems into events and metrics. Each
+// part finds its own problems, and returns them from core.Part.Notices.
 type Reporter struct {
 	*core.Core
-	Parts
+	ReporterParts
 }
 
-// New returns a Reporter.
-func New(co *core.Core, parts Parts) *Reporter {
-	return &Reporter{Core: co, Parts: parts}
+// NewReporter returns a Reporter.
+func NewReporter(co *core.Core, parts ReporterParts) *Reporter {
+	return &Reporter{Core: co, ReporterParts: parts}
 }
 
 // Part adds the overlord's own problems to the daemon.
