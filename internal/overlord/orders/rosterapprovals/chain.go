@@ -1,5 +1,5 @@
-// Package rosterapprovals keeps the versions of the roster and the requests for an approval, and carries both. No machine and
-// no client relies on its checks: they serve honest mistakes, and machines without a roster.
+// Package rosterapprovals keeps the versions of the roster and the requests for an approval, and carries both. No
+// machine and no client relies on its checks: they serve honest mistakes, and machines without a roster.
 package rosterapprovals
 
 import (

@@ -1,5 +1,5 @@
-// Package readrights keeps from each operator what the policy does not let her read. Every route of the API has a decision
-// in one table. A route without one answers only those who may read everything.
+// Package readrights keeps from each operator what the policy does not let her read. Every route of the API has a
+// decision in one table. A route without one answers only those who may read everything.
 package readrights
 
 import (
