@@ -11,6 +11,7 @@ import (
 
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/server/retention"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/statedir"
@@ -26,7 +27,11 @@ func TestHousekeepingCatchesUpAndRepeats(t *testing.T) {
 		o.reloads.seen = true // A reload came while this host stood by.
 		o.Fleet.Enrolled(o.Config.Name)
 		must(t, o.Dir.Remove(statedir.OperatorCert))
-		o.Background.Go(func() { _ = o.housekeeping(t.Context()) })
+		var parts errgroup.Group
+		t.Cleanup(func() { must(t, parts.Wait()) })
+		o.AllParts = core.PartList{o.rosters.Part(), o.certs.Part(), o.hosts.Part()}
+		o.startParts(t.Context(), &parts)
+		o.Background.Go(func() { o.serveReloads(t.Context()) })
 		if synctest.Wait(); o.access.Policy() == nil {
 			t.Error("the reload is lost")
 		}

@@ -18,7 +18,6 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/readrights"
 	"dominion/internal/overlord/server/hosts"
-	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/provision/wire"
@@ -184,54 +183,4 @@ func (o *Overlord) serveMetrics(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { s.Close() })
 	defer stop()
 	return serving.IgnoreClosed(s.ListenAndServe())
-}
-
-// Housekeeping intervals.
-const (
-	refusalEvery = 5 * time.Minute  // ask machines that refuse orders whether they still do
-	showEvery    = 10 * time.Minute // show a checkpoint to every minion
-)
-
-// housekeeping runs the periodic tasks and handles SIGHUP.
-func (o *Overlord) housekeeping(ctx context.Context) error {
-	renew, show, look := time.NewTicker(keyring.RenewEvery), time.NewTicker(showEvery), time.NewTicker(keyring.ClockEvery)
-	refusing := time.NewTicker(refusalEvery)
-	defer refusing.Stop()
-	defer renew.Stop()
-	defer show.Stop()
-	defer look.Stop()
-	if o.reloads.seen {
-		o.reload(ctx, nil)
-	}
-	o.certs.ScheduleRelist() // the clock may have been wrong under an older release
-	o.certs.CheckClock(ctx)
-	o.certs.Relist(ctx)
-	o.certs.ReadEnds(ctx, time.Now())
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-renew.C:
-			if o.Keys.Root != nil { // without the key, KeepRenewed or KeepShared does it
-				o.certs.RenewOwn(ctx, time.Now())
-			}
-			o.certs.CheckExpiries(ctx, time.Now())
-		case <-show.C:
-			o.MarkClock(ctx)
-			o.certs.Relist(ctx)
-			o.Background.Go(o.presence.ShowCheckpoints)
-			o.events.Prune(ctx)
-			o.cluster.AnnounceAgain()
-		case <-refusing.C:
-			o.Background.Go(o.presence.CheckRefusals)
-			o.hosts.FindHosted()
-		case <-look.C:
-			o.certs.CheckClock(ctx)
-			if o.access.Policy() != nil {
-				o.hosts.FindHosted()
-			}
-		case s := <-o.Config.Reload:
-			o.reload(ctx, s)
-		}
-	}
 }

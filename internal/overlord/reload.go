@@ -98,6 +98,21 @@ func (r *reloads) checkFiles(s os.Signal) (out reload.Outcome) {
 	return out
 }
 
+// serveReloads handles SIGHUP until ctx ends. It first catches up on a reload that came while this host stood by.
+func (o *Overlord) serveReloads(ctx context.Context) {
+	if o.reloads.seen {
+		o.reload(ctx, nil)
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case s := <-o.Config.Reload:
+			o.reload(ctx, s)
+		}
+	}
+}
+
 // reload rereads the policies, the autosign and node approval rules, and the log level. It answers the sender of s.
 func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	var out reload.Outcome

@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
 )
@@ -19,6 +20,7 @@ func (cm *Manager) Part() core.Part {
 	return core.Part{
 		Notices:        func() []*apipb.Notice { return append(cm.RenameNotices(), cm.listFillingNotices()...) },
 		RestoreEffects: cm.listRestoredRenames,
+		Run:            cm.watchCertificates,
 		Tasks:          []core.Task{core.Every(time.Second, "finish renames", cm.FinishRenames)},
 		FromMachines: []session.Route{
 			session.Handle(session.MethodRename, cm.Rename),
@@ -28,6 +30,37 @@ func (cm *Manager) Part() core.Part {
 			mux.Handle(apipbconnect.NewAdminServiceHandler(cm, options))
 			mux.Handle(apipbconnect.NewRemovalServiceHandler(cm, options))
 		},
+	}
+}
+
+// relistEvery is the pause between two checks that the revocation list is complete.
+const relistEvery = 10 * time.Minute
+
+// watchCertificates renews the overlord's certificates, and checks those of others and the revocation list. These
+// checks share state, so they are no separate tasks.
+func (cm *Manager) watchCertificates(ctx context.Context) {
+	renew := time.Tick(keyring.RenewEvery)
+	relist := time.Tick(relistEvery)
+	look := time.Tick(keyring.ClockEvery)
+
+	cm.ScheduleRelist() // The clock may have been wrong under an older release.
+	cm.CheckClock(ctx)
+	cm.Relist(ctx)
+	cm.ReadEnds(ctx, time.Now())
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-renew:
+			if cm.Keys.Root != nil { // Without the key, KeepRenewed or KeepShared does it.
+				cm.RenewOwn(ctx, time.Now())
+			}
+			cm.CheckExpiries(ctx, time.Now())
+		case <-relist:
+			cm.Relist(ctx)
+		case <-look:
+			cm.CheckClock(ctx)
+		}
 	}
 }
 

@@ -23,6 +23,12 @@ func (w *Watcher) Part() core.Part {
 		Tasks: []core.Task{
 			core.Every(time.Second/2, "store presence", w.Save),
 			core.Every(time.Second, "raise events about presence", w.Raise),
+			core.EveryDo(5*time.Minute, "ask refusing machines again", func(context.Context) {
+				w.Background.Go(w.CheckRefusals)
+			}),
+			core.EveryDo(10*time.Minute, "show a checkpoint to every machine", func(context.Context) {
+				w.Background.Go(w.ShowCheckpoints)
+			}),
 		},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRefused, func(_ context.Context, s *session.Session, _ []byte) error {

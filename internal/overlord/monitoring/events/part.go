@@ -20,6 +20,7 @@ func (ek *Keeper) Part() core.Part {
 		Notices: func() []*apipb.Notice { return append(ek.HookNotices(), ek.unchecked.listNotices()...) },
 		Tasks: []core.Task{
 			core.Every(time.Second, "raise events after maintenance", ek.RaiseHeld),
+			core.EveryDo(10*time.Minute, "prune events", ek.Prune),
 			core.Every(time.Second, "correct events after a new feed", func(ctx context.Context) error {
 				return ek.SettleReplays(ctx, time.Now())
 			}),

@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"context"
 	"net/http"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/keyring"
 )
 
 // Part adds the sharing of keys and the announcement of a new address to the daemon.
@@ -16,9 +18,17 @@ func (hs *Host) Part() core.Part {
 	return core.Part{
 		OnSuccess: hs.NoteMoved,
 		Load:      hs.loadMove,
-		Tasks:     []core.Task{core.Every(5*time.Second, "follow a move", hs.excuseOldAgents)},
-		Run:       hs.KeepShared,
-		Notices:   func() []*apipb.Notice { return append(hs.MoveNotices(), hs.settings.listNotices(&hs.Config)...) },
+		Tasks: []core.Task{
+			core.Every(5*time.Second, "follow a move", hs.excuseOldAgents),
+			core.EveryDo(5*time.Minute, "find the machines on this host", func(context.Context) { hs.FindHosted() }),
+			core.EveryDo(keyring.ClockEvery, "find them for the policy", func(context.Context) {
+				if hs.access.Policy() != nil {
+					hs.FindHosted()
+				}
+			}),
+		},
+		Run:     hs.KeepShared,
+		Notices: func() []*apipb.Notice { return append(hs.MoveNotices(), hs.settings.listNotices(&hs.Config)...) },
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewMoveServiceHandler(hs, options))
 		},

@@ -46,7 +46,12 @@ func New(co *core.Core, f *files.Service, ik *inventories.Keeper) *Cleaner {
 }
 
 // Part adds pruning to the daemon.
-func (c *Cleaner) Part() core.Part { return core.Part{Run: c.Run} }
+func (c *Cleaner) Part() core.Part {
+	return core.Part{
+		Run:   c.Run,
+		Tasks: []core.Task{core.EveryDo(10*time.Minute, "store the state of the clock", c.MarkClock)},
+	}
+}
 
 // Run prunes the store by the retention settings until ctx ends, and at once when its disk is full.
 func (c *Cleaner) Run(ctx context.Context) {

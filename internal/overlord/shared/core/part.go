@@ -75,6 +75,14 @@ func Every(pause time.Duration, what string, do func(context.Context) error) Tas
 	return Task{Pause: pause, What: what, Do: do}
 }
 
+// EveryDo is Every for work that reports its own failures.
+func EveryDo(pause time.Duration, what string, do func(context.Context)) Task {
+	return Every(pause, what, func(ctx context.Context) error {
+		do(ctx)
+		return nil
+	})
+}
+
 // AnswerParent is session.Handle for Part.FromParent, where only one peer can call.
 func AnswerParent[R any](method string, answer func(ctx context.Context, args []byte) (R, error)) session.Route {
 	return session.Handle(method, func(ctx context.Context, s *session.Session, args []byte) (R, error) {
