@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/server/fleetapi"
+	"dominion/internal/overlord/server/overview"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
@@ -31,8 +31,8 @@ func TestStatusReportsAStoreThatIsDown(t *testing.T) {
 			t.Errorf("with a fault in %s the problem is %q", within, got)
 		}
 	}
-	o.faults.FailAll("fleetapi.(*Reporter).Status")
-	if got := ask(t, o.status.Status, &apipb.StatusRequest{Brief: true}); got.Level != fleetapi.APILevel || o.faults.Struck() {
+	o.faults.FailAll("overview.(*Reporter).Status")
+	if got := ask(t, o.status.Status, &apipb.StatusRequest{Brief: true}); got.Level != overview.APILevel || o.faults.Struck() {
 		t.Errorf("the brief status is %v; want the level, without a look at the store", got)
 	}
 	o.faults.Mend()
@@ -99,7 +99,7 @@ func TestQuestionsAboutMachinesFailOrAnswerWhole(t *testing.T) {
 	wantRefusal(t, try(t, api.Minions, &apipb.MinionsRequest{Target: "web["}), call.Invalid, "")
 	wantRefusal(t, try(t, api.Resolve, &apipb.ResolveRequest{Target: "web["}), call.Invalid, "")
 	wantRefusal(t, try(t, api.Modules, &apipb.ModulesRequest{Name: "none"}), call.NotFound, "none")
-	o.faults.Sweep(t, "fleetapi.(*API).Minions", func() error { return try(t, api.Minions, &apipb.MinionsRequest{}) })
+	o.faults.Sweep(t, "overview.(*API).Minions", func() error { return try(t, api.Minions, &apipb.MinionsRequest{}) })
 	got := ask(t, api.Resolve, &apipb.ResolveRequest{Target: "web1", Method: "test.ping"})
 	if !strings.Contains(string(got.GetModules().GetModules()), "test.ping") {
 		t.Errorf("Resolve = %v; want the method's schema too", got)

@@ -31,8 +31,8 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
-	"dominion/internal/overlord/server/fleetapi"
 	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/overview"
 	"dominion/internal/overlord/server/recovery"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
@@ -81,8 +81,8 @@ type Overlord struct {
 	uplink      *uplink.Link
 	recovery    *recovery.Service
 	audit       *auditlog.Service
-	status      *fleetapi.Reporter
-	fleetAPI    *fleetapi.API
+	status      *overview.Reporter
+	fleetAPI    *overview.API
 }
 
 // Run runs the daemon. It returns once ctx has ended and everything is closed, or if it cannot start. It

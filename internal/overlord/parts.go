@@ -25,8 +25,8 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
-	"dominion/internal/overlord/server/fleetapi"
 	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/overview"
 	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/server/previews"
 	"dominion/internal/overlord/server/recovery"
@@ -128,12 +128,12 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Tree: o.uplink,
 	})
 	o.audit = auditlog.New(co, o.targets, o.recovery.RecoverLog)
-	o.status = fleetapi.NewReporter(co, fleetapi.ReporterParts{
+	o.status = overview.NewReporter(co, overview.ReporterParts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes,
 		Routes: o.routes, UpdateSettled: o.updateSettled,
 	})
 	dialer := sessiontable.NewDialer(&co.Fleet, o.dial)
-	o.fleetAPI = fleetapi.New(co, fleetapi.Parts{
+	o.fleetAPI = overview.New(co, overview.Parts{
 		Access: o.access, Annotations: o.annotations, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
 		Targets: o.targets, WakeDialer: dialer.Wake,
 	})

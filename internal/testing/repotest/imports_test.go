@@ -146,7 +146,7 @@ func TestImportRuleRefuses(t *testing.T) {
 		{"internal/overlord/overlord.go", "dominion/internal/cli/nodes", true},
 		{"internal/overlord/orders/jobs/api.go", "dominion/internal/overlord/lifecycle/certs", true},
 		{"internal/overlord/lifecycle/certs/certs.go", "dominion/internal/overlord/orders/jobs", false},
-		{"internal/overlord/parts.go", "dominion/internal/overlord/server/fleetapi", false},
+		{"internal/overlord/parts.go", "dominion/internal/overlord/server/overview", false},
 		{"internal/cli/nodes/node.go", "dominion/internal/cli", false},
 		{"internal/front/order/send.go", "github.com/spf13/cobra", true},
 		{"internal/front/order/send.go", "dominion/internal/front/ui", true},

@@ -1,6 +1,6 @@
-// Package fleetapi lists, pings and resolves this overlord's machines, sets their addresses, and receives their facts.
+// Package overview lists, pings and resolves this overlord's machines, sets their addresses, and receives their facts.
 // It also gathers dominion status from all parts, and joins those that serve dominion.v1.FleetService.
-package fleetapi
+package overview
 
 import (
 	"net/http"
