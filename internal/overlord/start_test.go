@@ -137,7 +137,7 @@ func TestStoreFaultEndsTheStart(t *testing.T) {
 	o.faults.Sweep(t, "loadFleet", func() error { return o.loadFleet(t.Context()) })
 	for _, within := range []string{
 		"OpenIssuers", "LoadRevocations", "loadFleet", "LoadRefusals", "LoadStops", "alerts.(*Service).Load",
-		"cluster.(*Keeper).Load", "ReportBrokenCycles", "LoadOpen",
+		"confddata.(*Keeper).Load", "ReportBrokenCycles", "LoadOpen",
 	} {
 		must(t, o.files.Close())
 		o.faults.FailOnce(within, 0)
