@@ -230,7 +230,7 @@ func (f *twoTeams) tryRoutes() {
 		f.t.Errorf("even the auditor sees the other team only in %v", telling)
 	}
 	var source []byte
-	for _, pattern := range []string{"network.go", "*part.go", "*/part.go"} {
+	for _, pattern := range []string{"network.go", "*/*/part.go"} {
 		files, _ := filepath.Glob("../../overlord/" + pattern)
 		for _, file := range files {
 			source = append(source, readFile(f.t, file)...)
