@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/cleanups"
@@ -39,7 +38,7 @@ type Keeper struct {
 
 	mayOffer   atomic.Bool           // mayOffer is false until the schedules are reviewed after a start.
 	arriving   atomic.Pointer[entry] // arriving is the version that is being stored, or nil.
-	notices    atomic.Pointer[[]*apipb.Notice]
+	notices    atomic.Pointer[noticeList]
 	toldParent atomic.Pointer[toldReceipt]   // toldParent is nil until the parent has made this process an offer.
 	greeted    map[*session.Session]greeting // greeted belongs to the sender.
 	nextReport time.Time                     // nextReport belongs to the caller of Forward.

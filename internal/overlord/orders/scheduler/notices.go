@@ -12,12 +12,24 @@ import (
 	"dominion/internal/work/schedules"
 )
 
-// Notices names the schedules that are not in force everywhere, or soon will not be.
+// noticeList has the notices about schedules, and the roster under which they were made.
+type noticeList struct {
+	notices []*apipb.Notice
+	roster  *roster.Version
+}
+
+// Notices names the schedules that are not in force everywhere, or soon will not be. After a new roster it does not
+// wait for the next Tend, because roster adopt shows these notices, and often follows at once.
 func (k *Keeper) Notices() []*apipb.Notice {
-	if list := k.notices.Load(); list != nil {
-		return *list
+	last := k.notices.Load()
+	if last == nil {
+		return nil
 	}
-	return nil
+	if last.roster != k.Access.Roster.Load() {
+		k.readPlan()
+		k.publishNotices()
+	}
+	return k.notices.Load().notices
 }
 
 func (k *Keeper) publishNotices() {
@@ -70,7 +82,7 @@ func (k *Keeper) publishNotices() {
 			warn("%s does not run on %s; see: dominion schedule show %[1]s", e.Name, phrase.Plural(unable, "machine"))
 		}
 	}
-	k.notices.Store(&list)
+	k.notices.Store(&noticeList{notices: list, roster: p.Roster})
 }
 
 // describeEnd completes a sentence about a schedule that has ended unasked, or is about to.
