@@ -38,7 +38,7 @@ func (a *App) collectMistakes(ctx context.Context, cmd *cobra.Command) context.C
 	}
 	ctx = mistake.WithCollector(ctx, &mistake.Collector{
 		Warn:       func(text string) { a.Note("%s: likely mistake: %s", cmd.CommandPath(), a.AddressHints(text)) },
-		Note:       func(text string) { a.Note("%s: %s", cmd.CommandPath(), text) },
+		Note:       func(text string) { a.Note("%s: %s", cmd.CommandPath(), a.AddressHints(text)) },
 		IsForced:   flag == nil || flag.Value.String() == "true",
 		HowToForce: howToForce,
 	})

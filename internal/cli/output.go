@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"time"
 
-	"dominion/api/apipb"
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/front/admin"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/target"
@@ -171,18 +173,36 @@ func (a *App) Refold(text string, names []string) string {
 	return strings.Replace(text, folded, target.Readable(folded), 1)
 }
 
-// UnreachedLine says which machines may still run what.
-func UnreachedLine(u *apipb.Unreached) string {
-	if u.GetReason() != "" {
-		return "any schedule on " + u.GetMachines() + ": " + u.GetReason()
-	}
-	if u.GetJob() == "" {
-		return "any schedule on " + u.GetMachines() + ", until the hold ends: the agent or its sub-overlord is too old"
-	}
+// NewActor returns the actions that commands share with the console.
+func (a *App) NewActor(conn *client.Conn) admin.Actor { return admin.Actor{Conn: conn, Fold: a.Fold} }
 
-	line := fmt.Sprintf("job %s (%s) on %s, not reached", u.GetJob(), u.GetMethod(), u.GetMachines())
-	if starts := time.UnixMilli(u.GetStartsMs()); time.Now().Before(starts) {
-		line += "; it starts at " + phrase.LocalStamp(starts)
+// ShowOutcome prints the outcome of an action, or returns err, which is the action's error.
+func (a *App) ShowOutcome(cmd *cobra.Command, out admin.Outcome, err error) error {
+	if err != nil {
+		return err
 	}
-	return line
+	defer a.NoteWarnings(cmd, out.Warnings)
+
+	if a.Output != OutText {
+		if out.Document == nil {
+			return nil
+		}
+		return a.Document(out.Document)
+	}
+	for _, line := range out.Lines {
+		if err := a.Text("%s\n", line); err != nil {
+			return err
+		}
+	}
+	if err := a.Write([]byte(a.FormatAdvice(out.Rows))); err != nil {
+		return err
+	}
+	return a.Flush()
+}
+
+// NoteWarnings prints the warnings of an action, each on one line.
+func (a *App) NoteWarnings(cmd *cobra.Command, warnings []string) {
+	for _, text := range warnings {
+		a.Note("%s: %s", cmd.CommandPath(), ui.EscapeLine(a.AddressHints(text)))
+	}
 }

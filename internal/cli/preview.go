@@ -8,6 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/errkind"
@@ -87,5 +88,5 @@ func (a *App) ShowDifferences(heading string, p *apipb.Preview) error {
 
 // NoteUnchanged says that a setting was already as a command has asked. Standard output stays as after a change.
 func (a *App) NoteUnchanged(s Setting) {
-	a.Note("nothing changed in %s", s)
+	a.Note("%s", admin.DescribeUnchanged(s.String()))
 }

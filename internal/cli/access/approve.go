@@ -9,11 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/admin"
-	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/roster"
 )
@@ -24,6 +22,7 @@ const idLength = 16
 // approveFlags are the flags of approve.
 type approveFlags struct {
 	a              *app
+	cmd            *cobra.Command
 	all, show, yes bool
 	dir            string
 }
@@ -52,6 +51,7 @@ and is not verified.`,
   dominion approve 3fa9c1 --save request`,
 		Args: cli.Args(0, 1, "at most a request's id"), ValidArgsFunction: a.completeRequest, RunE: a.WithConn(f.run),
 	}
+	f.cmd = cmd
 	fl := cmd.Flags()
 	fl.BoolVar(&f.all, "all", false, "also list the closed requests of the last two days")
 	fl.BoolVar(&f.show, "show", false, "only show the request")
@@ -94,8 +94,8 @@ func (f *approveFlags) run(ctx context.Context, conn *client.Conn, words []strin
 			return err
 		}
 	}
-	request, err := conn.Approve(ctx, r)
-	return ReportRequest(f.a.App, request, err)
+	out, err := f.a.NewActor(conn).ApproveRequest(ctx, r)
+	return f.a.ShowOutcome(f.cmd, out, err)
 }
 
 func (f *approveFlags) list(ctx context.Context, conn *client.Conn) error {
@@ -132,59 +132,27 @@ func formatReview(r *client.Review) string {
 	return out.String()
 }
 
-// ReportRequest prints the state of a request, unless err says that its change has failed.
-func ReportRequest(a *cli.App, r client.Request, err error) error {
-	switch {
-	case err != nil:
-		return err
-	case a.Output != cli.OutText:
-		return a.Document(r)
-	case r.Kind == roster.Right && r.State == roster.Approved:
-		return a.Text("%s: %s has the right until %s\n", r.ID, r.Author, phrase.StampOf(&r.Expires))
-	}
-	return a.Text("%s: %s\n", r.ID, r.Detail)
-}
-
-func (a *app) rejectCmd() *cobra.Command {
+func (a *app) rejectCmd() (cmd *cobra.Command) {
 	var reason string
-	cmd := &cobra.Command{
+	cmd = &cobra.Command{
 		Use: "reject ID", Short: "Reject or withdraw a request, or revoke a temporary right",
 		Example: `  # Reject a request, and give the reason
   dominion reject 3fa9c1 --reason 'not before the backup'`,
 		Args: cli.Args(1, 1, "a request's id"), ValidArgsFunction: a.completeRequest,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			return a.rejectRequest(ctx, conn, strings.ToLower(words[0]), reason)
+			out, err := a.NewActor(conn).RejectRequest(ctx, strings.ToLower(words[0]), reason)
+			return a.ShowOutcome(cmd, out, err)
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` for the author and the audit log")
 	return cmd
 }
 
-// rejectRequest also names the lists of steps that lose their cleanup with a right.
-func (a *app) rejectRequest(ctx context.Context, conn *client.Conn, id, reason string) error {
-	skipped := admin.ListSkippedCleanup(ctx, conn, &apipb.ListRunningStepsRequest{Right: id})
-	request, err := conn.Reject(ctx, id, reason)
-	if err != nil || len(skipped) == 0 {
-		return ReportRequest(a.App, request, err)
-	}
-
-	if a.Output != cli.OutText {
-		return a.Document(struct {
-			client.Request
-			Steps []document.StoppedSteps `json:"steps"`
-		}{request, skipped})
-	}
-	if err := ReportRequest(a.App, request, nil); err != nil {
-		return err
-	}
-	return a.Write([]byte(a.FormatAdvice(admin.DescribeStoppedSteps(skipped))))
-}
-
-func (a *app) requestCmd() *cobra.Command {
+func (a *app) requestCmd() (cmd *cobra.Command) {
 	var opt client.Options
 	var length time.Duration
 	var async bool
-	cmd := &cobra.Command{
+	cmd = &cobra.Command{
 		Use: "request TARGET METHODS", Short: "Ask a second person for a temporary right",
 		Long: `Request asks for just-in-time access: the right to call METHODS on TARGET for a
 limited time. Once it is approved, your calls of those methods on those machines
@@ -207,7 +175,7 @@ names and patterns, but no groups.`,
 				return err
 			}
 			request, err := c.RequestRight(ctx, words[1], length)
-			return ReportRequest(a.App, request, err)
+			return a.ShowOutcome(cmd, admin.DescribeRequest(request), err)
 		}),
 	}
 	cmd.Flags().DurationVar(&length, "for", time.Hour, "the right lasts for `DURATION`, at most 24h")

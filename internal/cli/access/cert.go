@@ -2,22 +2,17 @@ package access
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
-	"dominion/internal/text/input"
-	"dominion/internal/text/owners"
 	"dominion/internal/text/phrase"
-	"dominion/internal/wire/enrol"
 	"dominion/internal/work/mistake"
 )
 
@@ -81,27 +76,6 @@ func (a *app) noteRequestsAtSites(ctx context.Context, conn *client.Conn, cmd *c
 	mistake.Note(ctx, admin.DescribeRequestsAtSites(ctx, conn, a.SpellAgain(cmd, words, nil))...)
 }
 
-// addRequestsAtSites completes the outcome of a decision about the requests of a name or glob, which is the only word.
-// If this overlord has no such request, the error names the sites that may have it.
-func (a *app) addRequestsAtSites(
-	ctx context.Context, conn *client.Conn, cmd *cobra.Command, words []string, outcome error,
-) error {
-	_, bare := enrol.CutRole(words[0])
-	_, notAName := input.Name(bare)
-	if notAName != nil && outcome == nil {
-		a.noteRequestsAtSites(ctx, conn, cmd, words)
-	}
-	if call.CodeOf(outcome) != call.NotFound {
-		return outcome
-	}
-
-	sentences := admin.DescribeRequestsAtSites(ctx, conn, a.SpellAgain(cmd, words, nil))
-	if len(sentences) == 0 {
-		return outcome
-	}
-	return owners.Refuse(slices.Insert(sentences, 0, "no such request waits at this overlord")...)
-}
-
 func pendingRow(p document.CertRequest) []string {
 	note, since := p.Conflict, ""
 	if p.Rejected {
@@ -144,42 +118,18 @@ terminal or tunnel. On a terminal it also asks for confirmation, unless you give
 		Args: cli.Args(1, 1, "a name or a glob"),
 	}
 	cmd.RunE = a.WithStrictConn(cmd, func(ctx context.Context, conn *client.Conn, words []string) error {
-		if err := a.compareRequestedKeys(ctx, conn, words[0], fingerprint); err != nil {
-			return err
+		var confirm func() error
+		if a.InTerm {
+			confirm = func() error { return a.AskYes(ctx, "Sign anyway?", "give --fingerprint") }
 		}
-		resp, err := conn.Admin.SignCert(ctx, connect.NewRequest(&apipb.SignCertRequest{Name: words[0], Fingerprint: fingerprint, Replace: replace}))
-		if err != nil {
-			return a.addRequestsAtSites(ctx, conn, cmd, words, err)
-		}
-		if held := resp.Msg.GetHeld(); len(held) > 0 {
-			a.Note("dominion cert sign: left alone: %s (not signed, because the name is in use by another key, "+
-				"or was requested by several keys, rejected before, or refused by a hook); sign each by name, see: "+
-				"dominion cert pending",
-				strings.Join(slices.Compact(slices.Sorted(slices.Values(held))), ", "))
-		}
-		err = a.names("signed", words[0], "request of", resp.Msg.GetSigned())
-		return a.addRequestsAtSites(ctx, conn, cmd, words, err)
+		req := &apipb.SignCertRequest{Name: words[0], Fingerprint: fingerprint, Replace: replace}
+		out, err := a.NewActor(conn).SignCert(ctx, req, a.SpellAgain(cmd, words, nil), confirm)
+		return a.ShowOutcome(cmd, out, err)
 	})
 	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
 		"sign only the request with this key `FINGERPRINT`, as cert pending shows it")
 	cmd.Flags().BoolVar(&replace, "replace", false, "revoke the name's current certificate")
 	return cmd
-}
-
-// names prints the machines that were signed or rejected. An empty list is an error.
-func (a *app) names(done, asked, what string, names []string) error {
-	if len(names) == 0 {
-		return call.Errorf(call.NotFound, "there is no %s %q; see: dominion cert pending", what, asked)
-	}
-	if a.Output != cli.OutText {
-		return a.Document(map[string][]string{done: names})
-	}
-	for _, n := range names {
-		if err := a.Text("%s %s\n", done, n); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (a *app) certRejectCmd() *cobra.Command {
@@ -193,11 +143,9 @@ requests from the same key are refused too.`,
 		Args: cli.Args(1, 1, "a name or a glob"),
 	}
 	cmd.RunE = a.WithStrictConn(cmd, func(ctx context.Context, conn *client.Conn, words []string) error {
-		resp, err := conn.Admin.RejectCert(ctx, connect.NewRequest(&apipb.RejectCertRequest{Name: words[0], Fingerprint: fingerprint}))
-		if err == nil {
-			err = a.names("rejected", words[0], "request of", resp.Msg.GetRejected())
-		}
-		return a.addRequestsAtSites(ctx, conn, cmd, words, err)
+		req := &apipb.RejectCertRequest{Name: words[0], Fingerprint: fingerprint}
+		out, err := a.NewActor(conn).RejectCert(ctx, req, a.SpellAgain(cmd, words, nil))
+		return a.ShowOutcome(cmd, out, err)
 	})
 	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
 		"reject only the request with this key `FINGERPRINT`, as cert pending shows it")
@@ -259,41 +207,4 @@ func (a *app) listCerts(name string, docs []document.Cert) error {
 		}
 		return []string{c.Name, c.Role, expires, c.Serial, c.GrantedBy, note}
 	})
-}
-
-// compareRequestedKeys says which of the requests for a name or glob have the key that this computer knows. If one has
-// another and the operator has typed no fingerprint, a terminal asks.
-func (a *app) compareRequestedKeys(ctx context.Context, conn *client.Conn, name, fingerprint string) error {
-	name = strings.TrimPrefix(name, "minion/")
-	resp, err := conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{PendingOnly: true, Name: name}))
-	if code := call.CodeOf(err); err != nil && (code == call.Denied || code == call.Invalid) {
-		return nil // The right to sign needs no right to list, and signing explains a wrong name.
-	} else if err != nil {
-		return err
-	}
-	known, err := admin.FindKnownKeys(ctx, conn, resp.Msg.GetPending()...)
-	if err != nil {
-		return err
-	}
-
-	differs := false
-	for _, r := range resp.Msg.GetPending() {
-		which := "the request"
-		if r.GetRejected() {
-			which = "a request that was REJECTED"
-		}
-		switch {
-		case known.KeyFor(r) == "" || fingerprint != "" && fingerprint != r.GetFingerprint():
-		case known.Differs(r):
-			differs = true
-			a.Note("dominion cert sign: %s: %s has %s, and the machine had %s. Unless the machine was reinstalled, "+
-				"somebody is posing as it", known.Describe(r), which, r.GetFingerprint(), known.KeyFor(r))
-		default:
-			a.Note("dominion cert sign: %s has %s, %s", which, known.Describe(r), r.GetFingerprint())
-		}
-	}
-	if !differs || fingerprint != "" || !a.InTerm {
-		return nil
-	}
-	return a.AskYes(ctx, "Sign anyway?", "give --fingerprint")
 }

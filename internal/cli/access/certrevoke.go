@@ -245,7 +245,7 @@ func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Tab
 	}
 	t = append(t, describeMoves(m)...)
 	for _, u := range m.GetUnreached() {
-		t = append(t, []string{"MAY RUN", cli.UnreachedLine(u)})
+		t = append(t, []string{"MAY RUN", admin.DescribeUnreached(u)})
 	}
 	for _, serial := range m.GetOtherSerials() {
 		t = append(t, []string{"STAYS", "certificate " + serial + " with another key; leave --serial out to revoke all"})

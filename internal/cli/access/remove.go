@@ -52,8 +52,14 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 		if err != nil {
 			return err
 		}
-		if err := showRevocation(a, conn, name, dry, resp.Msg, skipped); err != nil || dry {
+		if err := showRevocation(a, conn, name, dry, resp.Msg, skipped); err != nil {
 			return err
+		}
+		if role == pki.Operator {
+			defer noteRosterKey(ctx, a, conn, name)
+		}
+		if dry {
+			return nil
 		}
 		return rest(ctx, conn, name, resp.Msg)
 	})
@@ -79,10 +85,14 @@ policy file.`,
 			}
 		}
 		a.Note("removed operator %s; delete the policy's lines for that name before somebody else gets it", name)
-		if v, _ := conn.Roster(ctx); v != nil && v.Has(name) { // It is only advice.
-			a.Note("the ssh key of %s still counts in the roster, also for earlier approvals; remove it with: "+
-				"dominion roster edit", name)
-		}
 		return failed
 	})
+}
+
+// noteRosterKey warns that the removal of an operator leaves that person in the roster.
+func noteRosterKey(ctx context.Context, a *cli.App, conn *client.Conn, name string) {
+	if v, _ := conn.Roster(ctx); v != nil && v.Has(name) { // It is only advice.
+		a.Note("the ssh key of %s still counts in the roster, also for earlier approvals; remove it with: "+
+			"dominion roster edit", name)
+	}
 }

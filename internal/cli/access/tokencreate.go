@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,7 +15,6 @@ import (
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/label"
-	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 )
 
@@ -153,7 +151,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 		if doc.Install = invitation.Line(); c.cloudInit {
 			doc.CloudInit = invitation.CloudInit(c.req.EphemeralMs > 0)
 		}
-		c.a.Note("%s", LineTerms(token.Info, token.Where))
+		c.a.Note("%s", admin.DescribeInstallLine(token.Info, token.Where))
 	}
 	text := cmp.Or(doc.CloudInit, doc.Install, doc.Token)
 	if c.to != "" {
@@ -169,10 +167,4 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 		return nil
 	}
 	return c.a.Text("%s\n", text)
-}
-
-// LineTerms describes the limits of an install line.
-func LineTerms(t *apipb.Token, where *apipb.Install) string {
-	return fmt.Sprintf("Keep it secret: it adds %s named '%s' until %s.\nThey have to reach %s by TCP.",
-		phrase.Plural(int(t.GetUses()-t.GetUsed()), "machine"), cli.ShortTarget(t.GetName()), phrase.Stamp(t.GetExpiresMs()), strings.Join(where.GetHosts(), " and "))
 }

@@ -183,9 +183,6 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			setting := cli.Setting{Kind: "group", Name: strings.ToLower(req.Name)}
 			if isPreview {
 				answer, err := admin.PreviewGroup(ctx, conn, req, statErr == nil)
-				if err == nil {
-					a.noteGroupHints(cmd, req, answer.GetOutcome())
-				}
 				return a.ShowPreview(setting, answer.GetPreview(), err)
 			}
 
@@ -193,7 +190,6 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			if err != nil {
 				return err
 			}
-			a.noteGroupHints(cmd, req, done)
 			if done.GetUnchanged() {
 				a.NoteUnchanged(setting)
 			}
@@ -212,16 +208,6 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 		cmd.Flags().StringVar(&req.Where, "where", "", "with --dynamic: only machines whose facts or labels meet `CONDITION`")
 	}
 	return cmd
-}
-
-func (a *app) noteGroupHints(cmd *cobra.Command, req *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
-	for _, hint := range done.GetHints() {
-		a.Note("%s: %s", cmd.CommandPath(), hint)
-	}
-	if req.Where != "" && !done.GetByLabels() {
-		a.Note("dominion group set: a line of the policy that names @%s allows nothing, because this group "+
-			"depends on facts, which machines report themselves and could fake", done.GetGroup().GetName())
-	}
 }
 
 // checkGroupWords checks the arguments of set, add and remove. Without members, remove does not delete the group,
@@ -255,9 +241,8 @@ func (a *app) groupDeleteCmd() *cobra.Command {
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			name := cli.GroupName(words[0])
 			if isPreview {
-				req := connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})
-				resp, err := conn.Previews.PreviewDeleteGroup(ctx, req)
-				return a.ShowPreviewAnswer(cli.Setting{Kind: "group", Name: name}, resp, err)
+				p, err := admin.PreviewGroupDeletion(ctx, conn, name)
+				return a.ShowPreview(cli.Setting{Kind: "group", Name: name}, p, err)
 			}
 			if err := admin.DeleteGroup(ctx, conn, name); err != nil {
 				return err

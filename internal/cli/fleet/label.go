@@ -17,7 +17,6 @@ import (
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/label"
-	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
 	"dominion/target"
 )
@@ -110,45 +109,26 @@ func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 func (a *app) changeLabels(
 	ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest, source label.Table, undecided []string,
 ) error {
-	changed, unknown, differences, err := sendLabels(ctx, conn, r)
+	done, err := a.NewActor(conn).ChangeLabels(ctx, r)
 	if err != nil {
 		return err
 	}
-	count := phrase.Plural(len(changed), "machine")
 	switch {
-	case a.Output != cli.OutText:
-		doc := document.LabelsChanged{
-			DryRun: r.DryRun, Changed: append([]string{}, changed...),
-			Unknown: append([]string{}, append(unknown, source.Unknown...)...), Skipped: source.Skipped,
-			Unreachable: undecided,
-		}
-		if differences != nil {
-			doc.Differences = document.DifferencesOf(differences)
-		}
-		return a.Document(doc)
-	case len(changed) == 0:
-		return a.Text("no label changed\n")
-	case r.DryRun:
-		return a.ShowDifferences("would change the labels of "+count+": "+a.Fold(changed), differences)
-	}
-	return a.Text("changed the labels of %s: %s\n", count, a.Fold(changed))
-}
-
-// sendLabels makes a change, or previews it. differences is nil unless the overlord has previewed it.
-func sendLabels(
-	ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest,
-) (changed, unknown []string, differences *apipb.Preview, err error) {
-	if !r.DryRun {
-		changed, unknown, err = admin.SetLabels(ctx, conn, r)
-		return changed, unknown, nil, err
+	case a.Output == cli.OutText && len(done.Changed) == 0:
+		return a.Text("%s\n", done.Line)
+	case a.Output == cli.OutText:
+		return a.ShowDifferences(done.Line, done.Differences)
 	}
 
-	answer, err := admin.PreviewLabels(ctx, conn, r.Changes)
-	if err != nil {
-		return nil, nil, nil, err
+	doc := document.LabelsChanged{
+		DryRun: r.DryRun, Changed: append([]string{}, done.Changed...),
+		Unknown: append([]string{}, append(done.Unknown, source.Unknown...)...), Skipped: source.Skipped,
+		Unreachable: undecided,
 	}
-	changed, unknown, err = admin.ReadLabelOutcome(ctx, conn, answer.GetOutcome())
-	return changed, unknown, answer.GetPreview(), err
+	if done.Differences != nil {
+		doc.Differences = document.DifferencesOf(done.Differences)
+	}
+	return a.Document(doc)
 }
 
 func (a *app) labelListCmd() *cobra.Command {

@@ -23,6 +23,7 @@ import (
 // maintaining holds the options of dominion maintenance.
 type maintaining struct {
 	a                       *app
+	cmd                     *cobra.Command
 	which                   jobview.Selection
 	length                  time.Duration
 	at, until, reason       string
@@ -87,6 +88,7 @@ func (a *app) maintenanceCmd() *cobra.Command {
 		}
 		return m.runAtOverlord(ctx, cmd, words)
 	})
+	m.cmd = cmd
 	m.which.Register(cmd)
 	cli.ForceFlag(cmd)
 	f := cmd.Flags()

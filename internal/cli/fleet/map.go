@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -20,7 +19,6 @@ import (
 	"dominion/internal/front/machinelist"
 	"dominion/internal/front/picture"
 	"dominion/internal/text/input"
-	"dominion/internal/text/phrase"
 	"dominion/internal/wire/mapchoice"
 )
 
@@ -164,24 +162,10 @@ In this command, --output has no short form.`,
 		if err != nil {
 			return err
 		}
-		m.Cut = allCuts(m)
-		s := mapSummaryOf(m)
-		for _, d := range s.Silent {
-			a.Note("%s: %s: %s", cmd.CommandPath(), d.Path, d.Problem)
-		}
-		for _, c := range m.Conflicts {
-			a.Note("%s: %s is not routed, machines with different keys share the name: %s", cmd.CommandPath(), c.Name, strings.Join(c.Places, ", "))
-		}
-		for _, c := range s.Cut {
-			a.Note("%s: %s", cmd.CommandPath(), c)
-		}
-		if s.Machines == 0 {
-			a.Note("%s: no machine or sub-overlord has enrolled with this overlord yet", cmd.CommandPath())
-		}
-		if a.Output != cli.OutText {
-			return a.Document(s)
-		}
-		return a.Text("%s\n", mapHeadline(m))
+		m.Cut = admin.ListMapCuts(m)
+		out := admin.DescribeBuiltMap(m)
+		out.Document = mapSummaryOf(m)
+		return a.ShowOutcome(cmd, out, nil)
 	})
 	f.On(cmd)
 	cmd.Flags().StringVar(&f.file, "map", "", "write the map to the local `FILE` (default: the overlord's state directory)")
@@ -189,19 +173,6 @@ In this command, --output has no short form.`,
 	cmd.Flags().StringVar(&a.Output, "output", cli.OutText, "print as `FORMAT`: text, json or jsonl")
 	cli.CompleteOutput(cmd)
 	return cmd
-}
-
-// mapHeadline sums a map up: "40 machines, 13 overlords among them, 3 levels".
-func mapHeadline(m client.FleetMap) string {
-	n := m.Count()
-	s := phrase.Plural(n.Machines, "machine")
-	if n.Overlords > 0 {
-		s += fmt.Sprintf(", %s among them, %s", phrase.Plural(n.Overlords, "overlord"), phrase.Plural(n.Depth, "level"))
-	}
-	if n.Silent > 0 {
-		s += fmt.Sprintf("; %d silent", n.Silent)
-	}
-	return s
 }
 
 // loadMap returns the map in file, or the overlord's map if file is empty.
@@ -212,7 +183,7 @@ func (a *app) loadMap(ctx context.Context, file string) (client.FleetMap, error)
 			return client.FleetMap{}, err
 		}
 		out := client.FleetMap{Map: m}
-		out.Cut = allCuts(out)
+		out.Cut = admin.ListMapCuts(out)
 		return out, nil
 	}
 	conn, err := a.Dial(ctx)

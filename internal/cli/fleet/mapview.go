@@ -8,20 +8,10 @@ import (
 
 	"dominion/client"
 	"dominion/delegation"
+	"dominion/internal/front/admin"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 )
-
-// allCuts returns the overlord's notes on what it left out, and those about a file read on this machine.
-func allCuts(m client.FleetMap) []string {
-	notes := slices.Clone(m.Cut)
-	for _, c := range m.Cuts {
-		if !slices.Contains(m.Cut, c.String()) {
-			notes = append(notes, c.String())
-		}
-	}
-	return notes
-}
 
 // Limits of the text output. JSON is complete.
 const (
@@ -31,7 +21,7 @@ const (
 func renderMap(m client.FleetMap) string {
 	var b strings.Builder
 	head := cmp.Or(m.Self.Name, "map")
-	fmt.Fprintf(&b, "%s: %s", ui.EscapeLine(head), mapHeadline(m))
+	fmt.Fprintf(&b, "%s: %s", ui.EscapeLine(head), admin.SummariseMap(m))
 	if !m.Built.IsZero() {
 		fmt.Fprintf(&b, "; built %s", phrase.Stamp(m.Built.UnixMilli()))
 	}

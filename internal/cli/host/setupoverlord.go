@@ -20,7 +20,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/access"
 	"dominion/internal/deploy/setup"
 	"dominion/internal/front/admin"
 	"dominion/internal/overlord/shared/settings"
@@ -264,7 +263,8 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 		if t.GetId() == enrol.TokenID(secret) && t.GetUsed() < t.GetUses() {
 			invitation, err := admin.Invite(ctx, conn, secret, all.GetInstall(), nil)
 			s.doc.Install = invitation.Line()
-			return fmt.Sprintf("Paste this line on each machine:\n\n  %s\n\n%s", s.doc.Install, access.LineTerms(t, all.GetInstall())), err
+			terms := admin.DescribeInstallLine(t, all.GetInstall())
+			return fmt.Sprintf("Paste this line on each machine:\n\n  %s\n\n%s", s.doc.Install, terms), err
 		}
 	}
 	return "Its first install line is no longer valid.", nil

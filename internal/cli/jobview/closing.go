@@ -33,26 +33,3 @@ func (v *View) ShowClosing(ctx context.Context, job *client.Job, starts time.Tim
 	}
 	return v.App.Text("closed; %s\n", phrase.Counts(job.Counts()))
 }
-
-// ShowCancelled prints what a cancellation has done on which machines.
-func (v *View) ShowCancelled(c *order.Cancellation) error {
-	if err := v.App.Text("cancelled job %s\n", c.Job); err != nil {
-		return err
-	}
-	for _, k := range []struct {
-		names []string
-		what  string
-	}{{c.Skipped, "never starts on"}, {c.Running, "told to end on"}} {
-		if len(k.names) > 0 {
-			if err := v.App.Text("%s %s: %s\n", k.what, phrase.Plural(len(k.names), "machine"), v.App.Fold(k.names)); err != nil {
-				return err
-			}
-		}
-	}
-	for _, u := range c.Unreached {
-		if err := v.App.Text("MAY RUN %s\n", cli.UnreachedLine(u)); err != nil {
-			return err
-		}
-	}
-	return v.App.Flush()
-}

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/admin"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/rollout"
@@ -115,15 +115,10 @@ func (v *View) stage(ctx context.Context, job *client.Job, now *rollout.Progress
 	if isBeginning || now.Step == rollout.Done || now.Step == rollout.Await && now.Stages > maxStagesTold {
 		return
 	}
-	v.Tell("%s", StageText(now))
+	v.Tell("%s", admin.DescribeStage(now))
 	if now.Step == rollout.Ask && v.decideStage != nil {
 		v.ask(ctx, job, now)
 	}
-}
-
-// StageText describes the state of a rollout, in local time.
-func StageText(now *rollout.Progress) string {
-	return phrase.Stage(now, now.Until.Local().Format(time.TimeOnly))
 }
 
 // ask prompts for the next stage on a terminal. Elsewhere it prints the command that resumes the job.
@@ -165,7 +160,7 @@ const maxStagesShown = 50
 
 // StageRows returns a row for each stage of a job, for people.
 func StageRows(r *client.Rollout) (rows [][]string) {
-	rows = append(rows, []string{"stages", r.Rules + ": " + StageText(&r.Now)})
+	rows = append(rows, []string{"stages", r.Rules + ": " + admin.DescribeStage(&r.Now)})
 	for i, s := range r.Stages {
 		if i == maxStagesShown {
 			return append(rows, []string{"", fmt.Sprintf("and %d more; -o json has them all", len(r.Stages)-i)})

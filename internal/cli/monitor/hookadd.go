@@ -243,7 +243,7 @@ func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 	if err := h.saveFile(p, file, to, verb); err != nil {
 		return err
 	}
-	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) && !h.isPreview {
+	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) {
 		h.a.Note("dominion alert add: no alert is sent yet: %v", p.silent)
 	}
 	return nil

@@ -31,6 +31,7 @@ func (a *app) previewRules(ctx context.Context, conn *client.Conn, served, next 
 	if err := a.checkKeptRules(served, next); err != nil {
 		return err
 	}
+	a.noteTakeover(conn, served, next)
 	if err := conn.CheckPersonalKey(ctx); err != nil { // A job that only previews should not have the key.
 		p.Notes = append(p.Notes, "this computer could not sign the change: "+call.DetailOf(err))
 	}

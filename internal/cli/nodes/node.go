@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/admin"
 	"dominion/internal/text/input"
 	"dominion/target"
 )
@@ -41,7 +42,7 @@ func (a *app) unknownNodes(unknown string) error {
 	if unknown == "" {
 		return nil
 	}
-	return cli.ExitWith(cli.ExitIncomplete, "no node has the name "+unknown+"; dominion node list shows them")
+	return cli.ExitWith(cli.ExitIncomplete, admin.DescribeUnknownNodes(unknown))
 }
 
 // missingVNFS warns that nodes were set to a capsule that does not exist.

@@ -15,10 +15,10 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
-	"dominion/target"
 )
 
 // nodeInfo is the JSON form of a node. Times are RFC 3339 in UTC.
@@ -323,18 +323,15 @@ func (a *app) showNode(d *nodeInfo) error {
 	return a.Write([]byte(b.String()))
 }
 
-// changedNodes prints the nodes that a command changed.
+// changedNodes prints the nodes to which something was done.
 func (a *app) changedNodes(what string, nodes []*apipb.Node) error {
+	if a.Output == cli.OutText {
+		return a.Text("%s\n", admin.DescribeChangedNodes(what, nodes))
+	}
+
 	var docs []nodeInfo
-	var names []string
 	for _, n := range nodes {
-		docs, names = append(docs, nodeInfoOf(n)), append(names, n.GetName())
+		docs = append(docs, nodeInfoOf(n))
 	}
-	if a.Output != cli.OutText {
-		return cli.List(a.App, "nodes", docs, nil, nil)
-	}
-	if len(names) == 0 {
-		return a.Text("nothing to do\n")
-	}
-	return a.Text("%s %s\n", what, target.Fold(names))
+	return cli.List(a.App, "nodes", docs, nil, nil)
 }

@@ -2,22 +2,17 @@ package orders
 
 import (
 	"context"
-	"errors"
 	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/access"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
+	"dominion/internal/front/admin"
 	"dominion/internal/front/order"
-	"dominion/internal/front/ui"
-	"dominion/rollout"
 )
 
 func (a *app) jobWatchCmd() *cobra.Command {
@@ -134,86 +129,32 @@ them too, cancel the job a second time.`,
 			return err
 		}
 		defer conn.Close()
-		v := &jobview.View{App: a.App, Name: cmd.CommandPath(), Bar: a.Bar()}
-		defer v.Bar.Clear()
-		info, err := order.FindToStop(ctx, conn, words[0])
-		if waiting, ok := errors.AsType[*client.WaitingError](err); ok {
-			request, err := conn.Reject(ctx, waiting.ID, "")
-			return access.ReportRequest(a.App, request, err)
-		} else if call.CodeOf(err) == call.NotFound {
-			return a.cancelLostJob(ctx, conn, v, words[0], err)
-		} else if err != nil {
+
+		out, err := a.NewActor(conn).CancelJob(ctx, words[0], !noWait)
+		if err := a.ShowOutcome(cmd, out.Outcome, err); err != nil || out.Closing == nil {
 			return err
 		}
-		return a.cancelJob(ctx, conn, v, &info, noWait)
+		return a.awaitClosing(ctx, conn, cmd, out)
 	})
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the job is closed")
 	return cmd
 }
 
-// cancelLostJob cancels an order that machines still have, although a restore has lost its job. For any other word it
-// returns notFound.
-func (a *app) cancelLostJob(
-	ctx context.Context, conn *client.Conn, v *jobview.View, word string, notFound error,
-) error {
-	id, err := call.ParseJobID(word)
-	if err != nil {
-		return notFound
-	}
-
-	c, err := order.Cancel(ctx, conn, &client.JobInfo{ID: id})
-	switch code := call.CodeOf(err); {
-	case code == call.NotFound, code == call.Denied:
-		return notFound
-	case err != nil:
-		return err
-	}
-
-	v.Tell("the restore has lost this job, so only connected machines were asked to cancel it; repeat the command " +
-		"when the others reconnect. If the repeated command finds no further machine with the job, it also stops " +
-		"the cleanup steps (always)")
-	if a.Output == cli.OutText {
-		return v.ShowCancelled(c)
-	}
-	return a.Document(c.Document())
-}
-
-// cancelJob cancels the job, reports the effect and, unless noWait is set, waits for the job to close.
-func (a *app) cancelJob(ctx context.Context, conn *client.Conn, v *jobview.View, info *client.JobInfo, noWait bool) error {
-	c, err := order.Cancel(ctx, conn, info)
+// awaitClosing follows a cancelled job until it is closed.
+func (a *app) awaitClosing(ctx context.Context, conn *client.Conn, cmd *cobra.Command, c admin.CancelledJob) error {
+	job, err := conn.Watch(ctx, c.Closing.Job, client.WatchOptions{Reconnect: a.Reconnect})
 	if err != nil {
 		return err
 	}
-	if a.Output == cli.OutText {
-		if err := v.ShowCancelled(c); err != nil {
-			return err
-		}
+	defer job.Close()
+
+	v := &jobview.View{App: a.App, Name: cmd.CommandPath(), Bar: a.Bar()}
+	defer v.Bar.Clear()
+	if err := v.ShowClosing(ctx, job, c.Starts); err != nil || a.Output == cli.OutText {
+		return err
 	}
-	if info.Open() && info.Method == client.MethodSteps && !info.Cancelled.IsZero() && len(c.Running) > 0 {
-		v.Tell("no cleanup on %s: a second cancellation also stops the cleanup steps (always); see: dominion events "+
-			"--open",
-			a.Fold(c.Running))
-	}
-	if c.StaysOpen {
-		v.Tell("the job closes when the overlord is able to run jobs again; see: dominion status")
-	} else if info.Open() && !noWait {
-		if info.Method == client.MethodSteps && info.Cancelled.IsZero() {
-			v.Tell("the cleanup steps (always) still run; to stop them too, cancel the job again")
-		}
-		job, err := conn.Watch(ctx, info.ID, client.WatchOptions{Reconnect: a.Reconnect})
-		if err != nil {
-			return err
-		}
-		defer job.Close()
-		if err := v.ShowClosing(ctx, job, info.Starts); err != nil {
-			return err
-		}
-		c.Counts = new(job.Counts())
-	}
-	if a.Output == cli.OutText {
-		return nil
-	}
-	return a.Document(c.Document())
+	c.Closing.Counts = new(job.Counts())
+	return a.Document(c.Closing.Document())
 }
 
 func (a *app) jobPauseCmd() *cobra.Command {
@@ -224,9 +165,7 @@ until you run "dominion job resume". The order still expires 24 hours after it
 was given. A job without stages cannot be paused, only cancelled.`,
 		Example: `  # Pause a rollout
   dominion job pause 0c52a1`,
-	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
-		return conn.PauseJob(ctx, job.ID)
-	})
+	}, admin.Actor.PauseJob)
 }
 
 func (a *app) jobResumeCmd() *cobra.Command {
@@ -240,39 +179,24 @@ copies that the remaining stages may overwrite.`,
   dominion job resume 0c52a1
   # Confirm stage 2, and no other
   dominion job resume 0c52a1 --stage 2`,
-	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
+	}, func(actor admin.Actor, ctx context.Context, word string) (admin.Outcome, error) {
 		if stage < 0 {
-			return rollout.Progress{}, cli.Usagef("--stage %d: give the number of a stage", stage)
+			return admin.Outcome{}, cli.Usagef("--stage %d: give the number of a stage", stage)
 		}
-		whole, err := conn.Job(ctx, job.ID)
-		if err != nil {
-			return rollout.Progress{}, err
-		}
-		for _, warning := range order.WarnOfNewerCopies(ctx, conn, &whole) {
-			a.Note("dominion job resume: warning: %s", ui.EscapeLine(warning))
-		}
-		return conn.ResumeJob(ctx, job.ID, stage)
+		return actor.ResumeJob(ctx, word, stage)
 	})
 	cmd.Flags().IntVar(&stage, "stage", 0, "resume only if stage `N` is the next one")
 	return cmd
 }
 
 // steerCmd fills in a command that pauses or resumes a rollout.
-func (a *app) steerCmd(cmd *cobra.Command, steer func(context.Context, *client.Conn, *client.JobInfo) (rollout.Progress, error)) *cobra.Command {
+func (a *app) steerCmd(
+	cmd *cobra.Command, steer func(admin.Actor, context.Context, string) (admin.Outcome, error),
+) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "a job's id"), a.CompleteJob
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		info, err := order.FindToStop(ctx, conn, words[0])
-		if err != nil {
-			return err
-		}
-		now, err := steer(ctx, conn, &info)
-		if err != nil {
-			return err
-		}
-		if a.Output != cli.OutText {
-			return a.Document(document.RolloutProgressOf(&now))
-		}
-		return a.Text("job %s: %s\n", info.ID, jobview.StageText(&now))
+		out, err := steer(a.NewActor(conn), ctx, words[0])
+		return a.ShowOutcome(cmd, out, err)
 	})
 	return cmd
 }

@@ -13,7 +13,6 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
-	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 )
@@ -152,39 +151,20 @@ need the right overlord.schedules.`,
 		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			if isPreview {
-				p, err := conn.PreviewStopSchedule(ctx, words[0])
+				p, err := a.NewActor(conn).PreviewScheduleRemoval(ctx, words[0])
 				return a.ShowPreview(cli.Setting{Kind: "schedule", Name: words[0]}, p, err)
 			}
 
-			s, err := conn.StopSchedule(ctx, words[0])
-			if err != nil {
-				return err
-			}
-
-			manual, _ := order.ListManualRuns(ctx, conn, s.Name) // The stop has succeeded in any case.
-			for _, j := range manual {
-				hint := a.AddressHints("to stop it too: dominion job cancel " + j.ID.String())
-				a.Note("dominion schedule remove: a run that was started by hand continues; %s", hint)
-			}
+			done := "removed"
 			if cmd.CalledAs() == "stop" { // Released scripts read this word.
-				return a.showWithdrawal("stopped", s)
+				done = "stopped"
 			}
-			return a.showWithdrawal("removed", s)
+			out, err := a.NewActor(conn).RemoveSchedule(ctx, words[0], done)
+			return a.ShowOutcome(cmd, out, err)
 		}),
 	}
 	cli.PreviewFlag(cmd, &isPreview)
 	return cmd
-}
-
-// showWithdrawal reports a stop or a pause.
-func (a *app) showWithdrawal(done string, s client.Schedule) error {
-	switch {
-	case a.Output != cli.OutText:
-		return a.Document(document.ScheduleOf(s))
-	case s.MayRun != "":
-		return a.Text("%s %s\nMAY RUN on %s, not reached, until %s\n", done, s.Name, s.MayRun, phrase.LocalStamp(s.LeaseEnd))
-	}
-	return a.Text("%s %s\n", done, s.Name)
 }
 
 func describeTargetOf(d document.Schedule) string {

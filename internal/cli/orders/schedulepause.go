@@ -2,7 +2,6 @@ package orders
 
 import (
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -10,9 +9,9 @@ import (
 	"dominion/internal/cli"
 )
 
-func (a *app) schedulePauseCmd() *cobra.Command {
+func (a *app) schedulePauseCmd() (cmd *cobra.Command) {
 	var reason string
-	cmd := &cobra.Command{
+	cmd = &cobra.Command{
 		Use: "pause NAME", Short: "Start no runs of a schedule until it is resumed",
 		Long: `Pause stops machines from starting runs of a schedule, but keeps the schedule
 and its steps. A run that has already begun finishes. Runs that fall into the
@@ -27,11 +26,8 @@ need the right overlord.schedules.`,
 		SuggestFor: []string{"disable", "suspend", "hold"},
 		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			s, err := conn.PauseSchedule(ctx, words[0], reason)
-			if err != nil {
-				return err
-			}
-			return a.showWithdrawal("paused", s)
+			out, err := a.NewActor(conn).PauseSchedule(ctx, words[0], reason)
+			return a.ShowOutcome(cmd, out, err)
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "record `TEXT`, which dominion status shows")
@@ -50,13 +46,9 @@ machines.`,
 		SuggestFor: []string{"enable", "unpause", "continue"},
 		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			s, err := conn.ResumeSchedule(ctx, words[0])
+			s, err := a.NewActor(conn).ResumeSchedule(ctx, words[0])
 			if err != nil {
 				return err
-			}
-			if s.Spread > 0 && slices.ContainsFunc(s.Runs, func(r client.ScheduleRun) bool { return r.Job.IsZero() }) {
-				a.Note("dominion schedule resume: machines that were still waiting for their --spread delay in the " +
-					"current run skip that run")
 			}
 			s.Runs = nil
 			return a.showSchedule(s)

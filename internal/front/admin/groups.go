@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/preview"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/mistake/conditions"
 )
@@ -32,7 +33,7 @@ func ChangeGroup(
 		return nil, err
 	}
 
-	noteAddedMembers(ctx, conn, r, resp.Msg)
+	noteGroupOutcome(ctx, conn, r, resp.Msg)
 	NoteSchedulesOfGroup(ctx, conn, r.Name)
 	return resp.Msg, nil
 }
@@ -49,6 +50,16 @@ func DeleteGroup(ctx context.Context, conn *client.Conn, name string) error {
 	return err
 }
 
+// PreviewGroupDeletion is DeleteGroup without the change.
+func PreviewGroupDeletion(ctx context.Context, conn *client.Conn, name string) (*apipb.Preview, error) {
+	resp, err := conn.Previews.PreviewDeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
+	if err != nil {
+		return nil, err
+	}
+	notePossiblyOutdated(ctx, conn, name)
+	return resp.Msg, nil
+}
+
 // PreviewGroup is ChangeGroup without the change.
 func PreviewGroup(
 	ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, isFile bool,
@@ -61,11 +72,14 @@ func PreviewGroup(
 		return nil, err
 	}
 
-	noteAddedMembers(ctx, conn, r, resp.Msg.GetOutcome())
+	noteGroupOutcome(ctx, conn, r, resp.Msg.GetOutcome())
+	if preview.Changes(resp.Msg.GetPreview()) {
+		notePossiblyOutdated(ctx, conn, r.Name)
+	}
 	return resp.Msg, nil
 }
 
-func noteAddedMembers(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
+func noteGroupOutcome(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {
 	adds := r.Mode != apipb.SetGroupRequest_REMOVE
 	if unknown := done.GetUnknown(); adds && unknown != "" {
 		noteUnenrolled(ctx, conn, unknown)
@@ -73,6 +87,12 @@ func noteAddedMembers(ctx context.Context, conn *client.Conn, r *apipb.SetGroupR
 	if adds && !r.Live && strings.ContainsAny(r.Members, "*?") {
 		count := phrase.Plural(int(done.GetGroup().GetCount()), "machine")
 		mistake.Note(ctx, count+", fixed; to include machines that enrol later, use group set --dynamic")
+	}
+
+	mistake.Note(ctx, done.GetHints()...)
+	if r.Where != "" && !done.GetByLabels() {
+		mistake.Note(ctx, "a line of the policy that names @"+done.GetGroup().GetName()+" allows nothing, because "+
+			"this group depends on facts, which machines report themselves and could fake")
 	}
 }
 

@@ -3,7 +3,9 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -11,6 +13,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/deploy/install"
+	"dominion/internal/front/ui"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 )
@@ -100,4 +104,11 @@ func findRosterDigest(ctx context.Context, conn *client.Conn, made http.Header) 
 			"so new machines would be unprotected; upgrade the overlord, or ask one of the roster's people for the line")
 	}
 	return digest, nil
+}
+
+// DescribeInstallLine returns two lines about the limits of an install line.
+func DescribeInstallLine(t *apipb.Token, where *apipb.Install) string {
+	return fmt.Sprintf("Keep it secret: it adds %s named '%s' until %s.\nThey have to reach %s by TCP.",
+		phrase.Plural(int(t.GetUses()-t.GetUsed()), "machine"), ui.Shorten(t.GetName(), 40),
+		phrase.Stamp(t.GetExpiresMs()), strings.Join(where.GetHosts(), " and "))
 }

@@ -3,6 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 
 	"connectrpc.com/connect"
 
@@ -11,9 +14,78 @@ import (
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/text/errkind"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
 	"dominion/target"
 )
+
+// LabelsChanged is the result of ChangeLabels.
+type LabelsChanged struct {
+	// Line sums the change up.
+	Line string
+	// Changed has the machines whose labels change, and Unknown the names that are not enrolled.
+	Changed, Unknown []string
+	// Differences is nil unless the overlord has previewed the change.
+	Differences *apipb.Preview
+}
+
+// ChangeLabels changes labels, or previews that if r asks for a dry run.
+func (a Actor) ChangeLabels(ctx context.Context, r *apipb.SetLabelsRequest) (out LabelsChanged, err error) {
+	verb := "changed"
+	if r.DryRun {
+		verb = "would change"
+		out, err = previewLabelChange(ctx, a.Conn, r.Changes)
+	} else {
+		out.Changed, out.Unknown, err = SetLabels(ctx, a.Conn, r)
+	}
+
+	out.Line = "no label changed"
+	if n := len(out.Changed); n > 0 {
+		out.Line = fmt.Sprintf("%s the labels of %s: %s", verb, phrase.Plural(n, "machine"), a.Fold(out.Changed))
+	}
+	return out, err
+}
+
+func previewLabelChange(
+	ctx context.Context, conn *client.Conn, changes []*apipb.LabelChange,
+) (out LabelsChanged, err error) {
+	answer, err := PreviewLabels(ctx, conn, changes)
+	if err != nil {
+		return out, err
+	}
+
+	out.Differences = answer.GetPreview()
+	out.Changed, out.Unknown, err = ReadLabelOutcome(ctx, conn, answer.GetOutcome())
+	if len(out.Changed) > 0 {
+		notePossiblyOutdated(ctx, conn, listLabelWords(ctx, conn, changes)...)
+	}
+	return out, err
+}
+
+// listLabelWords returns the words by which a target can depend on changed labels: their fields, and the dynamic groups
+// with such a field.
+func listLabelWords(ctx context.Context, conn *client.Conn, changes []*apipb.LabelChange) []string {
+	var fields []string
+	for _, c := range changes {
+		for _, key := range slices.AppendSeq(slices.Clone(c.GetRemove()), maps.Keys(c.GetSet())) {
+			fields = append(fields, "labels."+key)
+		}
+	}
+	fields = nameset.Sort(fields)
+
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(new(apipb.GroupsRequest)))
+	if err != nil { // The right to label needs no right to read groups.
+		return fields
+	}
+	var groups []string
+	for _, g := range resp.Msg.GetGroups() {
+		if slices.ContainsFunc(fields, func(field string) bool { return hasWord(g.GetWhere(), field) }) {
+			groups = append(groups, g.GetName())
+		}
+	}
+	return append(fields, groups...)
+}
 
 // SetLabels changes labels, and warns of names that are not enrolled. It returns the machines whose labels have
 // changed, and those names.
