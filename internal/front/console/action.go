@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"dominion/internal/front/admin"
+	"dominion/internal/front/ui"
 	"dominion/internal/text/shellword"
 )
 
@@ -21,7 +22,20 @@ type Question struct {
 	Command string
 	// Summary says in one line what happens, and where.
 	Summary string
+	// IsFinal reports that the action cannot be undone. Without Options.Confirm, the page then asks.
+	IsFinal bool
 }
+
+// The page sends askHeader with a form if it can show a question. The answer has that header if it holds one.
+const askHeader = "Dominion-Ask"
+
+// canAskKey marks the context of a request with askHeader.
+type canAskKey struct{}
+
+// unaskedError stops an action whose question the page must show. After a yes, the page sends the same form again.
+type unaskedError struct{ Question }
+
+func (e *unaskedError) Error() string { return "not confirmed: " + e.Summary }
 
 // An action carries a form out. It calls confirm before it changes anything.
 type action func(ctx context.Context, r *request) (outcome, error)
@@ -35,30 +49,75 @@ type outcome struct {
 
 // result is the data of the message that follows an action.
 type result struct {
-	Text, Secret, Command string
-	Warnings              []string
-	Failed                bool
+	Secret, Command string
+	Lines, Warnings []string
+	Failed          bool
 }
 
-// report returns the outcome of an action that was carried out.
-func (q Question) report(format string, args ...any) outcome {
-	return outcome{result: result{Text: fmt.Sprintf(format, args...), Command: q.Command}}
+// Limits of the message that follows an action.
+const (
+	maxResultLines = 20
+	maxResultLine  = 600
+)
+
+// report returns the outcome of an action for the page, together with the action's error.
+func (q Question) report(done admin.Outcome, err error) (outcome, error) {
+	if err != nil {
+		return outcome{result: result{Command: q.Command}}, err
+	}
+
+	lines := done.Lines
+	for _, row := range done.Rows {
+		lines = append(lines, strings.Join(row, " "))
+	}
+	return outcome{result: result{Lines: lines, Warnings: done.Warnings, Command: q.Command}}, nil
 }
 
+// reportLine is report for an action whose result is one line.
+func (q Question) reportLine(line string, err error) (outcome, error) {
+	return q.report(admin.Outcome{Lines: []string{line}}, err)
+}
+
+// limitLines fits texts into a message.
+func limitLines(texts []string) (lines []string) {
+	for _, text := range texts[:min(len(texts), maxResultLines)] {
+		lines = append(lines, ui.Shorten(ui.EscapeLine(text), maxResultLine))
+	}
+	if more := len(texts) - maxResultLines; more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
+	}
+	return lines
+}
+
+// serveAction does not depend on the pulse, because a cancellation must get through when the status does not.
 func (c *Console) serveAction(do action) http.HandlerFunc {
 	return func(w http.ResponseWriter, raw *http.Request) {
 		var out outcome
 		raw.Body = http.MaxBytesReader(w, raw.Body, maxForm)
-		r := c.newRequest(raw.Context(), raw)
-		err := cmp.Or(raw.ParseForm(), r.pulse.err)
-		if err == nil {
-			out, err = runWithWarnings(raw.Context(), do, r)
+		ctx := raw.Context()
+		if raw.Header.Get(askHeader) != "" {
+			ctx = context.WithValue(ctx, canAskKey{}, true)
 		}
+		r := c.newRequest(ctx, raw)
+		err := raw.ParseForm()
+		if err == nil {
+			out, err = runWithWarnings(ctx, do, r)
+		}
+
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		if unasked, ok := errors.AsType[*unaskedError](err); ok {
+			w.Header().Set(askHeader, "1")
+			fmt.Fprint(w, c.render("question", unasked.Question))
+			return
+		}
+
 		w.Header().Set(nextHeader, out.next)
 		if err != nil {
-			out.result = result{Text: describeError(err), Failed: true}
+			out.result.Lines = strings.Split(describeError(err), "\n")
+			out.result.Failed = true
 			w.WriteHeader(http.StatusUnprocessableEntity)
+		} else {
+			out.result.Lines = limitLines(out.result.Lines)
 		}
 		fmt.Fprint(w, out.regions, c.render("result", out.result))
 	}
@@ -71,6 +130,8 @@ func (c *Console) confirm(ctx context.Context, q Question) error {
 	switch {
 	case c.opt.ReadOnly:
 		return errReadOnly
+	case c.opt.Confirm == nil && q.IsFinal && ctx.Value(canAskKey{}) != nil:
+		return &unaskedError{q}
 	case c.opt.Confirm == nil:
 		return nil
 	case !c.question.CompareAndSwap(nil, &q):
@@ -92,6 +153,9 @@ func (c *Console) commandLine(words ...string) string {
 	}
 	return line
 }
+
+// trimProgram returns a command line without the program and its flags, for use at another overlord.
+func (c *Console) trimProgram(line string) string { return strings.TrimPrefix(line, c.opt.Program+" ") }
 
 // quoteWord quotes a word for bash in visible characters. Two words never look the same: a line end in a script must
 // not pass for a backslash and an n.

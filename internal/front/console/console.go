@@ -20,7 +20,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/client"
+	"dominion/internal/front/admin"
 	"dominion/internal/sys/await"
+	"dominion/internal/text/phrase"
 )
 
 // Options configure a console.
@@ -32,7 +34,7 @@ type Options struct {
 	// ReadOnly refuses every action, and every order but that for the graphs.
 	ReadOnly bool
 	// Confirm asks the operator outside the page, and returns nil for yes. Calls do not overlap. If Confirm is nil,
-	// the click on the page is enough.
+	// the page itself asks before an action that cannot be undone.
 	Confirm func(context.Context, Question) error
 	// Checkpoints is the folder that remembers the audit log's checkpoint. It is client.ContextsDir if it is empty.
 	Checkpoints string
@@ -47,6 +49,7 @@ var ErrIdle = errors.New("no page was open")
 type Console struct {
 	opt       Options
 	conn      *client.Conn
+	actor     admin.Actor
 	listeners []net.Listener
 	door      *door
 	streams   *semaphore.Weighted
@@ -67,6 +70,7 @@ type Console struct {
 // Listen opens the console's port on loopback. The caller must call Run, which closes it.
 func Listen(opt Options) (*Console, error) {
 	c := &Console{opt: opt, conn: opt.Conn, door: newDoor(), streams: semaphore.NewWeighted(maxStreams)}
+	c.actor = admin.Actor{Conn: opt.Conn, Fold: phrase.ReadableNames}
 	c.fleets.linger, c.jobs.linger, c.samplers.linger = 5*time.Minute, 15*time.Second, 10*time.Second
 	var err error
 	if c.templates, err = c.parseTemplates(); err != nil {
@@ -177,7 +181,8 @@ func (c *Console) listActions() map[string]action {
 		"/joining/sign": c.signRequest, "/joining/reject": c.rejectRequest, "/joining/approve": c.approveNode,
 		"/joining/line": c.makeInstallLine, "/audit/verify": c.startVerification,
 		"/labels": c.setLabel, "/maintenance": c.beginMaintenance, "/maintenance/end": c.endMaintenance,
-		"/schedules/{name}/stop": c.stopSchedule,
+		"/schedules/{name}/pause": c.pauseSchedule, "/schedules/{name}/resume": c.resumeSchedule,
+		"/schedules/{name}/stop": c.deleteSchedule,
 
 		"/requests/{digest}/approve": c.approveRequest, "/requests/{digest}/reject": c.refuseRequest,
 	}

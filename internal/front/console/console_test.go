@@ -224,6 +224,7 @@ func TestNoActionHappensUnconfirmed(t *testing.T) {
 		"/joining/sign": {"name=n&role=minion&fingerprint=x"}, "/joining/reject": {"name=n&role=minion&fingerprint=x"},
 		"/audit/verify": nil, "/labels": {"target=m01&key=a&value=b", "target=m01&key=a"},
 		"/maintenance": {"target=m01&for=1h"}, "/maintenance/end": {"target=m01"}, "/schedules/{name}/stop": {""},
+		"/schedules/{name}/pause": {""}, "/schedules/{name}/resume": {""},
 		"/requests/{digest}/reject": {""}, "/requests/{digest}/approve": nil, // See TestFleetBrowserApprovesWhatItShows.
 	}
 	refuse := func(context.Context, Question) error { return errors.New("the operator says no") }

@@ -80,6 +80,9 @@ type stageRow struct {
 func (c *Console) showJob(ctx context.Context, r *request) (view, error) {
 	v := view{template: "job", section: "jobs"}
 	info, err := c.conn.FindJob(ctx, r.PathValue("id"))
+	if isOutage(err) && !r.live { // A live page keeps its last data, and its buttons.
+		return c.showJobOutline(ctx, r, err)
+	}
 	if err != nil {
 		return v, err
 	}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -128,18 +129,11 @@ func (c *Console) signRequest(ctx context.Context, r *request) (outcome, error) 
 	if note := known.Describe(request); note != "" {
 		summary += " (" + note + ")"
 	}
-	q := Question{c.commandLine(words...), summary}
+	q := Question{Command: c.commandLine(words...), Summary: summary, IsFinal: true}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	resp, err := c.conn.Admin.SignCert(ctx, connect.NewRequest(ask))
-	if err != nil {
-		return outcome{}, err
-	}
-	if len(resp.Msg.GetSigned()) == 0 {
-		return outcome{}, fmt.Errorf("the request of %s was not signed; see: dominion cert pending", name)
-	}
-	return q.report("Signed %s.", name), nil
+	return q.report(c.actor.SignCert(ctx, ask, c.trimProgram(q.Command), nil))
 }
 
 func (c *Console) rejectRequest(ctx context.Context, r *request) (outcome, error) {
@@ -147,19 +141,15 @@ func (c *Console) rejectRequest(ctx context.Context, r *request) (outcome, error
 	if err != nil {
 		return outcome{}, err
 	}
-	q := Question{c.commandLine("cert", "reject", name, "--fingerprint", fingerprint), "turn " + name + " away"}
+	q := Question{
+		Command: c.commandLine("cert", "reject", name, "--fingerprint", fingerprint),
+		Summary: "turn " + name + " away",
+	}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
 	ask := &apipb.RejectCertRequest{Name: name, Fingerprint: fingerprint}
-	resp, err := c.conn.Admin.RejectCert(ctx, connect.NewRequest(ask))
-	if err != nil {
-		return outcome{}, err
-	}
-	if len(resp.Msg.GetRejected()) == 0 {
-		return outcome{}, fmt.Errorf("there is no request of %s", name)
-	}
-	return q.report("Rejected %s.", name), nil
+	return q.report(c.actor.RejectCert(ctx, ask, c.trimProgram(q.Command)))
 }
 
 func (c *Console) approveNode(ctx context.Context, r *request) (outcome, error) {
@@ -167,7 +157,11 @@ func (c *Console) approveNode(ctx context.Context, r *request) (outcome, error) 
 	if err != nil {
 		return outcome{}, err
 	}
-	q := Question{c.commandLine("node", "approve", name), "let the node " + name + " be provisioned"}
+	q := Question{
+		Command: c.commandLine("node", "approve", name),
+		Summary: "let the node " + name + " be provisioned",
+		IsFinal: true,
+	}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
@@ -175,7 +169,10 @@ func (c *Console) approveNode(ctx context.Context, r *request) (outcome, error) 
 	if err != nil {
 		return outcome{}, err
 	}
-	return q.report("Approved %s.", phrase.Count(len(resp.Msg.GetNodes()), "node")), nil
+	if unknown := resp.Msg.GetUnknown(); unknown != "" {
+		return outcome{}, errors.New(admin.DescribeUnknownNodes(unknown))
+	}
+	return q.reportLine(admin.DescribeChangedNodes("approved", resp.Msg.GetNodes()), nil)
 }
 
 func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, error) {
@@ -197,7 +194,8 @@ func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, err
 	if err != nil {
 		return outcome{}, err
 	}
-	out := q.report("Paste this line on each machine. Keep it secret: it adds %s. It is shown only now.", terms)
-	out.result.Secret = token.Invitation.Line()
-	return out, nil
+	lines := "Paste this line on each machine. It is shown only now.\n" +
+		admin.DescribeInstallLine(token.Info, token.Where)
+	shown := result{Lines: strings.Split(lines, "\n"), Secret: token.Invitation.Line(), Command: q.Command}
+	return outcome{result: shown}, nil
 }

@@ -251,14 +251,14 @@ func (c *Console) addToGroup(ctx context.Context, r *request) (outcome, error) {
 		return outcome{}, err
 	}
 	members := readPicked(r.PostForm)
-	q := Question{c.commandLine("group", "add", name, members), "add machines to the group " + name}
+	q := Question{Command: c.commandLine("group", "add", name, members), Summary: "add machines to the group " + name}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
 	ask := &apipb.SetGroupRequest{Name: name, Members: members, Mode: apipb.SetGroupRequest_ADD}
 	done, err := admin.ChangeGroup(ctx, c.conn, ask, false)
-	if err != nil {
-		return outcome{}, err
+	if done.GetUnchanged() {
+		mistake.Note(ctx, admin.DescribeUnchanged("the group "+name))
 	}
-	return q.report("@%s has %s.", name, phrase.Count(int(done.GetGroup().GetCount()), "machine")), nil
+	return q.reportLine("@"+name+" has "+phrase.Count(int(done.GetGroup().GetCount()), "machine"), err)
 }

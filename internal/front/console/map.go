@@ -16,7 +16,6 @@ import (
 	"dominion/internal/front/machinelist"
 	"dominion/internal/front/picture"
 	"dominion/internal/front/ui"
-	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
 )
 
@@ -89,7 +88,10 @@ func (d *mapPage) listOwnMachines(l *machineList, via string) {
 }
 
 func (c *Console) buildMap(ctx context.Context, _ *request) (outcome, error) {
-	q := Question{c.commandLine("map", "build", "--append"), "add the machines that answer to the map"}
+	q := Question{
+		Command: c.commandLine("map", "build", "--append"),
+		Summary: "add the machines that answer to the map",
+	}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
@@ -101,5 +103,5 @@ func (c *Console) buildMap(ctx context.Context, _ *request) (outcome, error) {
 	if err != nil {
 		return outcome{}, err
 	}
-	return q.report("The map has %s.", phrase.Count(m.Count().Machines, "machine")), nil
+	return q.report(admin.DescribeBuiltMap(m), nil)
 }

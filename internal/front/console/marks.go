@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -18,23 +17,20 @@ import (
 func (c *Console) setLabel(ctx context.Context, r *request) (outcome, error) {
 	key, value := strings.TrimSpace(r.PostForm.Get("key")), strings.TrimSpace(r.PostForm.Get("value"))
 	change := &apipb.LabelChange{Machines: readPicked(r.PostForm), Remove: []string{key}}
-	q := Question{c.commandLine("label", "remove", change.Machines, key), "remove the label " + key}
+	q := Question{Command: c.commandLine("label", "remove", change.Machines, key), Summary: "remove the label " + key}
 	if value != "" {
 		change.Set, change.Remove = label.Set{key: value}, nil
-		q = Question{c.commandLine("label", "set", change.Machines, key+"="+value), "set the label " + key}
+		q.Command = c.commandLine("label", "set", change.Machines, key+"="+value)
+		q.Summary = "set the label " + key
 	}
-	if err := cmp.Or(label.CheckKey(key), c.conn.CanLabel(ctx)); err != nil {
+	if err := label.CheckKey(key); err != nil {
 		return outcome{}, err
 	}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	ask := &apipb.SetLabelsRequest{Changes: []*apipb.LabelChange{change}}
-	changed, _, err := admin.SetLabels(ctx, c.conn, ask)
-	if err != nil {
-		return outcome{}, err
-	}
-	return q.report("The labels of %s have changed.", cmp.Or(target.Readable(target.Fold(changed)), "no machine")), nil
+	done, err := c.actor.ChangeLabels(ctx, &apipb.SetLabelsRequest{Changes: []*apipb.LabelChange{change}})
+	return q.reportLine(done.Line, err)
 }
 
 func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, error) {
@@ -45,8 +41,9 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 	}
 	words := appendFlags([]string{"maintenance", "set", machines}, "--for", text, "--reason", reason)
 	q := Question{
-		c.commandLine(words...),
-		"block changes and silence alerts on these machines, and drop their waiting orders",
+		Command: c.commandLine(words...),
+		Summary: "block changes and silence alerts on these machines, and drop their waiting orders",
+		IsFinal: true,
 	}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {
@@ -54,29 +51,22 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 	}
 
 	change, err := maintainer.Begin(ctx, names, time.Time{}, length, reason)
-	if err != nil {
-		return outcome{}, err
-	}
-	text = "The maintenance has begun."
-	if len(change.Unreached) > 0 {
-		text = "The maintenance has begun, but an order may still run there. The overview names it."
-	}
-	for _, row := range admin.DescribeStoppedSteps(change.Steps) {
-		text += " It has stopped " + row[1] + "."
-	}
-	return q.reportMaintenance(text, change), nil
+	return q.report(change.DescribeBegun(), err)
 }
 
 func (c *Console) endMaintenance(ctx context.Context, r *request) (outcome, error) {
 	machines := readPicked(r.PostForm)
-	q := Question{c.commandLine("maintenance", "remove", machines), "end the maintenance of these machines"}
+	q := Question{
+		Command: c.commandLine("maintenance", "remove", machines),
+		Summary: "end the maintenance of these machines",
+	}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {
 		return outcome{}, err
 	}
 
 	change, err := maintainer.End(ctx, maintenance.Ending{Machines: names})
-	return q.reportMaintenance("The maintenance has ended.", change), err
+	return q.report(change.DescribeEnded(c.actor.Fold), err)
 }
 
 // confirmMaintenance asks the operator, and then prepares a change to the maintenance of some folded machines.
@@ -94,11 +84,4 @@ func (c *Console) confirmMaintenance(
 	}
 	maintainer, err := admin.NewMaintainer(ctx, c.conn)
 	return maintainer, names, err
-}
-
-func (q Question) reportMaintenance(text string, change admin.MaintenanceChange) outcome {
-	if len(change.Notes) == 0 {
-		return q.report("%s", text)
-	}
-	return q.report("%s This %s.", text, strings.Join(change.Notes, "; "))
 }

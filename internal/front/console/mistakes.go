@@ -4,10 +4,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"strings"
 
-	"dominion/internal/front/ui"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
@@ -39,19 +37,13 @@ func (d *draft) DigestMistakes() string {
 // IsForced reports whether the operator insists on the order, with the mistakes that it has now.
 func (d *draft) IsForced() bool { return d.Form.Get("force") == d.DigestMistakes() }
 
-// maxWarnings limits the warnings in the message that follows an action.
-const maxWarnings = 5
-
-// runWithWarnings carries an action out, and adds the warnings that its command would print. strict_orders refuses
-// nothing here, because only the form of an order lets the operator insist.
+// runWithWarnings carries an action out, and adds the warnings that its command would print.
 func runWithWarnings(ctx context.Context, do action, r *request) (outcome, error) {
 	var warnings []string
-	warn := func(text string) { warnings = append(warnings, ui.Shorten(ui.EscapeLine(text), 300)) }
-	out, err := do(mistake.WithCollector(ctx, &mistake.Collector{Warn: warn, Note: warn, IsForced: true}), r)
+	warn := func(text string) { warnings = append(warnings, text) }
+	collector := &mistake.Collector{Warn: warn, Note: warn, HowToForce: "run this command with --force"}
+	out, err := do(mistake.WithCollector(ctx, collector), r)
 
-	if more := len(warnings) - maxWarnings; more > 0 {
-		warnings = append(warnings[:maxWarnings], fmt.Sprintf("and %d more", more))
-	}
-	out.result.Warnings = warnings
+	out.result.Warnings = limitLines(append(warnings, out.result.Warnings...))
 	return out, err
 }

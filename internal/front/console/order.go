@@ -206,6 +206,9 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 	if c.opt.ReadOnly {
 		return out, errReadOnly
 	}
+	if r.pulse.err != nil {
+		return out, r.pulse.err
+	}
 	ctx = mistake.WithCollector(ctx, nil) // The preview shows the mistakes of an order.
 	form := r.PostForm
 	d, err := c.readDraft(ctx, r, form, false)
@@ -254,7 +257,10 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 			what = "a dry run of " + d.Schema.Name
 		}
 		summary := fmt.Sprintf("%s on %s: %s", what, phrase.Count(d.Count, "machine"), ui.Shorten(d.Names, 300))
-		if err := c.confirm(ctx, Question{d.asked, summary}); err != nil {
+		changes := d.Schema.Effect != module.Read && !d.request.DryRun
+		// The form of a guarded order has asked already, for the number of machines.
+		q := Question{Command: d.asked, Summary: summary, IsFinal: changes && !d.Guarded}
+		if err := c.confirm(ctx, q); err != nil {
 			return nil, err
 		}
 	}

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -96,6 +97,9 @@ func (c *Console) buildView(ctx context.Context, show page, r *request) (v view,
 func describeError(err error) string {
 	if e, ok := err.(*call.Error); ok { //nolint:errorlint // The words of a wrapping error must stay.
 		return cmp.Or(e.Detail, e.Error())
+	}
+	if job, ok := errors.AsType[*client.JobError](err); ok {
+		return strings.Replace(err.Error(), job.Err.Error(), describeError(job.Err), 1)
 	}
 	return err.Error()
 }

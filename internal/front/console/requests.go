@@ -47,19 +47,18 @@ func (c *Console) approveRequest(ctx context.Context, r *request) (outcome, erro
 	command := c.commandLine("approve", "--yes", review.Digest)
 	summary := fmt.Sprintf("approve the %s %s of %s", review.Kind, review.ID, review.Author)
 	// The terminal shows all of it too, since a script in the browser could change the page.
-	if err := c.confirm(ctx, Question{command + " # " + strings.Join(rows, "; "), summary}); err != nil {
+	q := Question{Command: command + " # " + strings.Join(rows, "; "), Summary: summary, IsFinal: true}
+	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	done, err := c.conn.Approve(ctx, review)
-	return Question{Command: command}.report("The request is %s: %s.", done.State, done.Detail), err
+	return Question{Command: command}.report(c.actor.ApproveRequest(ctx, review))
 }
 
 func (c *Console) refuseRequest(ctx context.Context, r *request) (outcome, error) {
 	id := fmt.Sprintf("%.16s", r.PathValue("digest"))
-	q := Question{c.commandLine("reject", id), "reject the request " + id}
+	q := Question{Command: c.commandLine("reject", id), Summary: "reject the request " + id, IsFinal: true}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	done, err := c.conn.Reject(ctx, id, "")
-	return q.report("The request is %s.", done.Detail), err
+	return q.report(c.actor.RejectRequest(ctx, id, ""))
 }

@@ -47,6 +47,7 @@ func TestFleetBrowserApprovesWhatItShows(t *testing.T) {
 	b.await("main", "<b>one</b>", "ticket 123", file)
 	b.checkLooks("request")
 	b.press("#answer .primary")
+	b.press("#ask .danger")
 	b.await("main", "See its job")
 	f.Until("the order has run", func() bool { text, _ := os.ReadFile(file); return string(text) == "<b>one</b>\ntwo" })
 }

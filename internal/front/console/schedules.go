@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"dominion/internal/front/document"
-	"dominion/internal/front/ui"
 )
 
 func (c *Console) showSchedules(ctx context.Context, _ *request) (view, error) {
@@ -23,15 +22,34 @@ func (c *Console) showSchedule(ctx context.Context, r *request) (view, error) {
 	}, err
 }
 
-func (c *Console) stopSchedule(ctx context.Context, r *request) (outcome, error) {
+func (c *Console) pauseSchedule(ctx context.Context, r *request) (outcome, error) {
 	name := r.PathValue("name")
-	q := Question{c.commandLine("schedule", "remove", name), "stop the schedule " + name}
+	q := Question{Command: c.commandLine("schedule", "pause", name), Summary: "pause the schedule " + name}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	s, err := c.conn.StopSchedule(ctx, name)
-	if s.MayRun != "" {
-		return q.report("Stopped. It may still run on %s.", ui.Shorten(s.MayRun, 300)), err
+	return q.report(c.actor.PauseSchedule(ctx, name, ""))
+}
+
+func (c *Console) resumeSchedule(ctx context.Context, r *request) (outcome, error) {
+	name := r.PathValue("name")
+	q := Question{Command: c.commandLine("schedule", "resume", name), Summary: "resume the schedule " + name}
+	if err := c.confirm(ctx, q); err != nil {
+		return outcome{}, err
 	}
-	return q.report("Stopped."), err
+	s, err := c.actor.ResumeSchedule(ctx, name)
+	return q.reportLine(s.Name+", "+s.State, err) // The command prints all that the page shows.
+}
+
+func (c *Console) deleteSchedule(ctx context.Context, r *request) (outcome, error) {
+	name := r.PathValue("name")
+	q := Question{
+		Command: c.commandLine("schedule", "remove", name),
+		Summary: "delete the schedule " + name + " with its steps, and cancel its runs",
+		IsFinal: true,
+	}
+	if err := c.confirm(ctx, q); err != nil {
+		return outcome{}, err
+	}
+	return q.report(c.actor.RemoveSchedule(ctx, name, "removed"))
 }

@@ -5,37 +5,56 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
-	"dominion/target"
 )
 
-// confirmSteering finds a job, and has a command that steers it confirmed.
-func (c *Console) confirmSteering(
-	ctx context.Context, r *request, verb string, flags ...string,
-) (client.JobInfo, Question, error) {
-	info, err := c.conn.FindJob(ctx, r.PathValue("id"))
-	if err != nil {
-		return info, Question{}, err
+// describeTime limits the lookup of a job for a question, which must not hold up a stop.
+const describeTime = 2 * time.Second
+
+// askAboutJob returns the job of a request, and the question for a command that steers it. If the overlord cannot
+// describe the job, the question has only the id; the action then does its own lookup.
+func (c *Console) askAboutJob(ctx context.Context, r *request, verb string, flags ...string) (id string, q Question) {
+	ctx, stop := context.WithTimeout(ctx, describeTime)
+	defer stop()
+
+	id = r.PathValue("id")
+	q.Summary = verb + " the job " + id
+	if info, err := c.conn.FindJob(ctx, id); err == nil {
+		id = info.ID.String()
+		q.Summary = fmt.Sprintf("%s %s of %s on %s", verb, ui.Shorten(cmp.Or(info.Line, info.Method), 200),
+			info.Operator, phrase.Count(info.Counts.Targeted, "machine"))
+		if verb == "cancel" && info.Method == client.MethodSteps && !info.Cancelled.IsZero() {
+			q.Summary += " a second time, which also stops its cleanup steps"
+		}
 	}
-	q := Question{
-		c.commandLine(append([]string{"job", verb, info.ID.String()}, flags...)...),
-		fmt.Sprintf("%s %s of %s on %s", verb, ui.Shorten(cmp.Or(info.Line, info.Method), 200), info.Operator,
-			phrase.Count(info.Counts.Targeted, "machine")),
-	}
-	return info, q, c.confirm(ctx, q)
+	q.Command = c.commandLine(append([]string{"job", verb, id}, flags...)...)
+	return id, q
+}
+
+// showJobOutline shows an open job without the overlord's store, so that it can still be cancelled. outage is the
+// reason why the job's page cannot be shown.
+func (c *Console) showJobOutline(ctx context.Context, r *request, outage error) (view, error) {
+	v := view{template: "job-outline", title: "Job", section: "jobs"}
+	info, err := order.FindToStop(ctx, c.conn, r.PathValue("id"))
+	v.data = struct {
+		Info   client.JobInfo
+		Outage error
+	}{info, outage}
+	return v, err
 }
 
 func (c *Console) pauseJob(ctx context.Context, r *request) (outcome, error) {
-	info, q, err := c.confirmSteering(ctx, r, "pause")
-	if err == nil {
-		_, err = c.conn.PauseJob(ctx, info.ID)
+	id, q := c.askAboutJob(ctx, r, "pause")
+	if err := c.confirm(ctx, q); err != nil {
+		return outcome{}, err
 	}
-	return q.report("The next stage waits until you resume the job."), err
+	return q.report(c.actor.PauseJob(ctx, id))
 }
 
 func (c *Console) resumeJob(ctx context.Context, r *request) (outcome, error) {
@@ -43,34 +62,21 @@ func (c *Console) resumeJob(ctx context.Context, r *request) (outcome, error) {
 	if err != nil || stage < 1 {
 		return outcome{}, call.Errorf(call.Invalid, "give the number of the next stage")
 	}
-	info, q, err := c.confirmSteering(ctx, r, "resume", "--stage", strconv.Itoa(stage))
-	if err != nil {
+
+	id, q := c.askAboutJob(ctx, r, "resume", "--stage", strconv.Itoa(stage))
+	q.IsFinal = true
+	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-
-	out := q.report("The job goes on with stage %d.", stage)
-	for _, warning := range order.WarnOfNewerCopies(ctx, c.conn, &info) {
-		out.result.Text += " Warning: " + warning + "."
-	}
-	_, err = c.conn.ResumeJob(ctx, info.ID, stage)
-	return out, err
+	return q.report(c.actor.ResumeJob(ctx, id, stage))
 }
 
 func (c *Console) cancelJob(ctx context.Context, r *request) (outcome, error) {
-	info, q, err := c.confirmSteering(ctx, r, "cancel")
-	if err != nil {
+	id, q := c.askAboutJob(ctx, r, "cancel")
+	q.IsFinal = true
+	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	done, err := order.Cancel(ctx, c.conn, &info)
-	if err != nil {
-		return outcome{}, err
-	}
-	out := q.report("Cancelled.")
-	if n := len(done.Running); n > 0 {
-		out.result.Text += " It is told to end on " + phrase.Count(n, "machine") + "."
-	}
-	for _, u := range done.Unreached {
-		out.result.Text += " It may still run on " + ui.Shorten(target.Readable(u.GetMachines()), 300) + "."
-	}
-	return out, nil
+	done, err := c.actor.CancelJob(ctx, id, true) // The job's page follows it.
+	return q.report(done.Outcome, err)
 }

@@ -84,6 +84,21 @@ function search(form) {
 }
 
 /**
+ * Shows the console's question, and returns whether the operator says yes.
+ * @param {string} html
+ * @returns {Promise<boolean>}
+ */
+function askOperator(html) {
+  const dialog = /** @type {HTMLDialogElement} */ (byID("ask"));
+  replaceRegions(html);
+  dialog.returnValue = "";
+  dialog.showModal();
+  return new Promise((resolve) => {
+    dialog.addEventListener("close", () => resolve(dialog.returnValue === "yes"), { once: true });
+  });
+}
+
+/**
  * Posts a form, and shows the answer.
  * @param {HTMLFormElement} form
  * @param {HTMLElement | null} button
@@ -91,7 +106,14 @@ function search(form) {
  */
 async function postForm(form, button, signal) {
   try {
-    const response = await fetch(pathOf(form, button), { method: "POST", body: readForm(form, button), signal });
+    // The form is read once, because the page may change while the question is open.
+    const path = pathOf(form, button);
+    const request = { method: "POST", body: readForm(form, button), signal };
+    let response = await fetch(path, { ...request, headers: { "Dominion-Ask": "1" } });
+    if (response.headers.has("Dominion-Ask")) {
+      if (!(await askOperator(await response.text()))) return false;
+      response = await fetch(path, request);
+    }
     const html = await response.text();
     const next = response.headers.get("Dominion-Next");
     if (next) {
