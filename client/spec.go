@@ -176,6 +176,10 @@ type JobInfo struct {
 	ClosedBeforeRestore bool
 
 	Notes *apipb.JobNotes // Notes has what calls wait for, and the warnings of results. It may be nil.
+
+	// Outcome is the job's outcome on one machine: ok, failed, unreachable, skipped, pending or unknown. It is set only
+	// in a list whose search names a single machine.
+	Outcome string
 }
 
 // Open reports whether the job is still open.

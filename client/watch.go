@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/text/input"
 )
 
 // JobFilter selects the jobs to list. The zero value selects the newest 100.
@@ -39,11 +41,16 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 	if err != nil {
 		return nil, err
 	}
+	_, err = input.Name(req.GetSearch().GetMachine())
+	isOneMachine := err == nil
 	out := make([]JobInfo, 0, len(resp.Msg.GetJobs()))
 	for _, j := range resp.Msg.GetJobs() {
 		info, err := jobInfoOf(j)
 		if err != nil {
 			return nil, err
+		}
+		if isOneMachine {
+			info.Outcome = cmp.Or(j.GetOutcome(), "unknown") // An older overlord sends none.
 		}
 		out = append(out, info)
 	}

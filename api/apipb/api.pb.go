@@ -3292,10 +3292,13 @@ type Job struct {
 	// true if machines in maintenance get the order too; only if the request named this job by its id
 	DuringMaintenance bool `protobuf:"varint,28,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"`
 	// true if the job was closed before the overlord's last restore, which may have lost a rerun of it
-	ClosedBeforeRestore bool      `protobuf:"varint,29,opt,name=closed_before_restore,json=closedBeforeRestore,proto3" json:"closed_before_restore,omitempty"`
-	Notes               *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	ClosedBeforeRestore bool `protobuf:"varint,29,opt,name=closed_before_restore,json=closedBeforeRestore,proto3" json:"closed_before_restore,omitempty"`
+	// The job's outcome on one machine: ok, failed, unreachable, skipped, pending or unknown. It is set only in a list
+	// whose search.machine is a single name. An older overlord leaves it empty, which means unknown.
+	Outcome       string    `protobuf:"bytes,30,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Notes         *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
@@ -3529,6 +3532,13 @@ func (x *Job) GetClosedBeforeRestore() bool {
 		return x.ClosedBeforeRestore
 	}
 	return false
+}
+
+func (x *Job) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
 }
 
 func (x *Job) GetNotes() *JobNotes {
@@ -9661,7 +9671,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xf1\x06\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\x8b\a\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -9696,7 +9706,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\vargs_digest\x18\x1b \x01(\fR\n" +
 	"argsDigest\x12-\n" +
 	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\x122\n" +
-	"\x15closed_before_restore\x18\x1d \x01(\bR\x13closedBeforeRestore\x12+\n" +
+	"\x15closed_before_restore\x18\x1d \x01(\bR\x13closedBeforeRestore\x12\x18\n" +
+	"\aoutcome\x18\x1e \x01(\tR\aoutcome\x12+\n" +
 	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xf4\x02\n" +
 	"\bJobNotes\x126\n" +
 	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +

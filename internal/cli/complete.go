@@ -153,14 +153,15 @@ func (a *App) CompleteJob(cmd *cobra.Command, words []string, _ string) ([]strin
 		var out []string
 		for i := range jobs {
 			j := &jobs[i]
-			out = append(out, j.ID.String()+"\t"+j.Method+" on "+ShortTarget(j.Target)+", "+JobProgress(j))
+			out = append(out, j.ID.String()+"\t"+j.Method+" on "+ShortTarget(j.Target)+", "+JobProgress(j, "ok"))
 		}
 		return out, nil
 	})
 }
 
-// JobProgress returns the state with its counts: "open, 3 of 40, 1 failed".
-func JobProgress(i *client.JobInfo) string {
+// JobProgress returns the state with its counts: "open, 3 of 40, 1 failed". success is the word for the machines
+// on which a closed job succeeded.
+func JobProgress(i *client.JobInfo, success string) string {
 	c := i.Counts
 	words := []string{document.JobState(i)}
 	if document.JobState(i) == "open" && time.Now().Before(i.Starts) {
@@ -168,7 +169,7 @@ func JobProgress(i *client.JobInfo) string {
 	} else if i.Open() {
 		words = append(words, fmt.Sprintf("%d of %d", c.Done(), c.Targeted))
 	} else {
-		words = append(words, fmt.Sprintf("%d answered", c.Answered))
+		words = append(words, fmt.Sprintf("%d %s", c.Answered, success))
 	}
 	for _, k := range []struct {
 		n    int

@@ -57,6 +57,20 @@ func (r *Reader) LateResults(ctx context.Context, jobID call.JobID) iter.Seq2[jo
 	return r.results(ctx, jobID, 0, true)
 }
 
+// OutcomesWithLate is Outcomes without the details, followed by the late results. If machine is not empty, it leaves
+// out the groups that consist of one other machine.
+func (r *Reader) OutcomesWithLate(ctx context.Context, jobID call.JobID, machine string) ([]Outcome, error) {
+	scanOutcome := func(s scan.Row) (o Outcome, err error) {
+		err = s.Scan(&o.Names, &o.Status, &o.Code, &o.IsLate)
+		return o, err
+	}
+	// The number tells which groups are late, because SQLite would read through the output to reach results.late.
+	const query = `SELECT r.names, r.status, r.code, r.id >= (j.num + 1) * 1048576 - j.late
+		FROM jobs j JOIN results r ON r.id >= j.num * 1048576 AND r.id < (j.num + 1) * 1048576
+		WHERE j.id = $1 AND (r.machines > 1 OR r.names = $2 OR $2 = '') ORDER BY r.id`
+	return scan.All(ctx, r.q, scanOutcome, query, jobID[:], machine)
+}
+
 // Unheard returns the machines that a job gave up on although they may have run it, and the machines with
 // a late result. Both lists are folded.
 func (r *Reader) Unheard(ctx context.Context, jobID call.JobID) (givenUp, late string, err error) {

@@ -67,6 +67,7 @@ type Outcome struct {
 	Status call.Status
 	Code   call.Code
 	Detail string
+	IsLate bool
 }
 
 // Outcomes returns the outcomes of a job's machines so far.

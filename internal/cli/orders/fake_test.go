@@ -353,7 +353,7 @@ func TestProgressWhileAway(t *testing.T) {
 		return errors.Join(send(takenOver()), send(answeredBy("web2")), send(closedWith(2)))
 	}
 	code, shown := f.typed(t, "", "call", "web*", "fake.look")
-	if want := "trying again …\r\n\r\x1b[K1/2: 1 answered, 1 awaited: web2"; code != cli.ExitOK || !strings.Contains(shown, want) {
+	if want := "trying again …\r\n\r\x1b[K1/2: 1 ok, 1 awaited: web2"; code != cli.ExitOK || !strings.Contains(shown, want) {
 		t.Errorf("exit code %d, the terminal shows %q; want %q", code, shown, want)
 	}
 }

@@ -1,9 +1,11 @@
 package orders
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -16,6 +18,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/input"
 	"dominion/internal/text/phrase"
 )
 
@@ -44,6 +47,7 @@ As ID, give the job's full id, or at least its first 6 or last 6 characters.`,
 func (a *app) jobListCmd() *cobra.Command {
 	var f client.JobFilter
 	var search cli.SearchFlags
+	var hideOKRuns bool
 	cmd := &cobra.Command{
 		Use:   "list [TARGET]...",
 		Short: "List the jobs, newest first",
@@ -51,10 +55,15 @@ func (a *app) jobListCmd() *cobra.Command {
 that included those machines, however the order's own target was written. A
 group in TARGET means the machines that are in the group now.
 
+If TARGET is the name of one machine, the last column shows the outcome on that
+machine: ok, failed, unreachable, skipped, pending or unknown.
+
 --grep has to read every record that passes the other filters, so combine it
 with them if the log is large.`,
 		Example: `  # List what was run on web7
   dominion job list web7
+  # Leave out its successful scheduled runs
+  dominion job list web7 --hide-ok-runs
   # Find out who restarted it
   dominion job list web7 --grep 'reboot|shutdown'
   # List the jobs that are still open
@@ -73,22 +82,17 @@ with them if the log is large.`,
 		if f.Limit < 0 {
 			return cli.Usagef("--limit %d: give a number of jobs, or 0 for all", f.Limit)
 		}
-		jobs, err := listJobs(ctx, conn, f)
+		jobs, err := listJobs(ctx, conn, f, hideOKRuns)
 		if err != nil {
 			return err
 		}
-		rows := make([]document.JobSummary, len(jobs))
-		lines := make(map[string]string, len(jobs))
-		for i := range jobs {
-			rows[i] = document.JobSummaryOf(&jobs[i])
-			lines[rows[i].Job] = cli.JobProgress(&jobs[i])
-		}
-		return cli.List(a.App, "jobs", rows, []string{"JOB", "TIME", "OPERATOR", "METHOD", "TARGET", "STATE", "ARGUMENTS"}, func(r document.JobSummary) []string {
-			return []string{r.Job, phrase.StampOf(r.Created), r.Operator, r.Method, cli.ShortTarget(r.Target), lines[r.Job], ui.Commented(r.Arguments(), r.Comment)}
-		})
+		_, err = input.Name(f.Search.GetMachine())
+		return a.printJobs(jobs, err == nil)
 	})
 	fl := cmd.Flags()
 	fl.BoolVar(&f.Open, "open", false, "only jobs that have not finished")
+	fl.BoolVar(&hideOKRuns, "hide-ok-runs", false,
+		"leave out scheduled runs that succeeded; if TARGET is one machine, those that succeeded on it")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
 	fl.IntVar(&f.Limit, "limit", 50, "show at most `N` jobs; 0: all")
 	cli.RefuseRepeats(fl, "operator")
@@ -97,23 +101,49 @@ with them if the log is large.`,
 	return cmd
 }
 
+// printJobs prints a list of jobs. The list of one machine has a column for the outcome.
+func (a *app) printJobs(jobs []client.JobInfo, isOneMachine bool) error {
+	success := "answered" // Scripts search for this word.
+	if a.OutTerm {
+		success = "ok"
+	}
+	rows := make([]document.JobSummary, len(jobs))
+	lines := make(map[string]string, len(jobs))
+	for i := range jobs {
+		rows[i] = document.JobSummaryOf(&jobs[i])
+		lines[rows[i].Job] = cli.JobProgress(&jobs[i], success)
+	}
+
+	head := []string{"JOB", "TIME", "OPERATOR", "METHOD", "TARGET", "STATE", "ARGUMENTS"}
+	if isOneMachine {
+		head = append(head, "OUTCOME")
+	}
+	return cli.List(a.App, "jobs", rows, head, func(r document.JobSummary) []string {
+		return []string{
+			r.Job, phrase.StampOf(r.Created), r.Operator, r.Method, cli.ShortTarget(r.Target), lines[r.Job],
+			ui.Commented(r.Arguments(), r.Comment), r.Outcome,
+		}[:len(head)]
+	})
+}
+
 // listJobs fetches up to f.Limit jobs, page by page. A limit of 0 means all.
-func listJobs(ctx context.Context, conn *client.Conn, f client.JobFilter) ([]client.JobInfo, error) {
+func listJobs(ctx context.Context, conn *client.Conn, f client.JobFilter, hideOKRuns bool) ([]client.JobInfo, error) {
 	var out []client.JobInfo
-	for want := f.Limit; ; {
-		f.Limit = recentJobs
-		if want > 0 {
-			f.Limit = min(want-len(out), recentJobs)
-		}
+	want := cmp.Or(f.Limit, math.MaxInt)
+	for f.Limit = min(want, recentJobs); ; f.Limit = recentJobs {
 		page, err := conn.Jobs(ctx, f)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, page...)
-		if len(page) < f.Limit || want > 0 && len(out) >= want {
+		for _, job := range page {
+			if isHidden := hideOKRuns && document.IsOKRun(job); !isHidden && len(out) < want {
+				out = append(out, job)
+			}
+			f.Before = job.ID
+		}
+		if len(page) < f.Limit || len(out) == want {
 			return out, nil
 		}
-		f.Before = page[len(page)-1].ID
 	}
 }
 
@@ -154,7 +184,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 			t = append(t, []string{name, value})
 		}
 	}
-	add("state", cli.JobProgress(i))
+	add("state", cli.JobProgress(i, "answered"))
 	add("reason", d.Reason)
 	add("method", d.Method)
 	add("arguments", d.Arguments())

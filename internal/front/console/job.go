@@ -54,6 +54,19 @@ func (c *Console) showJobs(ctx context.Context, r *request) (view, error) {
 	return view{template: "jobs", title: "Jobs", section: "jobs", data: d, every: pulseEvery}, err
 }
 
+// describeCounts returns the counts of a job, such as "1 ok, 2 failed".
+func describeCounts(j client.JobInfo) string {
+	c := j.Counts
+	words := []string{"ok", "failed", "unreachable", "skipped", "pending", "late"}
+	var parts []string
+	for i, n := range []int{c.Answered, c.Failed, c.Unreachable, c.Skipped, c.Targeted - c.Done(), j.Late} {
+		if n > 0 {
+			parts = append(parts, phrase.Number(n)+" "+words[i])
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
 type jobPage struct {
 	Info                client.JobInfo
 	Query               query

@@ -140,7 +140,7 @@ func playDryRun(s story) {
 	}
 	s.press("#send")
 	s.answer("y")
-	s.await("main", "1 of 1 machine answered", "changed: true")
+	s.await("main", "1 machine: 1 ok", "changed: true")
 	if got, _ := os.ReadFile(file); string(got) != "same\nnew\n" {
 		s.t.Errorf("after the order the file has %q", got)
 	}

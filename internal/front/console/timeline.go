@@ -13,15 +13,28 @@ import (
 	"dominion/internal/front/document"
 )
 
-const maxOfLook = 5 // A timeline shows so many changes of one look.
+const (
+	maxOfLook   = 5  // A timeline shows so many changes of one look.
+	maxJobPages = 10 // A timeline reads at most so many pages of jobs, to look behind the runs that it folds.
+)
 
-// moment is an entry of a machine's timeline. Exactly one of Job, Event and Changes is set.
+// moment is an entry of a machine's timeline. Exactly one of Job, Runs, Event and Changes is set.
 type moment struct {
 	Time    time.Time
 	Job     *client.JobInfo
+	Runs    *foldedRuns
 	Event   *document.Event
 	Changes []document.Change // They are from one look at one section.
 	More    int               // That look has found so many more.
+}
+
+// foldedRuns stands for all successful scheduled runs of a timeline.
+type foldedRuns struct {
+	Machine string
+	Count   int
+	Newest  client.JobInfo
+	Since   time.Time // Since is the time of the oldest run.
+	IsCut   bool      // IsCut reports whether the timeline stopped reading before it had found enough other jobs.
 }
 
 // readTimeline returns the recent jobs, events and changes of a machine, the newest first. After an error it still
@@ -31,16 +44,8 @@ func (c *Console) readTimeline(ctx context.Context, name string, below bool) (li
 	for _, e := range events {
 		line = append(line, moment{Time: *cmp.Or(momentOf(e.Time), new(time.Time)), Event: &e})
 	}
-	var jobs []client.JobInfo
-	search := &apipb.Search{Machine: name}
-	err := c.conn.CanSearch(ctx, search)
-	if err == nil {
-		jobs, err = c.conn.Jobs(ctx, client.JobFilter{Search: search})
-	}
-	jobs, lack = withoutGraphJobs(jobs), cmp.Or(lack, err)
-	for _, job := range jobs[:min(len(jobs), maxRecents)] {
-		line = append(line, moment{Time: job.Created, Job: &job})
-	}
+	jobs, err := c.readJobs(ctx, name)
+	line, lack = append(line, jobs...), cmp.Or(lack, err)
 	if c.conn.CanAskInventory(ctx) == nil {
 		ask := &apipb.InventoryRequest{Machines: &apipb.ResolveRequest{Target: name, Delegate: below}}
 		resp, err := c.conn.Inventory.Changes(ctx, connect.NewRequest(ask))
@@ -51,6 +56,43 @@ func (c *Console) readTimeline(ctx context.Context, name string, below bool) (li
 	}
 	slices.SortStableFunc(line, func(a, b moment) int { return b.Time.Compare(a.Time) })
 	return line, gaps, lack
+}
+
+// readJobs returns the recent jobs of a machine. Its successful scheduled runs are folded into one entry.
+func (c *Console) readJobs(ctx context.Context, name string) (line []moment, err error) {
+	runs := foldedRuns{Machine: name}
+	filter := client.JobFilter{Limit: 100, Search: &apipb.Search{Machine: name}}
+	for range maxJobPages {
+		var page []client.JobInfo
+		page, err = c.conn.Jobs(ctx, filter)
+		for _, job := range page {
+			filter.Before = job.ID
+			switch {
+			case len(line) == maxRecents, job.Method == watchMethod:
+			case document.IsOKRun(job):
+				runs.add(job)
+			default:
+				line = append(line, moment{Time: job.Created, Job: &job})
+			}
+		}
+		runs.IsCut = len(page) == filter.Limit && len(line) < maxRecents
+		if !runs.IsCut {
+			break
+		}
+	}
+	if runs.Count > 0 {
+		line = append(line, moment{Time: runs.Newest.Created, Runs: &runs})
+	}
+	return line, err
+}
+
+// add folds a run that is older than the others.
+func (r *foldedRuns) add(run client.JobInfo) {
+	if r.Count == 0 {
+		r.Newest = run
+	}
+	r.Count++
+	r.Since = run.Created
 }
 
 // groupByLook returns the newest looks among changes, which are sorted by time.

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/work/schedules"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -33,6 +34,9 @@ type JobSummary struct {
 	Digest    string     `json:"args_digest,omitempty"`
 	Starts    *time.Time `json:"starts,omitempty"` // of an order with --at
 	Late      int        `json:"late,omitempty"`   // results that came after their machines were given up
+
+	// Outcome is set only in the list of one machine: ok, failed, unreachable, skipped, pending or unknown.
+	Outcome string `json:"outcome,omitempty" csv:"optional"`
 }
 
 // JobSummaryOf converts a job for a list.
@@ -40,7 +44,7 @@ func JobSummaryOf(i *client.JobInfo) JobSummary {
 	return JobSummary{
 		Job: i.ID.String(), Created: Time(i.Created), Operator: i.Operator, Method: i.Method, Target: i.Target, State: JobState(i),
 		Counts: CountsOf(i.Counts), Expires: Time(i.Expires), Cancelled: Time(i.Cancelled), Closed: Time(i.Closed), Reason: i.Reason, Waits: i.Wait, Delegated: i.Delegate,
-		Line: i.Line, Comment: i.Comment, Digest: i.Digest, Starts: Time(i.Starts), Late: i.Late,
+		Line: i.Line, Comment: i.Comment, Digest: i.Digest, Starts: Time(i.Starts), Late: i.Late, Outcome: i.Outcome,
 	}
 }
 
@@ -66,6 +70,11 @@ func JobState(i *client.JobInfo) string {
 		return "done"
 	}
 	return "incomplete"
+}
+
+// IsOKRun reports whether a job is a successful run of a schedule. In one machine's list, only that machine counts.
+func IsOKRun(i client.JobInfo) bool {
+	return schedules.IsRun(i.ID) && (i.Outcome == "ok" || JobState(&i) == "done")
 }
 
 // JobDetail is the full JSON form of a job. Machines, Unknown and Waiting are folded.

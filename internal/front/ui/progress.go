@@ -105,13 +105,13 @@ func (p *Progress) Clear() {
 	}
 }
 
-// progressLine returns "12/40: 11 answered, 1 failed, 28 awaited: web[13-40]" in at most width characters.
+// progressLine returns "12/40: 11 ok, 1 failed, 28 awaited: web[13-40]" in at most width characters.
 func progressLine(c call.Counts, waiting string, width int) string {
 	var b strings.Builder
 	if c.Targeted > 0 { // a ping learns the number only at its end
 		fmt.Fprintf(&b, "%d/%d: ", c.Done(), c.Targeted)
 	}
-	fmt.Fprintf(&b, "%d answered", c.Answered)
+	fmt.Fprintf(&b, "%d ok", c.Answered)
 	for _, k := range []struct {
 		n    int
 		word string

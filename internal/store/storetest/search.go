@@ -88,4 +88,13 @@ func testLateOutcome(t *testing.T, p Place) {
 	if err != nil || len(got) != 1 || got[0].Status != call.Unreachable {
 		t.Errorf("Outcomes = %v, %v; want db7 unreachable, once", got, err)
 	}
+	both := []store.Outcome{
+		{Names: "db7", Status: call.Unreachable, Code: groups()[1].Code},
+		{Names: "db7", Status: call.Answered, IsLate: true},
+	}
+	for machine, want := range map[string][]store.Outcome{"": both, "db7": both, "db8": nil} {
+		if got, err := db.OutcomesWithLate(t.Context(), j.ID, machine); err != nil || !slices.Equal(got, want) {
+			t.Errorf("OutcomesWithLate(%q) = %v, %v; want %v", machine, got, err, want)
+		}
+	}
 }

@@ -153,6 +153,7 @@ func declareFields() map[string]fields {
 			"line":     text,
 			"comment":  text,
 			"held":     omittable(folded),
+			"outcome":  keyword,
 		},
 		"JobNotes": {
 			"waits":    mapOf(text, folded),

@@ -378,12 +378,17 @@ func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsReques
 			return nil, err
 		}
 	}
+	machine := jm.findSearched(r.Msg.Search)
 	for i, j := range rows {
 		if err := jm.narrowJob(ctx, j, out.Jobs[i]); err != nil {
 			return nil, err
 		}
-		if r.Msg.Job == "" {
-			out.Jobs[i].Names, out.Jobs[i].Unknown = "", ""
+		if r.Msg.Job != "" {
+			continue
+		}
+		out.Jobs[i].Names, out.Jobs[i].Unknown = "", ""
+		if out.Jobs[i].Outcome, err = jm.readOutcome(ctx, j, machine); err != nil {
+			return nil, err
 		}
 	}
 	return connect.NewResponse(out), nil

@@ -242,7 +242,9 @@ func (g *rig) planOf(o order) *job.Plan {
 func recordOf(p *job.Plan) *auditpb.Record {
 	return &auditpb.Record{
 		Actor: "operator/" + p.Operator, Action: "order", Subject: p.ID.String(),
-		Order: &auditpb.Order{Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert},
+		Order: &auditpb.Order{
+			Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert, Names: p.Folded(),
+		},
 	}
 }
 

@@ -156,24 +156,17 @@ func (jm *Manager) narrowJob(ctx context.Context, j store.Job, out *apipb.Job) e
 	out.Held, _ = v.keep(out.Held)
 	v.narrowNotes(out.Notes)
 	counts := call.Counts{Targeted: len(v.machines)}
-	for g, err := range jm.Storage.DB.Results(ctx, j.ID, 0) {
-		if err != nil {
-			return err
-		}
-		if _, places := v.keep(g.Folded); len(places) > 0 {
+	groups, err := jm.Storage.DB.OutcomesWithLate(ctx, j.ID, "")
+	for _, g := range groups {
+		if _, places := v.keep(g.Names); g.IsLate {
+			out.Late += uint64(len(places))
+		} else if len(places) > 0 {
 			counts.Add(g.Status, len(places))
 			out.Groups++
 		}
 	}
 	out.Counts = CountsPB(counts)
-	for g, err := range jm.Storage.DB.LateResults(ctx, j.ID) {
-		if err != nil {
-			return err
-		}
-		_, places := v.keep(g.Folded)
-		out.Late += uint64(len(places))
-	}
-	return nil
+	return err
 }
 
 // viewSender passes on the events of a job that lie in a view. It must get all groups of results, to count them.
