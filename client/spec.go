@@ -198,7 +198,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Counts: countsOf(j.GetCounts()), Late: int(j.GetLate()), Dropped: j.GetDropped(), Notes: j.GetNotes(),
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
-		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(),
+		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(), Outcome: j.GetOutcome(),
 		DuringMaintenance: j.GetDuringMaintenance(), ClosedBeforeRestore: j.GetClosedBeforeRestore(),
 	}, nil
 }

@@ -50,7 +50,7 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 			return nil, err
 		}
 		if isOneMachine {
-			info.Outcome = cmp.Or(j.GetOutcome(), "unknown") // An older overlord sends none.
+			info.Outcome = cmp.Or(info.Outcome, "unknown") // An older overlord sends none.
 		}
 		out = append(out, info)
 	}

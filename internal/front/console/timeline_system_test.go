@@ -11,7 +11,7 @@ import (
 
 func TestFleetOutcomeOfAReleasedOverlordIsUnknown(t *testing.T) {
 	t.Parallel()
-	tree := fleettest.NewTree(t, fleettest.TreeConfig{Binary: program.Release(t, program.Release030), Machines: 1})
+	tree := fleettest.NewTree(t, fleettest.TreeConfig{Binary: program.Release(t, program.Release050), Machines: 1})
 	v := startConsole(t, Options{Conn: tree.Top.Conn})
 	v.post("/order", "target=m1&method=test.ping&seen=1&do=send")
 	v.await("/jobs?machine=m1&method=test.ping", "1 ok")
