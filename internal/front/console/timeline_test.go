@@ -104,7 +104,8 @@ func TestTimelineFoldsOnlySuccessfulRuns(t *testing.T) {
 	v.wantJobRows("/machines/m01",
 		[2]string{"ok", ">500 successful scheduled runs"}, [2]string{"failed", "schedule base"},
 		[2]string{"ok", "1 ok, 1 failed · alice · old command"})
-	v.wantJobRows("/machines/m02", [2]string{"ok", ">501 successful scheduled runs"}, [2]string{"failed", "old command"})
+	v.wantJobRows("/machines/m02",
+		[2]string{"ok", ">501 successful scheduled runs"}, [2]string{"failed", "old command"})
 	v.wantJobRows("/jobs?q=old", [2]string{"incomplete", "1 ok, 1 failed"})
 	if _, page := v.get("/machines/m01"); strings.Contains(page, "--hide-ok-runs") {
 		t.Error("the timeline has all jobs, but refers to older ones")
