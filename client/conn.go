@@ -104,6 +104,8 @@ type Conn struct {
 	Previews apipbconnect.PreviewServiceClient
 	// Owners needs an overlord that is newer than 0.5.0.
 	Owners apipbconnect.OwnerServiceClient
+	// Health needs an overlord that is newer than 0.5.0.
+	Health apipbconnect.HealthServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory
@@ -325,6 +327,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Groups = apipbconnect.NewGroupServiceClient(hc, base, opts...)
 	c.Previews = apipbconnect.NewPreviewServiceClient(hc, base, opts...)
 	c.Owners = apipbconnect.NewOwnerServiceClient(hc, base, opts...)
+	c.Health = apipbconnect.NewHealthServiceClient(hc, base, opts...)
 	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Inventory = apipbconnect.NewInventoryServiceClient(hc, base, opts...)
 	c.ScheduleControl = apipbconnect.NewScheduleControlServiceClient(hc, base, opts...)

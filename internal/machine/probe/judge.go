@@ -44,7 +44,7 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 		case before.excuses(s, after.Boot, wait):
 		case s.IsFailed:
 			failed = append(failed, s.Name)
-		case s.wasRestartedWithin(wait):
+		case s.WasRestartedWithin(wait):
 			restarted = append(restarted, s.Name)
 		}
 	}
@@ -92,11 +92,12 @@ func (r Report) excuses(now Service, boot uint64, wait time.Duration) bool {
 		hasSameStart := now.IsFailed && now.Started == old.Started
 		return !isSameBoot || hasSameStart
 	}
-	wasLooping := old.Restarts > 1 && old.wasRestartedWithin(2*wait)
+	wasLooping := old.Restarts > 1 && old.WasRestartedWithin(2*wait)
 	return wasLooping && (!isSameBoot || now.Restarts >= old.Restarts)
 }
 
-func (s Service) wasRestartedWithin(d time.Duration) bool {
+// WasRestartedWithin reports whether systemd is restarting the service, or has restarted it less than d ago.
+func (s Service) WasRestartedWithin(d time.Duration) bool {
 	return s.Restarts > 0 && isWithin(s.UpSeconds, d)
 }
 

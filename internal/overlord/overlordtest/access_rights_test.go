@@ -138,7 +138,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	RosterService/RosterStates RosterService/AskApproval RosterService/ListRequests RosterService/AnswerRequest
 	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster PreviewService/PreviewSetSchedule
 	ScheduleControlService/ResumeSchedule ScheduleControlService/PreviewRename CleanupService/ListRunningSteps
-	OwnerService/FindOwners`
+	OwnerService/FindOwners HealthService/ProbeServices HealthService/ShowReadRights`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

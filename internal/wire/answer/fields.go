@@ -248,6 +248,11 @@ func declareFields() map[string]fields {
 			"undecided": folded,
 			"sites":     folded,
 		},
+		"ProbeServicesResponse": {
+			"reason":    text,
+			"failed":    text,
+			"restarted": text,
+		},
 		"LabelsResponse": {
 			"labels": rows,
 		},

@@ -35,7 +35,8 @@ var decisions = []struct {
 		InventoryService/Changes EventService/Events RuleService/Rules LabelService/Labels AccessService/CheckPolicy
 		MaintenanceService/ListMaintenance ScheduleService/ListSchedules ScheduleService/SetSchedule
 		ScheduleService/StopSchedule ScheduleControlService/PauseSchedule ScheduleControlService/ResumeSchedule
-		ScheduleControlService/PreviewRename OwnerService/FindOwners`},
+		ScheduleControlService/PreviewRename OwnerService/FindOwners HealthService/ProbeServices
+		HealthService/ShowReadRights`},
 	{routes: `CleanupService/ListRunningSteps CleanupService/CloseEvents`},
 	// Their handlers ask for the right of the change, leave no record of a denial, and work within caller.ViewOf.
 	{routes: `PreviewService/PreviewSetGroup PreviewService/PreviewDeleteGroup PreviewService/PreviewSetLabels

@@ -38,6 +38,7 @@ func (rt *Router) Part() core.Part {
 			mux.Handle(apipbconnect.NewMapServiceHandler(rt, options))
 			mux.Handle(apipbconnect.NewTreeServiceHandler(TreeAPI{Router: rt}, options))
 			mux.Handle(apipbconnect.NewInventoryServiceHandler(InventoryAPI{Router: rt}, options))
+			mux.Handle(apipbconnect.NewHealthServiceHandler(HealthAPI{Router: rt}, options))
 		},
 	}
 }
