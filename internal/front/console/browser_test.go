@@ -302,10 +302,11 @@ func (b *tab) saveScreenshot(file string, shot chromedp.Action[[]byte]) {
 	}
 }
 
-// checkLooks checks the present page wide and light, and narrow and dark. With DOMINION_SCREENSHOTS it checks all
-// four forms, and leaves their pictures in that folder.
+// checkLooks checks the present page's tables, and the page wide and light, and narrow and dark. With
+// DOMINION_SCREENSHOTS it checks all four forms, and leaves their pictures in that folder.
 func (b *tab) checkLooks(name string) {
 	b.t.Helper()
+	b.checkTables(name)
 	dir := os.Getenv("DOMINION_SCREENSHOTS")
 	for i, form := range []struct {
 		width  int64

@@ -65,6 +65,7 @@ type Console struct {
 	fleets   shared[*fleet]
 	jobs     shared[*jobResults]
 	samplers shared[*sampler]
+	healths  shared[*healthReader]
 }
 
 // Listen opens the console's port on loopback. The caller must call Run, which closes it.
@@ -72,6 +73,7 @@ func Listen(opt Options) (*Console, error) {
 	c := &Console{opt: opt, conn: opt.Conn, door: newDoor(), streams: semaphore.NewWeighted(maxStreams)}
 	c.actor = admin.Actor{Conn: opt.Conn, Fold: phrase.ReadableNames}
 	c.fleets.linger, c.jobs.linger, c.samplers.linger = 5*time.Minute, 15*time.Second, 10*time.Second
+	c.healths.linger = 10 * time.Second
 	var err error
 	if c.templates, err = c.parseTemplates(); err != nil {
 		return nil, err

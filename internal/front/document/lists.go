@@ -23,6 +23,16 @@ type PackageLists struct {
 	Undated []string `json:"undated"`
 }
 
+// AreCurrent reports whether a machine's lists are known to have its updates at a time. The receiver may be nil.
+func (l *PackageLists) AreCurrent(machine string, at time.Time) bool {
+	return l != nil && !isOldList(l.Dates[machine], at) && !slices.Contains(l.Frozen, machine)
+}
+
+// isOldList reports whether lists of a day are too old at a time. So are those without a day.
+func isOldList(date string, at time.Time) bool {
+	return date < at.Add(-inventory.OldLists).UTC().Format(time.DateOnly)
+}
+
 // AskLists completes the section updates or security, which has answered asked, by the section lists. It returns the
 // reasons why updates may be missing.
 func (d *Inventory) AskLists(
@@ -72,10 +82,10 @@ func (d *Inventory) addLists(r *apipb.InventoryResponse) {
 
 // describeLists returns the reasons why updates may be missing at a time. An empty answer always gets its lists' age.
 func (d *Inventory) describeLists(at time.Time) (lines []string) {
-	limit, oldest := at.Add(-inventory.OldLists).UTC().Format(time.DateOnly), ""
+	var oldest string
 	var old []string
 	for machine, date := range d.Lists.Dates {
-		if date < limit {
+		if isOldList(date, at) {
 			old = append(old, machine)
 		}
 		if oldest == "" || date < oldest {
