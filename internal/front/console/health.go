@@ -106,8 +106,10 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	}
 	hiddenFacts, hiddenJobs := h.findHidden()
 
-	if state := stateOf(m); state != "connected" || m.Problem != "" {
+	if state := stateOf(m); state != "connected" {
 		add("agent", "Agent", newCheck(levelCritical, state, checkLine{Text: m.Problem}))
+	} else if m.Problem != "" {
+		add("agent", "Agent", newCheck(levelCritical, "refuses orders", checkLine{Text: m.Problem}))
 	}
 	add("events", "Events", checkEvents(m.Name, p).withDoubt(cmp.Or(offline, hiddenFacts)))
 	if offline != nil {

@@ -81,7 +81,7 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 			"agent away, events unknown, services unknown, updates unknown, reboot unknown"},
 		"below a silent site": {func(s *healthScene) { s.machine.Connected, s.machine.Unreachable = false, true },
 			"agent unreachable, events unknown, services unknown, updates unknown, reboot unknown"},
-		"it refuses orders": {func(s *healthScene) { s.machine.Problem = "its disk is full" }, "agent connected"},
+		"it refuses orders": {func(s *healthScene) { s.machine.Problem = "its disk is full" }, "agent refuses orders"},
 		"a released overlord": {func(s *healthScene) {
 			old := errkind.Mark(errors.New("404"), errkind.NoService)
 			setReply(&s.rights, nil, old)
