@@ -202,9 +202,6 @@ var htmlTag = regexp.MustCompile(`(<[^>]*>|\s)+`)
 // awaitUpdate returns the words of a machine's visible page, once they have all texts.
 func (v *visitor) awaitUpdate(machine string, texts ...string) (words string) {
 	v.t.Helper()
-	raw := httptest.NewRequest("GET", "/machines/"+machine, nil)
-	raw.SetPathValue("name", machine)
-	raw.Header.Set("Accept", "text/event-stream")
 	defer func() {
 		if v.t.Failed() {
 			v.t.Logf("the page shows: %s", words)
@@ -212,11 +209,19 @@ func (v *visitor) awaitUpdate(machine string, texts ...string) (words string) {
 	}()
 
 	wait.Until(v.t, machine+" shows "+strings.Join(texts, "; "), func() bool {
-		page, _ := v.buildView(v.t.Context(), v.showMachine, v.newRequest(v.t.Context(), raw))
-		words = html.UnescapeString(htmlTag.ReplaceAllString(string(v.render(page.template, page.data)), " "))
+		words = html.UnescapeString(htmlTag.ReplaceAllString(v.readUpdate(machine), " "))
 		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(words, text) })
 	})
 	return words
+}
+
+// readUpdate returns the HTML of one update of a machine's visible page.
+func (v *visitor) readUpdate(machine string) string {
+	raw := httptest.NewRequest("GET", "/machines/"+machine, nil)
+	raw.SetPathValue("name", machine)
+	raw.Header.Set("Accept", "text/event-stream")
+	page, _ := v.buildView(v.t.Context(), v.showMachine, v.newRequest(v.t.Context(), raw))
+	return string(v.render(page.template, page.data))
 }
 
 func TestServicesAreProbedAtEveryLevelWithoutARecord(t *testing.T) {

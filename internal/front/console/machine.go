@@ -77,7 +77,7 @@ func (c *Console) showMachine(ctx context.Context, r *request) (view, error) {
 	if d.Connected {
 		d.Metrics = c.sampleMetrics(r, l, name)
 	}
-	d.Timeline, d.Gaps, d.Lack = c.readTimeline(ctx, name, d.Via != "")
+	d.Timeline, d.Gaps, d.Lack = c.readTimeline(ctx, name, d.Via != "", r.live)
 	v.data = d
 	return v, nil
 }

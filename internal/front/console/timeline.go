@@ -39,12 +39,18 @@ type foldedRuns struct {
 
 // readTimeline returns the recent jobs, events and changes of a machine, the newest first. After an error it still
 // returns those that it has.
-func (c *Console) readTimeline(ctx context.Context, name string, below bool) (line []moment, gaps []string, _ error) {
+func (c *Console) readTimeline(
+	ctx context.Context, name string, below, isLive bool,
+) (line []moment, gaps []string, _ error) {
 	events, lack := listEvents(ctx, c.conn, &apipb.EventsRequest{Target: name, Limit: maxRecents})
 	for _, e := range events {
 		line = append(line, moment{Time: *cmp.Or(momentOf(e.Time), new(time.Time)), Event: &e})
 	}
-	jobs, err := c.readJobs(ctx, name)
+	pages := 1 // The page must load quickly, so only its updates look further back.
+	if isLive {
+		pages = maxJobPages
+	}
+	jobs, err := c.readJobs(ctx, name, pages)
 	line, lack = append(line, jobs...), cmp.Or(lack, err)
 	if c.conn.CanAskInventory(ctx) == nil {
 		ask := &apipb.InventoryRequest{Machines: &apipb.ResolveRequest{Target: name, Delegate: below}}
@@ -59,10 +65,10 @@ func (c *Console) readTimeline(ctx context.Context, name string, below bool) (li
 }
 
 // readJobs returns the recent jobs of a machine. Its successful scheduled runs are folded into one entry.
-func (c *Console) readJobs(ctx context.Context, name string) (line []moment, err error) {
+func (c *Console) readJobs(ctx context.Context, name string, pages int) (line []moment, err error) {
 	runs := foldedRuns{Machine: name}
 	filter := client.JobFilter{Limit: 100, Search: &apipb.Search{Machine: name}}
-	for range maxJobPages {
+	for range pages {
 		var page []client.JobInfo
 		page, err = c.conn.Jobs(ctx, filter)
 		for _, job := range page {

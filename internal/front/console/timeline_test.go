@@ -82,6 +82,9 @@ func (p pastJob) add(t *testing.T, tx *store.Tx, at time.Time) (err error) {
 func (v *visitor) wantJobRows(path string, want ...[2]string) {
 	v.t.Helper()
 	_, page := v.get(path)
+	if machine, isMachine := strings.CutPrefix(path, "/machines/"); isMachine {
+		page = v.readUpdate(machine)
+	}
 	rows := regexp.MustCompile(`(?s)<li id="(?:job-|folded-runs).*?</li>`).FindAllString(page, -1)
 	fits := func(row string, want [2]string) bool {
 		return strings.Contains(row, `class="state `+want[0]+`"`) && strings.Contains(row, want[1])
@@ -107,7 +110,7 @@ func TestTimelineFoldsOnlySuccessfulRuns(t *testing.T) {
 	v.wantJobRows("/machines/m02",
 		[2]string{"ok", ">501 successful scheduled runs"}, [2]string{"failed", "old command"})
 	v.wantJobRows("/jobs?q=old", [2]string{"incomplete", "1 ok, 1 failed"})
-	if _, page := v.get("/machines/m01"); strings.Contains(page, "--hide-ok-runs") {
+	if strings.Contains(v.readUpdate("m01"), "--hide-ok-runs") {
 		t.Error("the timeline has all jobs, but refers to older ones")
 	}
 }
@@ -117,6 +120,13 @@ func TestTimelineSaysWhereItStopsReading(t *testing.T) {
 	f := fleettest.New(t, 2)
 	addPastJobs(t, f, slices.Repeat([]pastJob{{comment: "schedule base", isRun: true}}, 1010))
 	v := startConsole(t, Options{Conn: f.Conn})
-	v.wantJobRows("/machines/m01", [2]string{"ok", ">1,000 successful scheduled runs"})
+	if _, page := v.get("/machines/m01"); !strings.Contains(page, ">100 successful scheduled runs") {
+		t.Error("loading the page reads more than one page of jobs")
+	}
+
+	// An update gives the order for the graphs, which may be one of the 1,000 jobs.
+	if page := v.readUpdate("m01"); !regexp.MustCompile(`>(999|1,000) successful scheduled runs`).MatchString(page) {
+		t.Errorf("an update has not read 1,000 jobs:\n%s", page)
+	}
 	v.wantJobRows("/machines/m01", [2]string{"ok", "dominion job list m01 --hide-ok-runs"})
 }
