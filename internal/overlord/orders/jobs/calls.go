@@ -24,6 +24,7 @@ import (
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/job"
+	"dominion/internal/work/schedules"
 	"dominion/module"
 	"dominion/rollout"
 	"dominion/target"
@@ -282,6 +283,9 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 	}
 	if err := CheckExpiry(p.Order); err != nil {
 		return nil, err
+	}
+	if schedules.IsRun(p.Order.Job) { // A machine's history would fold the order as a scheduled run.
+		return nil, call.Errorf(call.Invalid, "the id %s is that of a scheduled run; use a UUIDv7", p.Order.Job)
 	}
 	m, ok := jm.Methods.Lookup(p.Order.Method)
 	if !ok {

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,6 +45,20 @@ func TestOrderExpiresAfterTheTolerance(t *testing.T) {
 			if err := CheckExpiry(&call.Order{Expiry: time.Now().Add(-age)}); call.CodeOf(err) != want {
 				t.Errorf("%s after the expiry: %v; want the code %v", age, err, want)
 			}
+		}
+	})
+}
+
+func TestOrderCannotPoseAsAScheduledRun(t *testing.T) {
+	onRig(t, func(t *testing.T, g *rig) {
+		id := call.NewJobID(time.Now())
+		_, err := g.plan(g.as("alice"), g.request(order{id: id, to: "m1"}), nil)
+		g.must(err)
+
+		id[6] = 0x80
+		_, err = g.plan(g.as("alice"), g.request(order{id: id, to: "m1"}), nil)
+		if call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), "scheduled run") {
+			t.Errorf("an order with the id of a run: %v; want a refusal", err)
 		}
 	})
 }

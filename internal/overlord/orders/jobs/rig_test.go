@@ -171,6 +171,7 @@ func (g *rig) certify(ca *pki.Authority, role pki.Role, name string) *tls.Certif
 
 // order describes a job. The zero value is a test.ping of alice that expires in an hour.
 type order struct {
+	id           call.JobID // The zero id stands for a new one.
 	method, args string
 	by           string
 	to           string        // These machines are reached directly.
@@ -201,8 +202,9 @@ func (g *rig) request(o order) *apipb.CallRequest {
 	issued := time.Now().Add(-o.age).Truncate(time.Millisecond)
 	salt, args := make([]byte, call.SaltSize), []byte(cmp.Or(o.args, "{}"))
 	signed, err := call.Sign(&call.Order{
-		Job: call.NewJobID(issued), Method: cmp.Or(o.method, "test.ping"), ArgsDigest: call.Digest(salt, args),
-		IssuedAt: issued, NotBefore: issued.Add(o.in), Expiry: issued.Add(time.Hour),
+		Job: cmp.Or(o.id, call.NewJobID(issued)), Method: cmp.Or(o.method, "test.ping"),
+		ArgsDigest: call.Digest(salt, args),
+		IssuedAt:   issued, NotBefore: issued.Add(o.in), Expiry: issued.Add(time.Hour),
 		Count: tree.Len(), Root: tree.Root(),
 	}, g.operators[by].PrivateKey.(*ecdsa.PrivateKey), g.operators[by].Leaf.Raw)
 	g.must(err)
