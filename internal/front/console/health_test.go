@@ -75,47 +75,69 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 		want   string // It has the checks that are not fine.
 	}{
 		"all is well": {func(*healthScene) {}, ""},
-		"no reply yet": {func(s *healthScene) { s.healthReader = &healthReader{name: "m1"} },
-			"events checking…, services checking…, updates checking…, reboot checking…, queued checking…"},
-		"offline": {func(s *healthScene) { s.machine.Connected = false },
-			"agent away, events unknown, services unknown, updates unknown, reboot unknown"},
-		"below a silent site": {func(s *healthScene) { s.machine.Connected, s.machine.Unreachable = false, true },
-			"agent unreachable, events unknown, services unknown, updates unknown, reboot unknown"},
+		"no reply yet": {
+			func(s *healthScene) { s.healthReader = &healthReader{name: "m1"} },
+			"events checking…, services checking…, updates checking…, reboot checking…, queued checking…",
+		},
+		"offline": {
+			func(s *healthScene) { s.machine.Connected = false },
+			"agent away, events unknown, services unknown, updates unknown, reboot unknown",
+		},
+		"below a silent site": {
+			func(s *healthScene) { s.machine.Connected, s.machine.Unreachable = false, true },
+			"agent unreachable, events unknown, services unknown, updates unknown, reboot unknown",
+		},
 		"it refuses orders": {func(s *healthScene) { s.machine.Problem = "its disk is full" }, "agent refuses orders"},
 		"a released overlord": {func(s *healthScene) {
 			old := errkind.Mark(errors.New("404"), errkind.NoService)
 			setReply(&s.rights, nil, old)
 			setReply(&s.services, nil, old)
 		}, "events unknown, services unknown, queued unknown"},
-		"no rights": {func(s *healthScene) { setReply(&s.rights, &apipb.ShowReadRightsResponse{}, nil) },
-			"events unknown, queued unknown"},
+		"no rights": {
+			func(s *healthScene) { setReply(&s.rights, &apipb.ShowReadRightsResponse{}, nil) },
+			"events unknown, queued unknown",
+		},
 		"events cannot be listed": {func(s *healthScene) { s.pulse.lack = errors.New("no store") }, "events unknown"},
-		"events are cut": {func(s *healthScene) { s.pulse.events = make([]document.Event, maxOpenEvents) },
-			"events unknown"},
+		"events are cut": {
+			func(s *healthScene) { s.pulse.events = make([]document.Event, maxOpenEvents) },
+			"events unknown",
+		},
 		"an event of several machines": {func(s *healthScene) { s.pulse.events[0].Machines = "m[1-2]" }, "events 1 open"},
-		"no systemd": {func(s *healthScene) { setReply(&s.services, &apipb.ProbeServicesResponse{}, nil) },
-			"services unknown"},
+		"no systemd": {
+			func(s *healthScene) { setReply(&s.services, &apipb.ProbeServicesResponse{}, nil) },
+			"services unknown",
+		},
 		"a service crashes in a loop": {func(s *healthScene) {
 			setReply(&s.services, &apipb.ProbeServicesResponse{Checked: true, Restarted: []string{"a.service"}}, nil)
 		}, "services 1 restarted"},
-		"old lists": {func(s *healthScene) { setReply(&s.updates, document.Inventory{Lists: newListsOfAge(9)}, nil) },
-			"updates unknown"},
-		"lists of unknown age": {func(s *healthScene) { setReply(&s.updates, document.Inventory{}, nil) },
-			"updates unknown"},
+		"old lists": {
+			func(s *healthScene) { setReply(&s.updates, document.Inventory{Lists: newListsOfAge(9)}, nil) },
+			"updates unknown",
+		},
+		"lists of unknown age": {
+			func(s *healthScene) { setReply(&s.updates, document.Inventory{}, nil) },
+			"updates unknown",
+		},
 		"frozen lists": {func(s *healthScene) {
 			doc, _ := s.updates.load()
 			doc.Lists.Frozen = []string{"m1"}
 		}, "updates unknown"},
-		"updates by old lists": {func(s *healthScene) { setReply(&s.updates, document.Inventory{Items: items}, nil) },
-			"updates 1 waiting"},
-		"a stale report": {func(s *healthScene) { setReply(&s.reboot, document.Inventory{InventoryGaps: stale}, nil) },
-			"reboot unknown"},
+		"updates by old lists": {
+			func(s *healthScene) { setReply(&s.updates, document.Inventory{Items: items}, nil) },
+			"updates 1 waiting",
+		},
+		"a stale report": {
+			func(s *healthScene) { setReply(&s.reboot, document.Inventory{InventoryGaps: stale}, nil) },
+			"reboot unknown",
+		},
 		"no report": {func(s *healthScene) {
 			gaps := document.InventoryGaps{Unknown: map[string]string{"m1": "none yet"}}
 			setReply(&s.reboot, document.Inventory{InventoryGaps: gaps}, nil)
 		}, "reboot unknown"},
-		"a wanted reboot": {func(s *healthScene) { setReply(&s.reboot, document.Inventory{Items: items}, nil) },
-			"reboot required"},
+		"a wanted reboot": {
+			func(s *healthScene) { setReply(&s.reboot, document.Inventory{Items: items}, nil) },
+			"reboot required",
+		},
 		"maintenance": {func(s *healthScene) { s.machine.Maintenance = &document.Maintenance{} }, "maintenance in force"},
 
 		"a job awaits it":          {openJob("test.ping", "m1", 2), "queued 1 job"},
@@ -192,7 +214,8 @@ func startProbedAgent(t *testing.T, f *fleettest.Fleet, cfg minion.Config, read 
 
 func readFailedNginx(context.Context) probe.Report {
 	return probe.Report{Outcome: probe.Checked, Services: []probe.Service{
-		{Name: "nginx.service", IsFailed: true}, {Name: "loop.service", Restarts: 3, UpSeconds: 2},
+		{Name: "nginx.service", IsFailed: true},
+		{Name: "loop.service", Restarts: 3, UpSeconds: 2},
 		{Name: "calm.service", Restarts: 1, UpSeconds: 86400},
 	}}
 }

@@ -173,7 +173,9 @@ func listJoiningSituations() []situation {
 		},
 		prepare: func(tr *trial) {
 			address := strings.TrimSpace(string(rt.Must(os.ReadFile(filepath.Join(tr.State, "boot_address")))))
-			rt.Must(http.Get("http://" + address + "/boot/ipxe?mac=52:54:00:00:00:02")).Body.Close()
+			if resp, err := http.Get("http://" + address + "/boot/ipxe?mac=52:54:00:00:00:02"); err == nil {
+				resp.Body.Close()
+			}
 		},
 		command: "node approve n0000", page: "/joining", route: "/joining/approve", button: "Approve", asks: true,
 		says: "^approved n0000$", state: "audit list --action node.approve", want: "n0000",
