@@ -142,7 +142,9 @@ func (tr *trial) readState(s situation) []string {
 	if s.afterwards != nil {
 		s.afterwards(tr)
 	}
-	return normalise(strings.Split(tr.awaitOutput(s.state, s.want), "\n"))
+	lines := normalise(strings.Split(tr.awaitOutput(s.state, s.want), "\n"))
+	slices.Sort(lines) // Certificates of the same second come in any order.
+	return lines
 }
 
 var (
@@ -274,9 +276,11 @@ func TestFleetButtonsDoWhatTheirCommandsDo(t *testing.T) {
 	browser := startBrowser(t)
 	browser.failOnErrors()
 	var tabInUse sync.Mutex
-	for _, s := range listSituations() {
-		t.Run(s.name, func(t *testing.T) {
+	for i, s := range listSituations() {
+		verb, _, _ := strings.Cut(s.name, " ") // The test's name is a part of the overlord's socket, so it is short.
+		t.Run(fmt.Sprint(verb, i), func(t *testing.T) {
 			t.Parallel()
+			t.Log(s.name)
 			typed := startTrial(t, s)
 			want := typed.runCommand(s)
 			said := strings.Join(slices.Concat(want.lines, want.warnings), "\n")
