@@ -21,6 +21,8 @@ import (
 const (
 	maxQueued     = 100 // So many open jobs of a machine are asked for.
 	maxCheckLines = 5
+
+	localMaintenance = "dominion.maintenance" // Agents give this name to the event of their own maintenance.
 )
 
 // The levels of a check. They are also classes of console.css.
@@ -119,7 +121,10 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	}
 	add("updates", "Security updates", h.checkUpdates(offline))
 	add("reboot", "Reboot", h.checkReboot(offline))
-	add("maintenance", "Maintenance", checkMaintenance(m.Maintenance))
+	add("maintenance", "Maintenance", checkMaintenance(m, p).withDoubt(cmp.Or(offline, findEventDoubt(p), hiddenFacts)))
+	if m.Via != "" && hiddenJobs == nil {
+		hiddenJobs = errors.New("orders that were given at its own overlord are listed only there")
+	}
 	add("queued", "Queued work", h.checkJobs().withDoubt(hiddenJobs))
 	return all
 }
@@ -140,11 +145,23 @@ func (h *healthReader) findHidden() (facts, jobs error) {
 	return facts, jobs
 }
 
+// findEventDoubt says why the list of open events may be incomplete.
+func findEventDoubt(p *pulse) error {
+	if len(p.events) == maxOpenEvents {
+		return errors.New("the fleet has too many open events")
+	}
+	return p.lack
+}
+
+func isAbout(e document.Event, machine string) bool {
+	return e.Machine == machine || target.Contains(e.Machines, machine)
+}
+
 func checkEvents(machine string, p *pulse) check {
 	level := levelWarning
 	var lines []checkLine
 	for _, e := range p.events {
-		if e.Machine != machine && !target.Contains(e.Machines, machine) {
+		if !isAbout(e, machine) {
 			continue
 		}
 		if e.Level == event.Critical {
@@ -154,10 +171,7 @@ func checkEvents(machine string, p *pulse) check {
 		lines = append(lines, checkLine{Name: e.Name, Link: "/events", Text: text, Time: e.Since})
 	}
 
-	doubt := p.lack
-	if len(p.events) == maxOpenEvents {
-		doubt = errors.New("the fleet has too many open events")
-	}
+	doubt := findEventDoubt(p)
 	if len(lines) == 0 {
 		return newCheck(levelOK, "none open").withDoubt(doubt)
 	}
@@ -190,6 +204,8 @@ func (h *healthReader) checkServices() check {
 	return newCheck(levelOK, "none failed")
 }
 
+var byLastScan = checkLine{Text: "at its last scan, which can be some minutes old"}
+
 // findInventoryDoubt says why a section may not be the present state of a machine.
 func findInventoryDoubt(doc document.Inventory, machine string) error {
 	if why, isUnknown := doc.Unknown[machine]; isUnknown {
@@ -208,7 +224,7 @@ func (h *healthReader) checkUpdates(offline error) check {
 		doubt = errors.New("its package lists are over a week old, frozen, or of unknown age")
 	}
 	if len(doc.Items) == 0 {
-		return newCheck(levelOK, "none waiting").withDoubt(doubt)
+		return newCheck(levelOK, "none waiting", byLastScan).withDoubt(doubt)
 	}
 
 	all := link("/inventory", "target", h.name, "section", inventory.Security)
@@ -223,7 +239,7 @@ func (h *healthReader) checkReboot(offline error) check {
 	doc, err := h.reboot.load()
 	doubt := cmp.Or(err, findInventoryDoubt(doc, h.name), offline)
 	if len(doc.Items) == 0 {
-		return newCheck(levelOK, "not required").withDoubt(doubt)
+		return newCheck(levelOK, "not required", byLastScan).withDoubt(doubt)
 	}
 
 	var lines []checkLine
@@ -233,11 +249,22 @@ func (h *healthReader) checkReboot(offline error) check {
 	return newCheck(levelWarning, "required", lines...).withDoubt(doubt)
 }
 
-func checkMaintenance(m *document.Maintenance) check {
-	if m == nil {
-		return newCheck(levelOK, "none")
+// checkMaintenance knows of a maintenance that root has set on the machine only by its event.
+func checkMaintenance(m machinelist.Machine, p *pulse) check {
+	var lines []checkLine
+	if m.Maintenance != nil {
+		lines = append(lines, checkLine{Text: "It is " + m.Maintenance.String() + "."})
 	}
-	return newCheck(levelWarning, "in force", checkLine{Text: "It is " + m.String() + "."})
+	for _, e := range p.events {
+		if e.Name == localMaintenance && isAbout(e, m.Name) {
+			lines = append(lines, checkLine{Text: e.Text})
+		}
+	}
+
+	if len(lines) == 0 {
+		return newCheck(levelOK, "none now")
+	}
+	return newCheck(levelWarning, "in force", lines...)
 }
 
 func (h *healthReader) checkJobs() check {
@@ -264,8 +291,9 @@ func (h *healthReader) checkJobs() check {
 // describeQueued reports whether an open job of a machine may still lack that machine's result.
 func describeQueued(j client.JobInfo, machine string) (note string, isQueued bool) {
 	waiting, _ := target.Unfold(j.Waiting) // The client has validated the answer.
+	hasResult := slices.Contains([]string{"ok", "failed", "unreachable", "skipped"}, j.Outcome)
 	switch {
-	case j.Method == watchMethod:
+	case j.Method == watchMethod, hasResult:
 		return "", false
 	case j.Starts.After(time.Now()):
 		return ", starts later", true

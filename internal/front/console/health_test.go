@@ -77,30 +77,34 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 		"all is well": {func(*healthScene) {}, ""},
 		"no reply yet": {
 			func(s *healthScene) { s.healthReader = &healthReader{name: "m1"} },
-			"events checking…, services checking…, updates checking…, reboot checking…, queued checking…",
+			"events checking…, services checking…, updates checking…, reboot checking…, " +
+				"maintenance checking…, queued checking…",
 		},
 		"offline": {
 			func(s *healthScene) { s.machine.Connected = false },
-			"agent away, events unknown, services unknown, updates unknown, reboot unknown",
+			"agent away, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
 		},
 		"below a silent site": {
 			func(s *healthScene) { s.machine.Connected, s.machine.Unreachable = false, true },
-			"agent unreachable, events unknown, services unknown, updates unknown, reboot unknown",
+			"agent unreachable, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
 		},
 		"it refuses orders": {func(s *healthScene) { s.machine.Problem = "its disk is full" }, "agent refuses orders"},
 		"a released overlord": {func(s *healthScene) {
 			old := errkind.Mark(errors.New("404"), errkind.NoService)
 			setReply(&s.rights, nil, old)
 			setReply(&s.services, nil, old)
-		}, "events unknown, services unknown, queued unknown"},
+		}, "events unknown, services unknown, maintenance unknown, queued unknown"},
 		"no rights": {
 			func(s *healthScene) { setReply(&s.rights, &apipb.ShowReadRightsResponse{}, nil) },
-			"events unknown, queued unknown",
+			"events unknown, maintenance unknown, queued unknown",
 		},
-		"events cannot be listed": {func(s *healthScene) { s.pulse.lack = errors.New("no store") }, "events unknown"},
+		"events cannot be listed": {
+			func(s *healthScene) { s.pulse.lack = errors.New("no store") },
+			"events unknown, maintenance unknown",
+		},
 		"events are cut": {
 			func(s *healthScene) { s.pulse.events = make([]document.Event, maxOpenEvents) },
-			"events unknown",
+			"events unknown, maintenance unknown",
 		},
 		"an event of several machines": {func(s *healthScene) { s.pulse.events[0].Machines = "m[1-2]" }, "events 1 open"},
 		"no systemd": {
@@ -139,6 +143,13 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 			"reboot required",
 		},
 		"maintenance": {func(s *healthScene) { s.machine.Maintenance = &document.Maintenance{} }, "maintenance in force"},
+		"a maintenance on the machine": {func(s *healthScene) {
+			s.pulse.events = []document.Event{{Machine: "m1", Name: rules.OwnPrefix + "maintenance"}}
+		}, "events 1 open, maintenance in force"},
+		"below a site": {func(s *healthScene) { s.machine.Via = "site1" }, "queued unknown"},
+		"a timed job has dropped it": {func(s *healthScene) {
+			setReply(&s.jobs, []client.JobInfo{{Starts: time.Now().Add(time.Hour), Outcome: "failed"}}, nil)
+		}, ""},
 
 		"a job awaits it":          {openJob("test.ping", "m1", 2), "queued 1 job"},
 		"a job awaits another":     {openJob("test.ping", "m2", 2), ""},
