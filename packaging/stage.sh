@@ -30,5 +30,5 @@ find docs examples contrib -name __pycache__ -prune -o -type f -print | while re
 	[ ! -x "$file" ] || chmod 755 "$doc/$file"
 done
 # The manual links to these pages for contributors.
-find CONTRIBUTING.md confd/DESIGN.md internal/*/*.md internal/*/*/*.md |
+find CONTRIBUTING.md confd/DESIGN.md internal/*/*.md internal/*/*/*.md internal/overlord/*/*/*.md |
 	while read -r page; do put "$doc/$page" <"$page"; done
