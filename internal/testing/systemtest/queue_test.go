@@ -38,6 +38,7 @@ func TestFleetQueuedCallsUndoNoNewerOnes(t *testing.T) {
 		b.Do("sh", "-ec", `for u in ann bob eve; do useradd -m -p x -d /srv/$u $u; done
 printf '[Service]\nExecStart=/bin/sleep 1000\n' >/etc/systemd/system/app.service
 ln -s app.service /etc/systemd/system/alias.service; systemctl daemon-reload
+install -D -m 644 /dev/null /etc/ssh/sshd_config
 install -d -m 700 -o bob /srv/bob/.ssh; systemctl stop boot-minion.service`)
 		home.await(0)
 		s.root.do("map build")
