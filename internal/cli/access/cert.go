@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -13,6 +14,7 @@ import (
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
+	"dominion/internal/trust/pki"
 	"dominion/internal/work/mistake"
 )
 
@@ -177,6 +179,11 @@ func (a *app) certListCmd() (cmd *cobra.Command) {
 			}
 			if err := a.listCerts("certificates", docs); err != nil {
 				return err
+			}
+
+			isNamedOverlord := func(c document.Cert) bool { return c.Name == req.Name && c.Role == string(pki.Overlord) }
+			if slices.ContainsFunc(docs, isNamedOverlord) { // The top signs for the overlords of every level.
+				return nil
 			}
 
 			// This overlord may have old certificates of a machine that is now at a site, so the whole name is listed.
