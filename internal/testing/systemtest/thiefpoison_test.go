@@ -127,6 +127,7 @@ func (f *forger) forgeMessage(m protoreflect.Message, isInvented bool, depth int
 
 		switch {
 		case isNew && (field.Name() == "unknown" || isDelicate(field.Message())): // The command would stop at these.
+		case isNew && field.Name() == "owners" && !f.forgery.omitsNumbers: // A site's machine ends most commands.
 		case field.IsMap():
 			f.forgeMap(m.Mutable(field).Map(), field)
 		case field.IsList() && (field.Message() != nil || field.Kind() == protoreflect.StringKind):
