@@ -58,7 +58,7 @@ func TestRestoreOnEmptyHost(t *testing.T) {
 
 	n.MoveAddress(server.Box, spare.Box)
 	web2.run("sudo systemctl start dominion-minion")
-	spare.await("sudo dominion status | grep '3 connected'")
+	spare.await("sudo dominion status | grep '4 connected of 4'")
 	web1.exits(1, bobOrders)
 	spare.run("sudo dominion recover; sudo dominion recover --confirm", job)
 	web1.exits(1, bobOrders, "revoked")
