@@ -35,7 +35,8 @@ func sameSource(a, b string) bool {
 		return path.Clean(source)
 	}
 	_, withoutHelper, hasHelper := strings.Cut(b, "#") // The kernel shows sshfs#host:/srv as host:/srv.
-	return resolve(a) == resolve(b) || hasHelper && resolve(a) == resolve(withoutHelper)
+	isSameWithoutHelper := hasHelper && resolve(a) == resolve(withoutHelper)
+	return resolve(a) == resolve(b) || isSameWithoutHelper
 }
 
 // isLoopOf reports whether device is a loop device for an image file.

@@ -117,7 +117,8 @@ func (m machine) checkWriters(r *keyring, gids []uint32, path string) error {
 		return err
 	}
 	st := info.Sys().(*syscall.Stat_t)
-	isOpen := st.Uid != 0 && st.Uid != r.user.UID || st.Mode&syscall.S_IWOTH != 0
+	hasOtherOwner := st.Uid != 0 && st.Uid != r.user.UID
+	isOpen := hasOtherOwner || st.Mode&syscall.S_IWOTH != 0
 
 	if st.Mode&syscall.S_IWGRP != 0 {
 		isLocal, hasOthers := m.describeGroup(st.Gid, r.user)

@@ -35,7 +35,8 @@ func SetMode(f *os.File, mode fs.FileMode, isDefault bool) error {
 
 	has := info.Mode() & modeBits
 	hasMoreReaders := has&^mode&sharedRead != 0
-	if has == mode || isDefault && !hasMoreReaders {
+	isGoodEnough := isDefault && !hasMoreReaders
+	if has == mode || isGoodEnough {
 		return nil
 	}
 	return fmt.Errorf("%w: the mode would be %04o instead of %04o; if that will do, ask for that mode",

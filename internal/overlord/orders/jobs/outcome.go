@@ -40,7 +40,8 @@ func (jm *Manager) readOutcome(ctx context.Context, j store.Job, machine machine
 	var outcomes []string
 	for name, renamed := range machine {
 		isObsolete := !renamed.IsZero() && j.Created.After(renamed)
-		if isObsolete || view != nil && !slices.Contains(view.machines, name) {
+		isHidden := view != nil && !slices.Contains(view.machines, name)
+		if isObsolete || isHidden {
 			continue
 		}
 		groups, err := jm.Storage.DB.OutcomesWithLate(ctx, j.ID, name)
