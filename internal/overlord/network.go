@@ -17,7 +17,7 @@ import (
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/readrights"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/provision/wire"
@@ -40,7 +40,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
-		joins := r.URL.Path == hosts.PathKeys && serving.Bearer(r) != ""
+		joins := r.URL.Path == standbyhosts.PathKeys && serving.Bearer(r) != ""
 		switch held := o.Storage.CheckNotHeld(); {
 		case serving.IsProbe(r):
 			probe.ServeHTTP(w, r)
@@ -50,10 +50,10 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 			http.Error(w, call.DetailOf(held), http.StatusConflict)
 		case held != nil && enrols: // tokens and rules of approval are the backup's
 			serving.RefuseRequest(w, r, held)
-		case enrols, r.URL.Path == install.Path, hosts.ProgramPath().MatchString(r.URL.Path),
+		case enrols, r.URL.Path == install.Path, standbyhosts.ProgramPath().MatchString(r.URL.Path),
 			roster.PathShape().MatchString(r.URL.Path):
 			stranger.ServeHTTP(w, r)
-		case r.URL.Path == hosts.PathKeys:
+		case r.URL.Path == standbyhosts.PathKeys:
 			o.hosts.ServeKeys(w, r)
 		case strings.HasPrefix(r.URL.Path, wire.Path):
 			node.ServeHTTP(w, r)

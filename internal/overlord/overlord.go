@@ -31,9 +31,9 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
-	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/overview"
 	"dominion/internal/overlord/server/recovery"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
@@ -76,7 +76,7 @@ type Overlord struct {
 	ephemeral   *ephemeral.Keeper
 	cluster     *confddata.Keeper
 	nodes       *provisioning.Service
-	hosts       *hosts.Host
+	hosts       *standbyhosts.Host
 	certs       *certs.Manager
 	uplink      *uplink.Link
 	recovery    *recovery.Service
@@ -99,7 +99,7 @@ func Run(ctx context.Context, cfg settings.Config, log *slog.Logger) (err error)
 		switch err = runOnce(ctx, &cfg, rl, log); {
 		case ctx.Err() != nil:
 			return err
-		case errors.Is(err, hosts.ErrTakenOver):
+		case errors.Is(err, standbyhosts.ErrTakenOver):
 			log.Warn("another host of this overlord has taken over; this one writes nothing more, and stands by", "name", cfg.Name)
 		case errors.Is(err, recovery.ErrRestored):
 			log.Warn("starting again, to hold the open jobs", "name", cfg.Name)
@@ -118,7 +118,7 @@ func runOnce(ctx context.Context, config *settings.Config, rl *reloads, log *slo
 			return err
 		}
 		config.Listen = ln.Addr().String() // keep the port when this host stands by again
-		ln = hosts.NewPort(ln)
+		ln = standbyhosts.NewPort(ln)
 	}
 	stopChecking := rl.checkUntilActive(ctx, log)
 	o, err := open(ctx, cfg, rl, log, ln)
@@ -213,7 +213,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	g.Go(func() error {
 		<-gctx.Done()
 		grace := time.Duration(o.Config.Grace)
-		if err := context.Cause(gctx); errors.Is(err, hosts.ErrTakenOver) || errors.Is(err, hosts.ErrCutOff) || errors.Is(err, recovery.ErrRestored) {
+		if err := context.Cause(gctx); errors.Is(err, standbyhosts.ErrTakenOver) || errors.Is(err, standbyhosts.ErrCutOff) || errors.Is(err, recovery.ErrRestored) {
 			grace = 0 // this host cannot store anything more, or must send nothing more
 		}
 		o.Log.Info("stopping", "grace", grace.String(), "jobs", o.jobs.Table.Count())
@@ -222,7 +222,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 		return nil
 	})
 	err = g.Wait()
-	if errors.Is(err, hosts.ErrCutOff) {
+	if errors.Is(err, standbyhosts.ErrCutOff) {
 		o.alerts.SendLastAlert(ctx, err)
 	}
 	o.Background.Wait()

@@ -25,12 +25,12 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
-	"dominion/internal/overlord/server/hosts"
 	"dominion/internal/overlord/server/overview"
 	"dominion/internal/overlord/server/policyapi"
 	"dominion/internal/overlord/server/previews"
 	"dominion/internal/overlord/server/recovery"
 	"dominion/internal/overlord/server/retention"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
@@ -112,7 +112,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = confddata.New(co, o.access)
-	o.hosts = hosts.New(co, o.access, m, o.serveSession)
+	o.hosts = standbyhosts.New(co, o.access, m, o.serveSession)
 	o.nodes = provisioning.New(co, o.access, o.targets, o.files, o.jobs, o.events, o.hosts.ListForNode)
 	o.certs = certs.New(co, certs.Parts{
 		Access: o.access, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/server/backupstatus"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
@@ -170,7 +170,7 @@ func TestHostThatWasTakenOverGivesNoGrace(t *testing.T) {
 	t.Parallel()
 	o := openIdle(t, freshConfig(t))
 	ctx, stop := context.WithCancelCause(t.Context())
-	stop(hosts.ErrTakenOver)
+	stop(standbyhosts.ErrTakenOver)
 	err := o.run(ctx, listenOnLoopback(t), listenOnLoopback(t), nil, nil)
 	if o.log.count("msg=stopping grace=0s") != 1 {
 		t.Errorf("it waits for running calls, and ends with %v", err)

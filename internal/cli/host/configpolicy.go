@@ -17,7 +17,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/minion"
 	"dominion/internal/modules/site"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/trust/policy"
@@ -26,7 +26,7 @@ import (
 
 // checkOverlordPolicy checks the policy of an overlord's configuration. file is the name to show.
 func (a *app) checkOverlordPolicy(ctx context.Context, file string, cfg settings.Config) error {
-	warnings, err := hosts.PolicyWarningsOf(cfg)
+	warnings, err := standbyhosts.PolicyWarningsOf(cfg)
 	if err != nil {
 		return a.showPolicyWarnings(file, nil, err)
 	}

@@ -24,7 +24,7 @@ import (
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
@@ -68,7 +68,7 @@ func newSite(t *testing.T) *site {
 	ek := events.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	cm := New(co, Parts{
-		Access: ac, Events: ek, Hosts: hosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: eventrules.New(co, ac, tr),
+		Access: ac, Events: ek, Hosts: standbyhosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: eventrules.New(co, ac, tr),
 		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 

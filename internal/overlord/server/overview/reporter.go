@@ -10,7 +10,7 @@ import (
 	"dominion/internal/overlord/monitoring/events"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/routes"
 )
@@ -20,7 +20,7 @@ type ReporterParts struct {
 	Access *access.Control
 	Certs  *certs.Manager
 	Events *events.Keeper
-	Hosts  *hosts.Host
+	Hosts  *standbyhosts.Host
 	Jobs   *jobs.Manager
 	Nodes  *provisioning.Service
 	Routes *routes.Router

@@ -21,7 +21,7 @@ import (
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/delivery"
@@ -39,7 +39,7 @@ var ErrRestored = errors.New("the store was restored from a backup")
 type Parts struct {
 	Access   *access.Control
 	Certs    *certs.Manager
-	Hosts    *hosts.Host
+	Hosts    *standbyhosts.Host
 	Jobs     *jobs.Manager
 	Nodes    *provisioning.Service
 	Presence *presence.Watcher

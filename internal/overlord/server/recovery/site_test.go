@@ -28,7 +28,7 @@ import (
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/server/uplink"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
@@ -70,7 +70,7 @@ func newSite(t *testing.T) *site {
 	rt := routes.New(co, ac, tr)
 	ek := events.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
-	hs := hosts.New(co, ac, m, nil)
+	hs := standbyhosts.New(co, ac, m, nil)
 	jm := jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck)
 	cm := certs.New(co, certs.Parts{
 		Access: ac, Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,

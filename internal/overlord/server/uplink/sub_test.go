@@ -31,7 +31,7 @@ import (
 	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/methods"
@@ -287,7 +287,7 @@ func newSub(t *testing.T) *sub {
 	p := Parts{
 		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: eventrules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
-		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck), Hosts: hosts.New(co, ac, m, nil),
+		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck), Hosts: standbyhosts.New(co, ac, m, nil),
 	}
 	p.Certs = certs.New(co, certs.Parts{
 		Access: ac, Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,

@@ -15,7 +15,7 @@ import (
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/orders/streams"
 	"dominion/internal/overlord/permissions/access"
-	"dominion/internal/overlord/server/hosts"
+	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/storage"
@@ -44,7 +44,7 @@ type Parts struct {
 	Certs     *certs.Manager
 	Events    *events.Keeper
 	Files     *files.Service
-	Hosts     *hosts.Host
+	Hosts     *standbyhosts.Host
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue
 	Routes    *routes.Router

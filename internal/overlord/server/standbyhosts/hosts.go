@@ -1,6 +1,6 @@
-// Package hosts lets several hosts run one overlord: they share keys, stand by and take over. It also
+// Package standbyhosts lets several hosts run one overlord: they share keys, stand by and take over. It also
 // serves the install line, which names all hosts.
-package hosts
+package standbyhosts
 
 import (
 	"crypto/tls"
