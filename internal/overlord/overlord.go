@@ -27,7 +27,7 @@ import (
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
-	"dominion/internal/overlord/orders/streams"
+	"dominion/internal/overlord/orders/terminals"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
@@ -71,7 +71,7 @@ type Overlord struct {
 	jobs        *jobs.Manager
 	rosters     *rosterapprovals.Keeper
 	annotations *annotations.Service
-	streams     *streams.Service
+	streams     *terminals.Service
 	presence    *presence.Watcher
 	ephemeral   *ephemeral.Keeper
 	cluster     *confddata.Keeper

@@ -21,7 +21,7 @@ import (
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
-	"dominion/internal/overlord/orders/streams"
+	"dominion/internal/overlord/orders/terminals"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/signon"
 	"dominion/internal/overlord/server/backupstatus"
@@ -109,7 +109,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})
 	o.annotations = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
-	o.streams = streams.New(co, o.jobs)
+	o.streams = terminals.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = confddata.New(co, o.access)
 	o.hosts = standbyhosts.New(co, o.access, m, o.serveSession)

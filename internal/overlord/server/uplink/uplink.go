@@ -13,7 +13,7 @@ import (
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/rosterapprovals"
 	"dominion/internal/overlord/orders/scheduler"
-	"dominion/internal/overlord/orders/streams"
+	"dominion/internal/overlord/orders/terminals"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/core"
@@ -50,7 +50,7 @@ type Parts struct {
 	Routes    *routes.Router
 	Rules     *eventrules.Keeper
 	Schedules *scheduler.Keeper
-	Streams   *streams.Service
+	Streams   *terminals.Service
 }
 
 // New returns a Link. An overlord without a parent needs one too.

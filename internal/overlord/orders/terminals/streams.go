@@ -1,9 +1,9 @@
-// Package streams carries terminals and tunnels between an operator and a machine, and through
+// Package terminals carries terminals and tunnels between an operator and a machine, and through
 // sub-overlords. The bytes are encrypted from end to end (package stream), so it only copies them.
 //
 // A stream belongs to an open job and follows that job's route. Policy, revocation and the audit log
 // apply to the job's order, and the machine ends the stream when the job is cancelled.
-package streams
+package terminals
 
 import (
 	"context"
