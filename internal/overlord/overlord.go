@@ -21,8 +21,8 @@ import (
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/rosterapprovals"
@@ -65,7 +65,7 @@ type Overlord struct {
 	routes      *routes.Router
 	events      *events.Keeper
 	alerts      *alerts.Service
-	rules       *eventrules.Keeper
+	rules       *sharedrules.Keeper
 	schedules   *scheduler.Keeper
 	files       *files.Service
 	jobs        *jobs.Manager

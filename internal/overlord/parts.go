@@ -14,8 +14,8 @@ import (
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -97,7 +97,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.routes = routes.New(co, o.access, o.targets)
 	o.events = events.New(co, o.targets)
 	o.alerts = alerts.New(co, o.access, o.targets, o.events)
-	o.rules = eventrules.New(co, o.access, o.targets)
+	o.rules = sharedrules.New(co, o.access, o.targets)
 	missed := cleanups.New(co, o.access, o.events)
 	o.schedules = scheduler.New(co, scheduler.Parts{
 		Access: o.access, Events: o.events, Methods: m, Routes: o.routes, Cleanups: missed,

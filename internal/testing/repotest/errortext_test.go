@@ -158,7 +158,7 @@ func TestSearchedWordsAreStillWritten(t *testing.T) {
 		"internal/machine/where/":                  {"|no machine is known ", "|version %s lacks "},
 		"internal/overlord/permissions/access/":    {" may not call "},
 		"internal/overlord/targeting/routes/":      {"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate"},
-		"internal/overlord/monitoring/eventrules/": {"|serial %d; %s|"},
+		"internal/overlord/monitoring/sharedrules/": {"|serial %d; %s|"},
 		"internal/overlord/targeting/targets/":     {"|no machine has the label ", "|left out, "},
 		"internal/store/":                          {"|(removed by audit redact)|"},
 		"internal/store/auditindex/":               {"|policy, for |", "| refusals before this one are not recorded)|", "|by |"},

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
@@ -44,7 +44,7 @@ type Parts struct {
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue
 	Routes    *routes.Router
-	Rules     *eventrules.Keeper
+	Rules     *sharedrules.Keeper
 	Schedules *scheduler.Keeper
 
 	// OnOperatorRemoved runs after dominion operator remove.

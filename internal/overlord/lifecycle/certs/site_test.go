@@ -17,8 +17,8 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -68,7 +68,7 @@ func newSite(t *testing.T) *site {
 	ek := events.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	cm := New(co, Parts{
-		Access: ac, Events: ek, Hosts: standbyhosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: eventrules.New(co, ac, tr),
+		Access: ac, Events: ek, Hosts: standbyhosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: sharedrules.New(co, ac, tr),
 		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 

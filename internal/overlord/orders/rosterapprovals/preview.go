@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/eventrules"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
@@ -25,7 +25,7 @@ import (
 // Preview serves dominion.v1.RosterPreviewService. All fields are required.
 type Preview struct {
 	Keeper    *Keeper
-	Rules     *eventrules.Keeper
+	Rules     *sharedrules.Keeper
 	Schedules *scheduler.Keeper
 }
 

@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/monitoring/alerts"
-	"dominion/internal/overlord/monitoring/eventrules"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/server/policyapi"
@@ -23,7 +23,7 @@ import (
 type API struct {
 	targets.GroupPreview
 	annotations.LabelPreview
-	eventrules.RulePreview
+	sharedrules.RulePreview
 	scheduler.SchedulePreview
 	*alerts.DestinationPreview
 	*policyapi.PolicyPreview
@@ -31,13 +31,13 @@ type API struct {
 
 // New returns an API.
 func New(
-	tr *targets.Resolver, ms *annotations.Service, rk *eventrules.Keeper,
+	tr *targets.Resolver, ms *annotations.Service, rk *sharedrules.Keeper,
 	sk *scheduler.Keeper, as *alerts.Service, ra policyapi.API,
 ) API {
 	return API{
 		GroupPreview:       targets.GroupPreview{Resolver: tr},
 		LabelPreview:       annotations.LabelPreview{Service: ms},
-		RulePreview:        eventrules.RulePreview{Keeper: rk},
+		RulePreview:        sharedrules.RulePreview{Keeper: rk},
 		SchedulePreview:    scheduler.SchedulePreview{Keeper: sk},
 		DestinationPreview: alerts.NewDestinationPreview(as),
 		PolicyPreview:      policyapi.NewPolicyPreview(ra),

@@ -21,8 +21,8 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/lifecycle/provisioning"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -74,7 +74,7 @@ func newSite(t *testing.T) *site {
 	jm := jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck)
 	cm := certs.New(co, certs.Parts{
 		Access: ac, Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,
-		Rules:     eventrules.New(co, ac, tr),
+		Rules:     sharedrules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 
 		OnOperatorRemoved: func(context.Context, string) {},

@@ -23,8 +23,8 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -285,7 +285,7 @@ func newSub(t *testing.T) *sub {
 	ek := events.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	p := Parts{
-		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: eventrules.New(co, ac, tr),
+		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: sharedrules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck), Hosts: standbyhosts.New(co, ac, m, nil),
 	}

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/monitoring/eventrules"
 	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/rosterapprovals"
@@ -48,7 +48,7 @@ type Parts struct {
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue
 	Routes    *routes.Router
-	Rules     *eventrules.Keeper
+	Rules     *sharedrules.Keeper
 	Schedules *scheduler.Keeper
 	Streams   *terminals.Service
 }

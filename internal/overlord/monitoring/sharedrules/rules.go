@@ -1,5 +1,5 @@
-// Package eventrules keeps the event rules that operators sign for groups, and sends them to the machines.
-package eventrules
+// Package sharedrules keeps the event rules that operators sign for groups, and sends them to the machines.
+package sharedrules
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package eventrules
+package sharedrules
 
 import (
 	"context"
