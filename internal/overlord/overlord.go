@@ -21,7 +21,7 @@ import (
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -63,7 +63,7 @@ type Overlord struct {
 	signOn      *signon.Service
 	targets     *targets.Resolver
 	routes      *routes.Router
-	events      *events.Keeper
+	events      *eventstore.Keeper
 	alerts      *alerts.Service
 	rules       *sharedrules.Keeper
 	schedules   *scheduler.Keeper

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -95,7 +95,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.signOn = signon.New(co, o.access)
 	o.targets = targets.New(co, o.access)
 	o.routes = routes.New(co, o.access, o.targets)
-	o.events = events.New(co, o.targets)
+	o.events = eventstore.New(co, o.targets)
 	o.alerts = alerts.New(co, o.access, o.targets, o.events)
 	o.rules = sharedrules.New(co, o.access, o.targets)
 	missed := cleanups.New(co, o.access, o.events)

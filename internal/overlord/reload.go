@@ -14,7 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/minion"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/reload"
@@ -131,17 +131,17 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 		for _, why := range agent.Refused {
 			why = "the overlord's own agent: " + why
 			out.Refused = append(out.Refused, why)
-			warn(events.SubjectAgent, why)
+			warn(eventstore.SubjectAgent, why)
 		}
 		out.Warnings = append(out.Warnings, agent.Warnings...)
 	}
 	restart, err := o.reloadConfig()
 	if err != nil {
 		out.Refused = append(out.Refused, err.Error())
-		warn(events.SubjectConfig, err.Error()+"; once the file is right, run: dominion reload")
+		warn(eventstore.SubjectConfig, err.Error()+"; once the file is right, run: dominion reload")
 	}
 	for _, text := range restart {
-		warn(events.SubjectConfig, text)
+		warn(eventstore.SubjectConfig, text)
 	}
 	out.Warnings = slices.Concat(out.Warnings, restart, o.signOn.EmptyTeams(), o.signOn.FindMistakes())
 	o.reloads.mu.Lock()

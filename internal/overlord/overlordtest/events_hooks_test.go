@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -30,7 +30,7 @@ func TestHooksGetTheEventsOfAMachineInOrder(t *testing.T) {
 	if err := os.WriteFile(dir+"/event/note", []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	keeper := events.New(co, nil)
+	keeper := eventstore.New(co, nil)
 	keeper.PrepareHooks()
 	keeper.Hooks.Timeout = wait.Patience
 	err := co.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {

@@ -13,7 +13,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -24,7 +24,7 @@ func TestNoticeKeepsOneEventOpenWhileItIsAProblem(t *testing.T) {
 	t.Parallel()
 	co := coretest.Open(t)
 	co.IsSettled.Store(true)
-	keeper := events.New(co, nil)
+	keeper := eventstore.New(co, nil)
 	for _, step := range []struct {
 		level, text string
 		restart     bool
@@ -40,7 +40,7 @@ func TestNoticeKeepsOneEventOpenWhileItIsAProblem(t *testing.T) {
 	} {
 		if step.restart {
 			co.Metrics = prometheus.NewRegistry()
-			keeper = events.New(co, nil)
+			keeper = eventstore.New(co, nil)
 		}
 		err := keeper.RaiseNotices(t.Context(), []*apipb.Notice{{
 			Subject: "backup", Level: step.level,
@@ -75,7 +75,7 @@ func TestOwnEventsOfOneMillisecondAreAllKept(t *testing.T) {
 	for _, level := range levels {
 		co.Metrics = prometheus.NewRegistry()
 		news := []store.Event{{Name: "flaps", Level: int(level), Since: now}}
-		if err := events.New(co, nil).RaiseOwn(t.Context(), news, now); err != nil {
+		if err := eventstore.New(co, nil).RaiseOwn(t.Context(), news, now); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -88,7 +88,7 @@ func TestOwnEventsOfOneMillisecondAreAllKept(t *testing.T) {
 func TestSecondProblemOfASubjectIsANewEvent(t *testing.T) {
 	t.Parallel()
 	co := coretest.Open(t)
-	keeper := events.New(co, nil)
+	keeper := eventstore.New(co, nil)
 	chat := &apipb.Notice{Subject: "alerts", Level: apipb.NoticeWarning, Text: "chat fails"}
 	mail := &apipb.Notice{Subject: "alerts", Level: apipb.NoticeWarning, Text: "mail fails"}
 	for want, notices := range [][]*apipb.Notice{nil, {chat}, {chat, mail}, {mail}} {
@@ -111,9 +111,9 @@ func TestProgramThatFailsShowsInStatus(t *testing.T) {
 	t.Parallel()
 	co := coretest.Open(t)
 	co.Config.Hooks.Dir = t.TempDir()
-	keeper := events.New(co, nil)
+	keeper := eventstore.New(co, nil)
 	keeper.PrepareHooks()
-	dir := keeper.Hooks.Dir(events.PointEvent)
+	dir := keeper.Hooks.Dir(eventstore.PointEvent)
 	err := errors.Join(os.Mkdir(dir, 0o700), os.Symlink("/bin/false", dir+"/page"),
 		co.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 			return metatest.Set(t.Context(), tx, "events_hooked", "0")

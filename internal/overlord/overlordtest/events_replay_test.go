@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -17,7 +17,7 @@ import (
 func TestLastEventIsTrueAfterANewFeed(t *testing.T) {
 	t.Parallel()
 	co := coretest.Open(t)
-	keeper, began := events.New(co, nil), time.Now().Add(-time.Hour)
+	keeper, began := eventstore.New(co, nil), time.Now().Add(-time.Hour)
 	disk := event.Event{Index: 0, Name: "disk", Level: event.Critical, Time: began, Since: began}
 	load := event.Event{Index: 1, Name: "load", Level: event.Warning, Time: began, Since: began}
 	report := func(feed string, list ...event.Event) {

@@ -9,14 +9,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/coretest"
 )
 
 func TestEventOfANoticeFollowsItsNamesWithoutAStorm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		co := coretest.Open(t)
-		keeper := events.New(co, nil)
+		keeper := eventstore.New(co, nil)
 		// show has a text for each ten seconds, and returns the number of new events and the open text.
 		show := func(length time.Duration, text func(i int) string) (int64, string) {
 			before, _ := co.Storage.DB.LastEvent(t.Context()) // The test reads the store again below.
@@ -43,7 +43,7 @@ func TestEventOfANoticeFollowsItsNamesWithoutAStorm(t *testing.T) {
 		wantFollowed(time.Minute, "no roster on db1,old[2,3]")
 		wantFollowed(time.Minute, "no roster on old[2,3]")
 		co.Metrics = prometheus.NewRegistry()
-		keeper = events.New(co, nil)
+		keeper = eventstore.New(co, nil)
 		wantFollowed(time.Minute, "no roster on old[2,4]")
 
 		if n, _ := show(time.Hour, func(i int) string { return fmt.Sprintf("no roster on m%d", i) }); n > 7 {

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -47,7 +47,7 @@ func newService(t *testing.T) *Service {
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
 	noSchedules := func(context.Context, []string) []*apipb.Unreached { return nil }
-	jm := jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac), cleanups.New(co, ac, events.New(co, tr)))
+	jm := jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac), cleanups.New(co, ac, eventstore.New(co, tr)))
 	return New(co, ac, jm, tr, noSchedules)
 }
 

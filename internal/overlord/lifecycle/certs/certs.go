@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
@@ -39,7 +39,7 @@ type Manager struct {
 // Parts are the parts of the overlord that a grant or a revocation affects. All are required.
 type Parts struct {
 	Access    *access.Control
-	Events    *events.Keeper
+	Events    *eventstore.Keeper
 	Hosts     overlordHosts
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
@@ -241,17 +241,17 @@ func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
 
 // raiseEndEvents keeps one event open for each kind of overdue certificate, and closes the others.
 func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.Time) error {
-	var problems []events.Problem
+	var problems []eventstore.Problem
 	for _, e := range late {
-		problems = append(problems, events.Problem{Name: eventOfEnd + e.kind, Level: e.level(now), Text: e.text(now)})
+		problems = append(problems, eventstore.Problem{Name: eventOfEnd + e.kind, Level: e.level(now), Text: e.text(now)})
 	}
 
-	scope := events.Scope{
+	scope := eventstore.Scope{
 		Prefix: eventOfEnd, KeepsSince: true,
-		IsOutdated: func(open *events.OpenProblem, text string, now time.Time) bool {
+		IsOutdated: func(open *eventstore.OpenProblem, text string, now time.Time) bool {
 			return open.Text != text && now.Sub(open.RaisedAt) >= endsAgain
 		},
-		DescribeEnd: func(*events.OpenProblem) string { return "the certificate was renewed, or no longer matters" },
+		DescribeEnd: func(*eventstore.OpenProblem) string { return "the certificate was renewed, or no longer matters" },
 	}
 	return cm.Events.Sync(ctx, scope, problems, now)
 }

@@ -17,7 +17,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -65,7 +65,7 @@ func newSite(t *testing.T) *site {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
-	ek := events.New(co, tr)
+	ek := eventstore.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	cm := New(co, Parts{
 		Access: ac, Events: ek, Hosts: standbyhosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: sharedrules.New(co, ac, tr),

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/phrase"
@@ -142,7 +142,7 @@ func (o *outages) listNotices() (notices []*apipb.Notice) {
 				"at %s; unless the pool was scaled in meanwhile, they are lost: %s",
 				x.Lost, x.Size, pool, phrase.StampOf(&x.Since), x.Names)
 		}
-		notices = append(notices, &apipb.Notice{Subject: events.OutageSubject, Level: apipb.NoticeWarning, Text: text})
+		notices = append(notices, &apipb.Notice{Subject: eventstore.OutageSubject, Level: apipb.NoticeWarning, Text: text})
 	}
 	return notices
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
@@ -29,7 +29,7 @@ const aliveEvery = 20 * time.Second // bounds the error of "last seen" after the
 type Watcher struct {
 	*core.Core
 	access *access.Control
-	events *events.Keeper
+	events *eventstore.Keeper
 	jobs   *jobs.Manager
 
 	after time.Duration
@@ -45,7 +45,7 @@ type Watcher struct {
 }
 
 // New returns a Watcher. Load reads its state.
-func New(co *core.Core, ac *access.Control, ek *events.Keeper, jm *jobs.Manager) *Watcher {
+func New(co *core.Core, ac *access.Control, ek *eventstore.Keeper, jm *jobs.Manager) *Watcher {
 	return &Watcher{Core: co, access: ac, events: ek, jobs: jm}
 }
 
@@ -60,7 +60,7 @@ func (w *Watcher) Load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.open, err = w.Storage.DB.OpenEventsOf(ctx, events.OwnSource); err != nil {
+	if w.open, err = w.Storage.DB.OpenEventsOf(ctx, eventstore.OwnSource); err != nil {
 		return err
 	}
 	w.Left(w.Fleet.Restore(rows, alive, w.open)...)

@@ -8,13 +8,13 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/wire/session"
 )
 
 // refusalScope has the events of single machines. Only a machine's answer closes one.
-var refusalScope = events.Scope{Prefix: sessiontable.RefusalEvent, IsForMachines: true}
+var refusalScope = eventstore.Scope{Prefix: sessiontable.RefusalEvent, IsForMachines: true}
 
 // NoteAnswer records a machine's answer to a checkpoint. audit is its reason for rejecting the log.
 func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.CheckpointResult) {
@@ -81,7 +81,7 @@ func (w *Watcher) CheckRefusals() {
 		w.Log.Warn("event about refused orders not stored; trying again", "error", err)
 	}
 
-	var problems []events.Problem
+	var problems []eventstore.Problem
 	for i, s := range asked {
 		name := s.Peer().Name
 		st, ok := w.Fleet.State(name)
@@ -89,7 +89,7 @@ func (w *Watcher) CheckRefusals() {
 			continue
 		}
 
-		p := events.Problem{Machine: name, Name: sessiontable.RefusalEvent, Since: st.Refusal.Since}
+		p := eventstore.Problem{Machine: name, Name: sessiontable.RefusalEvent, Since: st.Refusal.Since}
 		switch {
 		case st.Refusal.Since.IsZero():
 			p.Level = event.OK
@@ -117,12 +117,12 @@ func (w *Watcher) CheckRefusals() {
 
 // raiseFleetRefusal keeps an event about this overlord open while most machines refuse orders.
 func (w *Watcher) raiseFleetRefusal(ctx context.Context, why string) error {
-	var problems []events.Problem
+	var problems []eventstore.Problem
 	if why != "" {
-		problems = append(problems, events.Problem{Name: sessiontable.RefusalEvent, Level: event.Critical, Text: why})
+		problems = append(problems, eventstore.Problem{Name: sessiontable.RefusalEvent, Level: event.Critical, Text: why})
 	}
 
-	scope := events.Scope{Prefix: sessiontable.RefusalEvent, DescribeEnd: func(open *events.OpenProblem) string {
+	scope := eventstore.Scope{Prefix: sessiontable.RefusalEvent, DescribeEnd: func(open *eventstore.OpenProblem) string {
 		isInherited := open.RaisedAt.UnixMilli() < w.began.UnixMilli()
 		if isInherited && !w.IsSettled.Load() { // A refusal counts only once it has lasted.
 			return ""

@@ -10,7 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/wire/session"
 )
 
@@ -41,7 +41,7 @@ func TestRefusalHasOneEventThatSurvivesARestart(t *testing.T) {
 		t.Errorf("the event says %q", got)
 	}
 	state, _ := s.Fleet.State("web1")
-	open, err := s.Storage.DB.OpenEventsOf(t.Context(), events.OwnSource)
+	open, err := s.Storage.DB.OpenEventsOf(t.Context(), eventstore.OwnSource)
 	if err != nil || len(open) != 1 || open[0].Since.UnixMilli() != state.Refusal.Since.UnixMilli() {
 		t.Errorf("open are %v, %v; want one event since %s", open, err, state.Refusal.Since)
 	}

@@ -20,7 +20,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
@@ -44,7 +44,7 @@ func newScene(t *testing.T) *scene {
 	s := &scene{t: t, faults: faults}
 	co.Log = slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	co.Fleet.Load(nil, nil)
-	s.Watcher = New(co, access.New(co, nil), events.New(co, nil), new(jobs.Manager))
+	s.Watcher = New(co, access.New(co, nil), eventstore.New(co, nil), new(jobs.Manager))
 	s.must(s.Load(t.Context()))
 	s.began = s.began.Add(-time.Hour)
 	t.Cleanup(co.Background.Wait)

@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -34,7 +34,7 @@ type Service struct {
 	targets *targets.Resolver
 	files   *files.Service
 	jobs    *jobs.Manager
-	events  *events.Keeper
+	events  *eventstore.Keeper
 
 	listAddresses func(reached string) []string // listAddresses is provision.Config.Overlords.
 
@@ -45,7 +45,7 @@ type Service struct {
 }
 
 // New returns a Service. Open prepares it.
-func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager, ek *events.Keeper,
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager, ek *eventstore.Keeper,
 	listAddresses func(reached string) []string,
 ) *Service {
 	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm, events: ek, listAddresses: listAddresses}

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
@@ -203,7 +203,7 @@ func (t provTx) clearPowerMark(node, text string) error {
 func (t provTx) addPowerEvent(node string, level event.Level, text string) error {
 	now := time.Now()
 	id, err := t.tx.AddNewEvent(t.ctx, store.Event{
-		Source: events.OwnSource, Machine: node, Name: leftOffEvent, Level: int(level),
+		Source: eventstore.OwnSource, Machine: node, Name: leftOffEvent, Level: int(level),
 		Text: truncate.Line(text, event.MaxText), Time: now, Since: now, Received: now,
 	})
 	*t.lastEvent = max(*t.lastEvent, id)

@@ -12,7 +12,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -48,7 +48,7 @@ func newIdleScene(t *testing.T) *scene {
 	}
 	ac := access.New(co, catalogue)
 	tr, f := targets.New(co, ac), files.New(co, ac)
-	ek := events.New(co, tr)
+	ek := eventstore.New(co, tr)
 	jm := jobs.New(co, ac, catalogue, tr, nil, f, cleanups.New(co, ac, ek))
 	ns := New(co, ac, tr, f, jm, ek, strings.Fields)
 	t.Cleanup(func() {

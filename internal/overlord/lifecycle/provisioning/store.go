@@ -8,7 +8,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
@@ -235,7 +235,7 @@ const stoppedEvent = "boot-failed"
 // Alarm implements provision.Tx.
 func (t provTx) Alarm(node string, open bool, text string) error {
 	now := time.Now()
-	e := store.Event{Source: events.OwnSource, Machine: node, Name: stoppedEvent, Text: truncate.Line(text, event.MaxText), Time: now, Since: now, Received: now}
+	e := store.Event{Source: eventstore.OwnSource, Machine: node, Name: stoppedEvent, Text: truncate.Line(text, event.MaxText), Time: now, Since: now, Received: now}
 	if open {
 		e.Level = int(event.Critical)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"
@@ -34,7 +34,7 @@ type Service struct {
 	*core.Core
 	access  *access.Control
 	targets *targets.Resolver
-	events  *events.Keeper
+	events  *eventstore.Keeper
 	site    notify.Site
 	began   time.Time // began is when Load ran.
 	dropped prometheus.Counter
@@ -58,7 +58,7 @@ type Service struct {
 }
 
 // New returns a Service. Load reads its state.
-func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *events.Keeper) *Service {
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore.Keeper) *Service {
 	s := &Service{
 		Core: co, access: ac, targets: tr, events: ek,
 		stored: make(map[string]*destination), gone: make(map[string]bool),

@@ -22,7 +22,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
@@ -65,7 +65,7 @@ func (s *scene) load() {
 	s.Metrics = prometheus.NewRegistry()
 	ac := access.New(s.Core, nil)
 	tr := targets.New(s.Core, ac)
-	ek := events.New(s.Core, tr)
+	ek := eventstore.New(s.Core, tr)
 	ek.PrepareHooks()
 	s.Service = New(s.Core, ac, tr, ek)
 	s.must(ek.Open(s.t.Context()))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 )
@@ -238,7 +238,7 @@ func (s *Service) readOpen(ctx context.Context, name string) (open []notify.Aler
 	stored, err := s.Storage.DB.Events(ctx, store.EventQuery{Open: true, Limit: maxOpen})
 	for _, e := range stored {
 		if names := machines[e.ID]; len(names) > 0 {
-			open = append(open, events.AlertOf(e).About(names))
+			open = append(open, eventstore.AlertOf(e).About(names))
 		}
 	}
 	return open, err

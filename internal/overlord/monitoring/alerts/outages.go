@@ -12,7 +12,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
@@ -167,7 +167,7 @@ func (s *Service) joinOutage(ctx context.Context, b *batch, d *destination, a no
 	for _, row := range b.later { // Long names and sub-overlords divide one outage into several events.
 		isTogether := row.Name == awayEvent && row.Received.Sub(a.Received).Abs() <= joinTime
 		if isTogether && row.Level == int(event.Critical) && len(fresh) < maxOpen {
-			maps.Copy(fresh, s.listNewlyOffline(ctx, b, d, events.AlertOf(row)))
+			maps.Copy(fresh, s.listNewlyOffline(ctx, b, d, eventstore.AlertOf(row)))
 		}
 	}
 

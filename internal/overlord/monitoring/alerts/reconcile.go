@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 )
 
@@ -71,7 +71,7 @@ func (s *Service) pruneOutages(ctx context.Context) error {
 	}
 	hasEvent := make(map[store.AlertSubject]bool)
 	for _, row := range rows {
-		a := events.AlertOf(row)
+		a := eventstore.AlertOf(row)
 		for _, machine := range a.Names() {
 			hasEvent[subjectOf(a, machine)] = true
 		}

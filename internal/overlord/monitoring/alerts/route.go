@@ -9,7 +9,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
@@ -56,7 +56,7 @@ func (s *Service) loadRouting(ctx context.Context) error {
 		cursor, found = r.cursor, true
 	}
 	if err == nil && !found {
-		cursor, found, err = events.MetaHooked.Get(ctx, db)
+		cursor, found, err = eventstore.MetaHooked.Get(ctx, db)
 	}
 	if err == nil && !found {
 		cursor, err = db.LastEvent(ctx)
@@ -120,7 +120,7 @@ func (s *Service) routeNext(ctx context.Context, last int64) (more bool, err err
 			break
 		}
 		b.later = rows[i+1:]
-		if named += s.routeEvent(ctx, b, events.AlertOf(row), usable); named >= routeNames {
+		if named += s.routeEvent(ctx, b, eventstore.AlertOf(row), usable); named >= routeNames {
 			break
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/text/mask"
@@ -60,7 +60,7 @@ func (k *Keeper) CloseEvents(
 		return nil, err
 	}
 	open = slices.DeleteFunc(open, func(e store.Event) bool {
-		isOfRule := e.Source != events.OwnSource && e.Way == "" // A site may have given a rule such a name.
+		isOfRule := e.Source != eventstore.OwnSource && e.Way == "" // A site may have given a rule such a name.
 		return isOfRule || name != "" && e.Name != name
 	})
 	if len(open) > 0 {
@@ -78,7 +78,7 @@ func (k *Keeper) CloseEvents(
 	for i := range open {
 		open[i].Open = false
 	}
-	return connect.NewResponse(&apipb.CloseEventsResponse{Closed: events.Describe(open)}), nil
+	return connect.NewResponse(&apipb.CloseEventsResponse{Closed: eventstore.Describe(open)}), nil
 }
 
 // storeClosing adds an ok to each event, and audits that.

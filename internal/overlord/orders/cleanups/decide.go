@@ -8,7 +8,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/work/steps"
@@ -118,7 +118,7 @@ func (r report) describeMissing(i int, name string) string {
 
 func (r report) newEvent(name string, level event.Level, text string, now time.Time) store.Event {
 	return store.Event{
-		Source: events.OwnSource, Machine: r.machine, Name: name, Level: int(level),
+		Source: eventstore.OwnSource, Machine: r.machine, Name: name, Level: int(level),
 		Text: truncate.Line(text, event.MaxText), Value: r.job.String(), Time: now, Since: now, Received: now,
 	}
 }

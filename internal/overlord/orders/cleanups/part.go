@@ -13,7 +13,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
@@ -23,7 +23,7 @@ import (
 type Keeper struct {
 	*core.Core
 	access *access.Control
-	events *events.Keeper
+	events *eventstore.Keeper
 
 	// affected is the set of machines that have had an open event in this process. The good results of all others
 	// cost no query.
@@ -33,7 +33,7 @@ type Keeper struct {
 }
 
 // New returns a Keeper.
-func New(co *core.Core, ac *access.Control, ek *events.Keeper) *Keeper {
+func New(co *core.Core, ac *access.Control, ek *eventstore.Keeper) *Keeper {
 	return &Keeper{Core: co, access: ac, events: ek}
 }
 

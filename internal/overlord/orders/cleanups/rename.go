@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 )
@@ -17,7 +17,7 @@ func (k *Keeper) moveEvents(ctx context.Context, c directory.Change) error {
 	old, renamed := c.Names.List()[0], c.NewName
 	var news []store.Event
 	for _, prefix := range closable {
-		history, err := k.Storage.DB.EventsAbout(ctx, events.OwnSource, old, prefix)
+		history, err := k.Storage.DB.EventsAbout(ctx, eventstore.OwnSource, old, prefix)
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
@@ -69,7 +69,7 @@ func (k *Keeper) RaiseLost(ctx context.Context, lost []storage.Change) error {
 	now := time.Now()
 	for _, machine := range machines {
 		news = append(news, store.Event{
-			Source: events.OwnSource, Machine: machine, Name: lostEvent, Level: int(event.Unknown), Value: "restore",
+			Source: eventstore.OwnSource, Machine: machine, Name: lostEvent, Level: int(event.Unknown), Value: "restore",
 			Text: "cleanup was missing before the restore; fix the machine and run: dominion events close " + machine +
 				" " + lostEvent,
 			Time: now, Since: now, Received: now,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/steps"
@@ -44,7 +44,7 @@ func (k *Keeper) NoteResults(ctx context.Context, results ...Result) error {
 	var last int64
 	err := k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		for _, r := range reports {
-			history, err := tx.EventsAbout(ctx, events.OwnSource, r.machine, eventPrefix)
+			history, err := tx.EventsAbout(ctx, eventstore.OwnSource, r.machine, eventPrefix)
 			if err != nil {
 				return err
 			}

@@ -3,7 +3,7 @@ package jobs
 import (
 	"testing"
 
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
@@ -14,7 +14,7 @@ func opened(t *testing.T) *Manager {
 	t.Helper()
 	co := coretest.Open(t)
 	ac := access.New(co, nil)
-	return New(co, ac, nil, nil, nil, files.New(co, nil), cleanups.New(co, ac, events.New(co, nil)))
+	return New(co, ac, nil, nil, nil, files.New(co, nil), cleanups.New(co, ac, eventstore.New(co, nil)))
 }
 
 // What a store put back from a back-up does not know is not said to be stored.

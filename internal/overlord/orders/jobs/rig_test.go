@@ -23,7 +23,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
@@ -71,7 +71,7 @@ func onRig(t *testing.T, test func(t *testing.T, g *rig)) {
 		g.must(err)
 		ac := access.New(co, catalogue)
 		tr := targets.New(co, ac)
-		ck := cleanups.New(co, ac, events.New(co, tr))
+		ck := cleanups.New(co, ac, eventstore.New(co, tr))
 		g.Manager = New(co, ac, catalogue, tr, routes.New(co, ac, tr), files.New(co, ac), ck)
 		g.must(g.files.Open())
 		g.heartbeat = session.NewClock(time.Second, time.Hour)

@@ -19,7 +19,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
@@ -42,7 +42,7 @@ func keyOf(serial uint64) meta.Key[[]byte] { return metaVersions.At(fmt.Sprint(s
 // Parts are the earlier parts that a Keeper uses.
 type Parts struct {
 	Access *access.Control
-	Events *events.Keeper
+	Events *eventstore.Keeper
 	Files  *files.Service
 	Jobs   *jobs.Manager
 	// IsScheduleSet reports whether a schedule was set with the evidence of a request.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/text/shellword"
 	"dominion/internal/text/truncate"
@@ -46,9 +46,9 @@ func (k *Keeper) updateEventsLocked(ctx context.Context) error {
 		return nil
 	}
 
-	var problems []events.Problem
+	var problems []eventstore.Problem
 	for id, r := range k.requests.all {
-		p := events.Problem{Name: requestEvent + id, Level: event.OK, Text: r.stored.Summary + ": " + r.stored.Detail}
+		p := eventstore.Problem{Name: requestEvent + id, Level: event.OK, Text: r.stored.Summary + ": " + r.stored.Detail}
 		if r.stored.State == roster.Waiting {
 			p.Level = event.Warning
 			p.Text = fmt.Sprintf("%s asks for %s; %s; %s",
@@ -56,12 +56,12 @@ func (k *Keeper) updateEventsLocked(ctx context.Context) error {
 		}
 		problems = append(problems, p)
 	}
-	requests := events.Scope{Prefix: requestEvent, DescribeEnd: func(*events.OpenProblem) string { return expiredText }}
+	requests := eventstore.Scope{Prefix: requestEvent, DescribeEnd: func(*eventstore.OpenProblem) string { return expiredText }}
 	if err := k.Events.Sync(ctx, requests, problems, now); err != nil {
 		return err
 	}
 
-	alarms := events.Scope{Prefix: alarmEvent, DescribeEnd: func(open *events.OpenProblem) string {
+	alarms := eventstore.Scope{Prefix: alarmEvent, DescribeEnd: func(open *eventstore.OpenProblem) string {
 		if now.Sub(open.RaisedAt) > roster.MaxWait {
 			return expiredText
 		}

@@ -17,7 +17,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -76,7 +76,7 @@ func (s *site) start(co *core.Core) {
 	ac := access.New(co, catalogue)
 	resolver := targets.New(co, ac)
 	p := Parts{
-		Access: ac, Events: events.New(co, resolver), Files: files.New(co, ac),
+		Access: ac, Events: eventstore.New(co, resolver), Files: files.New(co, ac),
 		IsScheduleSet: func(string) bool { return true },
 		FindRemoval:   func(string) time.Time { return time.Time{} },
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/api/auditpb"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/recheck"
@@ -57,7 +57,7 @@ type Keeper struct {
 // Parts are the components that a Keeper needs. All are required.
 type Parts struct {
 	Access   *access.Control
-	Events   *events.Keeper
+	Events   *eventstore.Keeper
 	Methods  *methods.Catalogue
 	Routes   *routes.Router
 	Cleanups *cleanups.Keeper

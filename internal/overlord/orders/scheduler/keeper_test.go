@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
@@ -45,7 +45,7 @@ func withSite(t *testing.T, test func(*testing.T, *site)) {
 		s.must(err)
 		ac := access.New(co, m)
 		tr := targets.New(co, ac)
-		ek := events.New(co, tr)
+		ek := eventstore.New(co, tr)
 		s.Keeper = New(co, Parts{
 			Access: ac, Events: ek, Methods: m, Routes: routes.New(co, ac, tr), Cleanups: cleanups.New(co, ac, ek),
 		})

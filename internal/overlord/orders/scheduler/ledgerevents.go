@@ -9,7 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
@@ -23,14 +23,14 @@ const eventPrefix = "schedule-"
 type problemKey struct{ schedule, machine string }
 
 // eventScope has an event for each machine whose last run of a schedule had a problem. Keeper.writing guards it.
-var eventScope = events.Scope{Prefix: eventPrefix, IsForMachines: true, StoresKey: true, IsCached: true}
+var eventScope = eventstore.Scope{Prefix: eventPrefix, IsForMachines: true, StoresKey: true, IsCached: true}
 
 func (l *ledger) loadProblems(ctx context.Context) error {
 	_, err := l.Events.LoadProblems(ctx, eventScope)
 	return err
 }
 
-func findProblemKey(p *events.OpenProblem) problemKey {
+func findProblemKey(p *eventstore.OpenProblem) problemKey {
 	return problemKey{schedule: strings.TrimPrefix(p.Name, eventPrefix), machine: p.Machine}
 }
 
@@ -62,7 +62,7 @@ func (e *entry) describeProblem(r schedules.Run) (value, text string) {
 // raiseEvents raises an event for each machine whose newest result differs in kind from its last one.
 func (l *ledger) raiseEvents(ctx context.Context, e *entry, results []schedules.Run) error {
 	p := l.plan.Load()
-	var problems []events.Problem
+	var problems []eventstore.Problem
 	for _, r := range results {
 		if newest := e.newest[r.Machine]; r.Slot.Unix() < newest && newest <= time.Now().Add(call.Tolerance).Unix() {
 			continue
@@ -107,7 +107,7 @@ func (l *ledger) dropDeferred(key problemKey) {
 // raiseDeferred raises the failures that have outlasted the maintenance of their machines.
 func (l *ledger) raiseDeferred(ctx context.Context) error {
 	p := l.plan.Load()
-	var problems []events.Problem
+	var problems []eventstore.Problem
 	var due []problemKey
 	for _, f := range l.deferred {
 		if p.isResting(f.Machine, time.Now()) {
@@ -140,7 +140,7 @@ func (p *plan) concerns(name, machine string) bool {
 // closeVoidProblems closes the events that no run will close.
 func (l *ledger) closeVoidProblems(ctx context.Context) error {
 	p, scope := l.plan.Load(), eventScope
-	scope.DescribeEnd = func(open *events.OpenProblem) string {
+	scope.DescribeEnd = func(open *eventstore.OpenProblem) string {
 		if key := findProblemKey(open); p.concerns(key.schedule, key.machine) {
 			return ""
 		}
@@ -149,10 +149,10 @@ func (l *ledger) closeVoidProblems(ctx context.Context) error {
 	return l.Events.Sync(ctx, scope, nil, time.Now())
 }
 
-func newProblem(key problemKey, value, text string) events.Problem {
+func newProblem(key problemKey, value, text string) eventstore.Problem {
 	level := event.Warning
 	if value == "" {
 		level = event.OK
 	}
-	return events.Problem{Machine: key.machine, Name: eventPrefix + key.schedule, Level: level, Key: value, Text: text}
+	return eventstore.Problem{Machine: key.machine, Name: eventPrefix + key.schedule, Level: level, Key: value, Text: text}
 }

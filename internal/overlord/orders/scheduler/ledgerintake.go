@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/machine/event"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
@@ -91,7 +91,7 @@ func (in *intake) recordRepeat(ctx context.Context, tx *store.Tx, r schedules.Ru
 	text := fmt.Sprintf("the run of %s was repeated or resumed (%s), so the machine was reverted or cloned; "+
 		"check it, and then: dominion events close %s %s", slot, r.Code, r.Machine, name)
 	in.lastEvent, err = tx.AddNewEvent(ctx, store.Event{
-		Source: events.OwnSource, Machine: r.Machine, Name: name, Level: int(event.Warning),
+		Source: eventstore.OwnSource, Machine: r.Machine, Name: name, Level: int(event.Warning),
 		Text: truncate.Line(text, event.MaxText), Value: slot, Time: now, Since: now, Received: now,
 	})
 	return err

@@ -13,7 +13,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -48,7 +48,7 @@ func newSite(t *testing.T) *site {
 	must(t, err)
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
-	jm := jobs.New(co, ac, m, tr, nil, files.New(co, ac), cleanups.New(co, ac, events.New(co, tr)))
+	jm := jobs.New(co, ac, m, tr, nil, files.New(co, ac), cleanups.New(co, ac, eventstore.New(co, tr)))
 	s := &site{Service: New(co, jm), t: t, access: ac, faults: faults, taken: make(chan *session.Duplex, 8)}
 	co.AllParts = append(co.AllParts, s.Part())
 	s.connect("minion/web1", takeStreams(t, s.taken))

@@ -7,7 +7,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/provisioning"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/server/standbyhosts"
@@ -19,7 +19,7 @@ import (
 type ReporterParts struct {
 	Access *access.Control
 	Certs  *certs.Manager
-	Events *events.Keeper
+	Events *eventstore.Keeper
 	Hosts  *standbyhosts.Host
 	Jobs   *jobs.Manager
 	Nodes  *provisioning.Service

@@ -21,7 +21,7 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/lifecycle/provisioning"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -68,7 +68,7 @@ func newSite(t *testing.T) *site {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
-	ek := events.New(co, tr)
+	ek := eventstore.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	hs := standbyhosts.New(co, ac, m, nil)
 	jm := jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck)

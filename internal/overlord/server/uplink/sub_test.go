@@ -23,7 +23,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -282,7 +282,7 @@ func newSub(t *testing.T) *sub {
 	ac := access.New(co, m)
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
-	ek := events.New(co, tr)
+	ek := eventstore.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	p := Parts{
 		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: sharedrules.New(co, ac, tr),

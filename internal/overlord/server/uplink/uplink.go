@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/internal/overlord/lifecycle/certs"
-	"dominion/internal/overlord/monitoring/events"
+	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -42,7 +42,7 @@ type Parts struct {
 	Rosters   *rosterapprovals.Keeper
 	Access    *access.Control
 	Certs     *certs.Manager
-	Events    *events.Keeper
+	Events    *eventstore.Keeper
 	Files     *files.Service
 	Hosts     *standbyhosts.Host
 	Jobs      *jobs.Manager

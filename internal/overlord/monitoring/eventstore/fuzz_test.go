@@ -1,4 +1,4 @@
-package events
+package eventstore
 
 import (
 	"encoding/json"

@@ -1,5 +1,5 @@
-// Package events keeps the events of machines and of the overlord itself, and runs their hooks.
-package events
+// Package eventstore keeps the events of machines and of the overlord itself, and runs their hooks.
+package eventstore
 
 import (
 	"context"
