@@ -128,7 +128,7 @@ func TestStartRefusesWhatIsNotItsOwn(t *testing.T) {
 func TestStoreFaultEndsTheStart(t *testing.T) {
 	t.Parallel()
 	cfg, faults := freshConfig(t), new(faulttest.Faults)
-	for _, within := range []string{"OpenClock", "events.(*Keeper).Open"} {
+	for _, within := range []string{"OpenClock", "eventstore.(*Keeper).Open"} {
 		faults.FailOnce(within, 0)
 		wantError(t, startAndStop(store.WithInjector(t.Context(), faults), cfg), faulttest.Text)
 	}

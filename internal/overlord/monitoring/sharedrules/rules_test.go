@@ -169,7 +169,7 @@ func TestRefusedRulesChangeNothing(t *testing.T) {
 	_, err = s.send(s.alice, signed)
 	wantCode(t, "changed after signing", err, call.Invalid)
 	coretest.AddMachine(t, s.Core, "web1", "{}") // The kept members need the store again.
-	s.faults.FailAll("eventrules.(*Keeper).members")
+	s.faults.FailAll("sharedrules.(*Keeper).members")
 	wantCode(t, "members that cannot be read", s.try(s.alice, s.next("big", "new")), call.Unavailable)
 	s.faults.Mend()
 	if s.wantInForce("afterwards", "web:old"); s.Storage.LogSize() != size {
@@ -212,12 +212,12 @@ func TestAllRulesFitIntoOneCall(t *testing.T) {
 func TestRulesAreInForceOnlyOnceTheyAreStored(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.faults.Sweep(t, "eventrules.(*Keeper).SetRules", func() error {
+	s.faults.Sweep(t, "sharedrules.(*Keeper).SetRules", func() error {
 		s.wantInForce("before the store has them")
 		return s.try(s.alice, s.next("web", "up"))
 	})
-	s.faults.Sweep(t, "eventrules.(*Keeper).Inherit", func() error { return s.inherit(s.sign(s.alice, s.next("*", "top"))) })
-	s.faults.Sweep(t, "eventrules.(*Keeper).Load", s.restart)
+	s.faults.Sweep(t, "sharedrules.(*Keeper).Inherit", func() error { return s.inherit(s.sign(s.alice, s.next("*", "top"))) })
+	s.faults.Sweep(t, "sharedrules.(*Keeper).Load", s.restart)
 	s.wantInForce("after a restart", "web:up", "*:top")
 }
 
@@ -289,7 +289,7 @@ func TestRulesOfARevokedOperatorEndForGood(t *testing.T) {
 	if !slices.Equal(groups, []string{"web"}) {
 		t.Fatalf("SignedBy = %q; want web", groups)
 	}
-	s.faults.Sweep(t, "eventrules.(*Keeper).Revoke", func() error { return s.Revoke(t.Context(), groups) })
+	s.faults.Sweep(t, "sharedrules.(*Keeper).Revoke", func() error { return s.Revoke(t.Context(), groups) })
 	must(t, s.restart())
 	s.wantInForce("after a restart", "db:spare", "*:all")
 	s.wantNotice("since operator/alice was revoked")

@@ -119,9 +119,9 @@ func TestRulesAreKeptWhileTheMembersAreUnknown(t *testing.T) {
 	s.setLiveGroup("named", "*", `name == "web1" || facts.os == "a"`)
 	s.set(s.alice, "named", "up")
 	must(t, s.Storage.PutFacts(t.Context(), "web1", []byte("{}"))) // The kept members need the store again.
-	s.faults.Sweep(t, "eventrules.(*Keeper).prepareMessages", func() error { return s.sender.Await(t.Context()) })
+	s.faults.Sweep(t, "sharedrules.(*Keeper).prepareMessages", func() error { return s.sender.Await(t.Context()) })
 	s.wantSent("after the faults", web, "named")
-	s.faults.FailAll("eventrules.(*Keeper).prepareMessages")
+	s.faults.FailAll("sharedrules.(*Keeper).prepareMessages")
 	s.wantSent("nothing has changed, so the store is not read", web)
 }
 

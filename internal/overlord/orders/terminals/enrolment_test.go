@@ -40,7 +40,7 @@ func TestEnrolmentIsProvedOnlyForTheMachineOfTheJob(t *testing.T) {
 	_, remembered := s.Storage.DB.Checkpoint()
 	digest, other, id := s.enrol("web1", 2), s.enrol("web2", 3), s.startPart("web1")
 	var out stream.EnrolmentResult
-	s.faults.Sweep(t, "streams.(*Service).prove", func() (err error) {
+	s.faults.Sweep(t, "terminals.(*Service).prove", func() (err error) {
 		out, err = s.askAsParent(id, digest, remembered)
 		return err
 	})

@@ -227,7 +227,7 @@ func TestRejectedSubOverlordDropsTheWorkOfItsParent(t *testing.T) {
 	s := enrolled(t, ageExpired)
 	r := s.begin(s.order("m1"))
 	s.top.rejects()
-	s.faults.FailAll("eventrules.(*Keeper).Inherit")
+	s.faults.FailAll("sharedrules.(*Keeper).Inherit")
 	s.background(s.KeepEnrolled)
 	s.awaitLog("the parent's rules are not removed from the store")
 	got := s.outcome(r)
