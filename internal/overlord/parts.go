@@ -12,6 +12,7 @@ import (
 	"dominion/internal/overlord/lifecycle/ephemeral"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/lifecycle/provisioning"
+	"dominion/internal/overlord/lifecycle/renaming"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/eventstore"
@@ -57,6 +58,9 @@ func (o *Overlord) listParts() []core.Part {
 		o.jobs.Part(),
 		{Notices: o.warnOfDamagedStops},
 		o.annotations.Part(),
+		renaming.New(o.Core, renaming.Parts{
+			Access: o.access, Jobs: o.jobs, Removals: o.certs.Removals, Routes: o.routes, Schedules: o.schedules,
+		}).Part(),
 		o.certs.Part(),
 		o.hosts.Part(),
 		o.cluster.Part(),

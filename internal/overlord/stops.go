@@ -25,7 +25,7 @@ func (o *Overlord) redoStop(ctx context.Context, note *storage.StopNote) error {
 	case storage.MaintenanceSet:
 		return o.Storage.RedoMaintenance(ctx, note)
 	case storage.CertRevoke:
-		return o.certs.RedoRevocation(ctx, note)
+		return o.certs.Removals.RedoRevocation(ctx, note)
 	}
 	return fmt.Errorf("unknown kind of stop %.60q", note.Kind)
 }

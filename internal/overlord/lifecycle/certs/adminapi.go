@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/deploy/install"
+	"dominion/internal/overlord/lifecycle/removal"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
@@ -147,7 +148,7 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	if err != nil {
 		return nil, err
 	}
-	resp := connect.NewResponse(&apipb.CreateTokenResponse{Token: text, Info: tokenPB(t)})
+	resp := connect.NewResponse(&apipb.CreateTokenResponse{Token: text, Info: removal.DescribeToken(t)})
 	if v := cm.Access.Roster.Load(); v != nil { // The machine that uses the token gets the whole roster anyway.
 		resp.Header().Set(install.RosterHeader, v.Digest)
 	}
@@ -164,24 +165,12 @@ func (cm *Manager) checkReplacement(ctx context.Context, r *apipb.CreateTokenReq
 	return atSite.Refuse("the certificate", owners.SpellWith("token create --replace --name"))
 }
 
-func tokenPB(t enrol.Token) *apipb.Token {
-	out := &apipb.Token{
-		Id: t.ID, Name: t.Name, Role: string(t.Role), Uses: t.Uses, Used: t.Used, ExpiresMs: apipb.Millis(t.Expires), Replace: t.Replace, CreatedBy: t.CreatedBy,
-		Labels: t.Labels, EphemeralMs: uint64(t.Ephemeral.Milliseconds()), Pool: t.Pool,
-		CreatedMs: apipb.Millis(t.Created),
-	}
-	for _, n := range t.Networks {
-		out.Networks = append(out.Networks, n.String())
-	}
-	return out
-}
-
 // TokensUsableAt returns the tokens that were made before a time, and can still be used.
 func (cm *Manager) TokensUsableAt(ctx context.Context, before time.Time) (out []*apipb.Token, err error) {
 	all, err := cm.Registrar.Tokens(ctx)
 	for _, t := range all {
 		if t.Used < t.Uses && t.Created.Before(before) {
-			out = append(out, tokenPB(t))
+			out = append(out, removal.DescribeToken(t))
 		}
 	}
 	return out, err
@@ -195,13 +184,13 @@ func (cm *Manager) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensRe
 	}
 	out := &apipb.TokensResponse{Install: cm.Hosts.InstallPB()}
 	for _, t := range tokens {
-		out.Tokens = append(out.Tokens, tokenPB(t))
+		out.Tokens = append(out.Tokens, removal.DescribeToken(t))
 	}
 
 	ephemeral, err := cm.Storage.ListEphemeralTokens(ctx)
 	for _, e := range ephemeral {
 		if !slices.ContainsFunc(tokens, func(t enrol.Token) bool { return t.ID == e.ID }) {
-			out.Former = append(out.Former, tokenPB(e.ToToken()))
+			out.Former = append(out.Former, removal.DescribeToken(e.ToToken()))
 		}
 	}
 	return connect.NewResponse(out), err
@@ -235,7 +224,7 @@ func (cm *Manager) AddOperator(ctx context.Context, r *connect.Request[apipb.Add
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.AddOperatorResponse{Token: text, Info: tokenPB(t)}), nil
+	return connect.NewResponse(&apipb.AddOperatorResponse{Token: text, Info: removal.DescribeToken(t)}), nil
 }
 
 // Operators implements AdminServiceHandler.
@@ -265,4 +254,11 @@ func (cm *Manager) RenewOperator(ctx context.Context, r *connect.Request[apipb.R
 		return nil, err
 	}
 	return connect.NewResponse(&apipb.RenewOperatorResponse{Chain: chain}), nil
+}
+
+// RevokeCert implements AdminServiceHandler.
+func (cm *Manager) RevokeCert(
+	ctx context.Context, r *connect.Request[apipb.RevokeCertRequest],
+) (*connect.Response[apipb.RevokeCertResponse], error) {
+	return cm.Removals.RevokeCert(ctx, r)
 }

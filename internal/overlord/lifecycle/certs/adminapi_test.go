@@ -17,7 +17,7 @@ import (
 // sweep fails each statement of a request by root in turn, and returns the answer that it gives in the end.
 func sweep[In, Out any](o *site, h handler[In, Out], in *In) (out *Out) {
 	o.t.Helper()
-	o.faults.Sweep(o.t, "certs.(*Manager)", func() (err error) {
+	o.faults.Sweep(o.t, "overlord/lifecycle/", func() (err error) {
 		out, err = ask(o.asRoot(), h, in)
 		return err
 	})

@@ -1,4 +1,4 @@
-// Package certs grants, renews and revokes certificates, and warns of those that expire.
+// Package certs grants and renews certificates, puts revocations in force, and warns of certificates that expire.
 package certs
 
 import (
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/lifecycle/removal"
 	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/jobs"
@@ -19,10 +20,13 @@ import (
 )
 
 // Manager renews the overlord's certificates, watches those of others, and puts revocations in force.
-// It serves dominion.v1.AdminService and RemovalService.
+// It serves dominion.v1.AdminService.
 type Manager struct {
 	*core.Core
 	Parts
+
+	// Removals decides what a revocation takes away.
+	Removals *removal.Remover
 
 	ends        atomic.Pointer[ends] // nil before the first ReadEnds
 	unlisted    atomic.Bool          // the revocation list may lack certificates that the store marks as revoked
@@ -31,9 +35,6 @@ type Manager struct {
 
 	// membership is held while the fleet follows the store. A name that is dropped late would cut off its successor.
 	membership sync.Mutex
-
-	renaming     sync.Mutex           // It is held for each step of a rename.
-	renameFailed map[string]time.Time // The key is a job.
 }
 
 // Parts are the parts of the overlord that a grant or a revocation affects. All are required.
@@ -61,7 +62,11 @@ type overlordHosts interface {
 
 // New returns a Manager.
 func New(co *core.Core, parts Parts) *Manager {
-	cm := &Manager{Core: co, Parts: parts, renameFailed: make(map[string]time.Time)}
+	cm := &Manager{Core: co, Parts: parts}
+	cm.Removals = removal.New(co, removal.Parts{
+		Access: parts.Access, Jobs: parts.Jobs, Revocations: cm, Routes: parts.Routes, Rules: parts.Rules,
+		Schedules: parts.Schedules, FindHosted: parts.Hosts.FindHosted, OnOperatorRemoved: parts.OnOperatorRemoved,
+	})
 	co.Metrics.MustRegister(endCollector{cm})
 	return cm
 }

@@ -7,7 +7,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/keyring"
@@ -15,20 +14,17 @@ import (
 	"dominion/internal/wire/session"
 )
 
-// Part adds the signing, renewing and renaming of certificates to the daemon.
+// Part adds the signing, renewing and revoking of certificates to the daemon.
 func (cm *Manager) Part() core.Part {
 	return core.Part{
-		Notices:        func() []*apipb.Notice { return append(cm.RenameNotices(), cm.listFillingNotices()...) },
-		RestoreEffects: cm.listRestoredRenames,
-		Run:            cm.watchCertificates,
-		Tasks:          []core.Task{core.Every(time.Second, "finish renames", cm.FinishRenames)},
+		Notices: cm.listFillingNotices,
+		Run:     cm.watchCertificates,
 		FromMachines: []session.Route{
-			session.Handle(session.MethodRename, cm.Rename),
 			cm.RefuseWhileHeld(session.HandleJSON(session.MethodRenew, cm.renewPeer)),
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewAdminServiceHandler(cm, options))
-			mux.Handle(apipbconnect.NewRemovalServiceHandler(cm, options))
+			mux.Handle(apipbconnect.NewRemovalServiceHandler(cm.Removals, options))
 		},
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/lifecycle/removal"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/testing/fleettest/night"
@@ -20,7 +21,7 @@ type removeRequest = apipb.RemoveMachinesRequest
 // wantRemoved removes machines. kept has the beginning of "machines: reason" for each that is left out or has failed.
 func (o *site) wantRemoved(r *removeRequest, removed string, kept ...string) {
 	o.t.Helper()
-	out, err := ask(o.asRoot(), o.RemoveMachines, r)
+	out, err := ask(o.asRoot(), o.Removals.RemoveMachines, r)
 	must(o.t, err)
 	settle()
 
@@ -82,11 +83,11 @@ func TestOnlyMachinesThatAreKnownToBeOfflineAreRemoved(t *testing.T) {
 		const all, hour = "cut,never,up", uint64(time.Hour / time.Millisecond)
 		o.wantRemoved(&removeRequest{Machines: all, Offline: true}, "", "cut,never: the overlord has just started")
 
-		time.Sleep(returnTime)
+		time.Sleep(removal.ReturnTime)
 		o.wantRemoved(&removeRequest{Machines: all, Offline: true, DryRun: true}, "cut,never")
 		o.wantRemoved(&removeRequest{Machines: all, Offline: true, OfflineMs: 4 * hour}, "")
 		o.wantRemoved(&removeRequest{Machines: all, Offline: true, OfflineMs: hour}, "never")
-		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removeRequest{Machines: all, OfflineMs: hour})),
+		wantError(t, errorOf(ask(o.asRoot(), o.Removals.RemoveMachines, &removeRequest{Machines: all, OfflineMs: hour})),
 			call.Invalid, "needs offline")
 	})
 }
@@ -95,7 +96,7 @@ func TestFailedRemovalSaysWhatIsLeftAndCanBeRepeated(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		o.addWeb1()
 		o.faults.FailAll("(*Registrar).ApplyRemovals")
-		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removeRequest{Machines: "web1"})), call.Unavailable, "")
+		wantError(t, errorOf(ask(o.asRoot(), o.Removals.RemoveMachines, &removeRequest{Machines: "web1"})), call.Unavailable, "")
 		o.faults.Mend()
 		o.wantTraces("after a fault", traces{true, true, true})
 
@@ -132,7 +133,7 @@ func TestFullListWarnsAndRefusesOnlyRoutineRemovals(t *testing.T) {
 		}
 		wantError(t, errorOf(o.tryRevoke(&revocation{Name: "web1", Forget: true})), call.Busy, "no room")
 		wantError(t, errorOf(o.tryRevoke(&revocation{DryRunName: "web1", Forget: true})), call.Busy, "no room")
-		wantError(t, errorOf(ask(o.asRoot(), o.RemoveMachines, &removeRequest{Machines: "web1"})), call.Busy, "no room")
+		wantError(t, errorOf(ask(o.asRoot(), o.Removals.RemoveMachines, &removeRequest{Machines: "web1"})), call.Busy, "no room")
 		o.wantTraces("after the refusals", traces{true, true, true})
 
 		o.revoke(&revocation{Name: "bob", Role: "operator", Forget: true})

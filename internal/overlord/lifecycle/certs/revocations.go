@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/directory"
@@ -19,6 +20,7 @@ import (
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
 )
 
@@ -276,3 +278,18 @@ func (w *listSent) takeAnswer(s *session.Session, answer []byte, err error) {
 
 // Lost implements session.Waiter.
 func (*listSent) Lost(*session.Session, uint64, error) {}
+
+// listFillingNotices warns before the revocation list refuses routine work. Each sub-overlord has the same list, so
+// only the top overlord opens an event.
+func (cm *Manager) listFillingNotices() []*apipb.Notice {
+	text := enrol.DescribeFilling(cm.Access.Revocations(), time.Now())
+	if text == "" {
+		return nil
+	}
+
+	level := apipb.NoticeWarning
+	if cm.Parent != nil {
+		level = apipb.NoticeInfo
+	}
+	return []*apipb.Notice{{Subject: "revocations", Level: level, Text: text}}
+}

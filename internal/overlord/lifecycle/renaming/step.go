@@ -1,4 +1,4 @@
-package certs
+package renaming
 
 import (
 	"context"
@@ -61,27 +61,27 @@ func describeRenamed(r storage.Rename) string {
 	return fmt.Sprintf("%s%.100s", errtext.RenamedTo, r.New)
 }
 
-func (cm *Manager) gatherRenameFacts(ctx context.Context, r storage.Rename) (f renameFacts, err error) {
-	restore := cm.Storage.Restore()
+func (rn *Renamer) gatherRenameFacts(ctx context.Context, r storage.Rename) (f renameFacts, err error) {
+	restore := rn.Storage.Restore()
 	f.isFromBackup = restore.Held() || r.At.Before(restore.Ended)
-	f.hasKeptOldName = cm.hasKeptOldName(r)
-	f.hasArrived = r.Stage == storage.RenameAllowed || cm.Fleet.Session(r.New) != nil
+	f.hasKeptOldName = rn.hasKeptOldName(r)
+	f.hasArrived = r.Stage == storage.RenameAllowed || rn.Fleet.Session(r.New) != nil
 
-	if f.oldKey, err = cm.findKeyState(ctx, r, r.Old, r.OldKey); err != nil {
+	if f.oldKey, err = rn.findKeyState(ctx, r, r.Old, r.OldKey); err != nil {
 		return f, err
 	}
-	f.newKey, err = cm.findKeyState(ctx, r, r.New, r.NewKey)
+	f.newKey, err = rn.findKeyState(ctx, r, r.New, r.NewKey)
 	return f, err
 }
 
 // findKeyState takes an empty key for a machine below a sub-overlord, whose names must not be those of own machines.
-func (cm *Manager) findKeyState(ctx context.Context, r storage.Rename, name, key string) (keyState, error) {
-	members, err := cm.Storage.Members(ctx)
+func (rn *Renamer) findKeyState(ctx context.Context, r storage.Rename, name, key string) (keyState, error) {
+	members, err := rn.Storage.Members(ctx)
 	if err != nil || members[name].Fingerprint == key {
 		return keyValid, err
 	}
 
-	certs, err := cm.Storage.DB.CertsOf(ctx, string(pki.Minion), name)
+	certs, err := rn.Storage.DB.CertsOf(ctx, string(pki.Minion), name)
 	certs = slices.DeleteFunc(certs, func(c enrol.Cert) bool { return c.Fingerprint != key })
 	switch {
 	case slices.ContainsFunc(certs, func(c enrol.Cert) bool { return c.Reason == describeRenamed(r) }):
@@ -93,12 +93,12 @@ func (cm *Manager) findKeyState(ctx context.Context, r storage.Rename, name, key
 }
 
 // listRestoredRenames returns the renames that finish when the hold ends.
-func (cm *Manager) listRestoredRenames(ctx context.Context) (effects []*apipb.RestoreEffect, _ error) {
-	for _, r := range cm.Storage.Renames() {
+func (rn *Renamer) listRestoredRenames(ctx context.Context) (effects []*apipb.RestoreEffect, _ error) {
+	for _, r := range rn.Storage.Renames() {
 		if !isUnfinished(r) {
 			continue
 		}
-		facts, err := cm.gatherRenameFacts(ctx, r)
+		facts, err := rn.gatherRenameFacts(ctx, r)
 		if err != nil {
 			return nil, err
 		}

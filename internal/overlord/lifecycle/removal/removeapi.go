@@ -1,4 +1,4 @@
-package certs
+package removal
 
 import (
 	"context"
@@ -26,8 +26,8 @@ import (
 const (
 	// maxRemovals limits the machines of one request, since their transaction holds up all other writes.
 	maxRemovals = 5000
-	// returnTime is how long machines get to reconnect after a start of the overlord, before they count as offline.
-	returnTime = 2 * time.Minute
+	// ReturnTime is how long machines get to reconnect after a start of the overlord, before they count as offline.
+	ReturnTime = 2 * time.Minute
 )
 
 // Why a machine is left out.
@@ -62,22 +62,22 @@ type selection struct {
 }
 
 // RemoveMachines implements RemovalServiceHandler.
-func (cm *Manager) RemoveMachines(
+func (rm *Remover) RemoveMachines(
 	ctx context.Context, r *connect.Request[apipb.RemoveMachinesRequest],
 ) (*connect.Response[apipb.RemoveMachinesResponse], error) {
-	if _, err := cm.Access.Admit(ctx, policy.CertRevoke, "machines"); err != nil {
+	if _, err := rm.Access.Admit(ctx, policy.CertRevoke, "machines"); err != nil {
 		return nil, err
 	}
 
 	var out *apipb.RemoveMachinesResponse
 	var err error
-	mayLockOut := cm.Registrar.IsRevocable(pki.Identity{Role: pki.Minion}, r.Msg.Reason)
-	isStoreAway := cm.tryWithStore(ctx, mayLockOut, func() error {
-		out, err = cm.removeStored(ctx, r.Msg)
+	mayLockOut := rm.Registrar.IsRevocable(pki.Identity{Role: pki.Minion}, r.Msg.Reason)
+	isStoreAway := rm.tryWithStore(ctx, mayLockOut, func() error {
+		out, err = rm.removeStored(ctx, r.Msg)
 		return err
 	})
 	if isStoreAway {
-		out, err = cm.removeUnstored(ctx, r.Msg)
+		out, err = rm.removeUnstored(ctx, r.Msg)
 	}
 	if err != nil {
 		return nil, err
@@ -89,17 +89,17 @@ func newTargetRequest(r *apipb.RemoveMachinesRequest, names []string) removalReq
 	return removalRequest{role: pki.Minion, names: names, reason: mask.Text(r.Reason), isRemoval: true, isDryRun: r.DryRun}
 }
 
-func (cm *Manager) removeStored(ctx context.Context, r *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error) {
-	members, err := cm.Storage.Members(ctx)
+func (rm *Remover) removeStored(ctx context.Context, r *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error) {
+	members, err := rm.Storage.Members(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s, chosen, others, err := cm.chooseRemovals(ctx, r, members)
+	s, chosen, others, err := rm.chooseRemovals(ctx, r, members)
 	if err != nil || len(chosen)+len(others) == 0 {
 		return s.describe(nil), err
 	}
 
-	w, err := cm.remove(ctx, newTargetRequest(r, nameset.Sort(append(chosen, others...))))
+	w, err := rm.remove(ctx, newTargetRequest(r, nameset.Sort(append(chosen, others...))))
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +107,8 @@ func (cm *Manager) removeStored(ctx context.Context, r *apipb.RemoveMachinesRequ
 }
 
 // removeUnstored chooses the machines from memory, and locks them out.
-func (cm *Manager) removeUnstored(ctx context.Context, r *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error) {
-	s, chosen, others, err := cm.chooseRemovals(ctx, r, nil)
+func (rm *Remover) removeUnstored(ctx context.Context, r *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error) {
+	s, chosen, others, err := rm.chooseRemovals(ctx, r, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (cm *Manager) removeUnstored(ctx context.Context, r *apipb.RemoveMachinesRe
 		return out, nil
 	}
 
-	w, err := cm.revokeUnstored(ctx, cm.newRevocationNote(ctx, newTargetRequest(r, chosen)), nil)
+	w, err := rm.revokeUnstored(ctx, rm.newRevocationNote(ctx, newTargetRequest(r, chosen)), nil)
 	if err != nil { // An error would keep the client from sending its next batch.
 		s.failed[call.DetailOf(err)] = chosen
 	}
@@ -131,7 +131,7 @@ func (cm *Manager) removeUnstored(ctx context.Context, r *apipb.RemoveMachinesRe
 
 // chooseRemovals returns the members that a request may remove, and the other names that may have left something.
 // members is nil without the store.
-func (cm *Manager) chooseRemovals(
+func (rm *Remover) chooseRemovals(
 	ctx context.Context, r *apipb.RemoveMachinesRequest, members map[string]enrol.Cert,
 ) (s *selection, chosen, others []string, err error) {
 	s = &selection{leftOut: reasons{}, failed: reasons{}}
@@ -141,18 +141,18 @@ func (cm *Manager) chooseRemovals(
 		return s, nil, nil, call.Errorf(call.Invalid, "machines: %v", err)
 	case r.OfflineMs > 0 && !r.Offline, r.OfflineMs > math.MaxInt64/uint64(time.Millisecond):
 		return s, nil, nil, call.Errorf(call.Invalid, "offline_ms needs offline, and may be at most 290 years")
-	case r.Offline && cm.Storage.Held(): // Every machine looks offline then.
-		return s, nil, nil, cm.Storage.CheckNotHeld()
+	case r.Offline && rm.Storage.Held(): // Every machine looks offline then.
+		return s, nil, nil, rm.Storage.CheckNotHeld()
 	}
 
 	var below []string
-	d := cm.Directory.Now()
+	d := rm.Directory.Now()
 	overlords := d.ListOverlords()
-	hosted := cm.Hosts.FindHosted()
+	hosted := rm.FindHosted()
 	least := time.Duration(r.OfflineMs) * time.Millisecond
 	for _, name := range nameset.Sort(names) {
-		state, isMember := cm.Fleet.State(name)
-		since := cm.findOfflineSince(&state, members[name])
+		state, isMember := rm.Fleet.State(name)
+		since := rm.findOfflineSince(&state, members[name])
 		switch {
 		case !isMember && overlords.Has(name):
 			s.leftOut.add(name, isSub)
@@ -165,11 +165,11 @@ func (cm *Manager) chooseRemovals(
 			s.leftOut.add(name, isSub)
 		case !r.OverlordHosts && nameset.Contains(hosted, name):
 			s.leftOut.add(name, isHosted)
-		case r.Offline && cm.IsEphemeral(name):
+		case r.Offline && rm.IsEphemeral(name):
 			s.leftOut.add(name, isEphemeral)
-		case r.Offline && cm.Storage.Maintenance().Covers(name, time.Now()):
+		case r.Offline && rm.Storage.Maintenance().Covers(name, time.Now()):
 			s.leftOut.add(name, isResting)
-		case r.Offline && !since.After(cm.Started) && time.Since(cm.Started) < returnTime:
+		case r.Offline && !since.After(rm.Started) && time.Since(rm.Started) < ReturnTime:
 			s.leftOut.add(name, isReturning)
 		default:
 			chosen = append(chosen, name)
@@ -207,14 +207,14 @@ func (s *selection) leaveToSites(r *apipb.RemoveMachinesRequest, atSites owners.
 
 // findOfflineSince returns since when a machine without a session is known to be offline. cert makes it a member, and
 // is zero without the store.
-func (cm *Manager) findOfflineSince(state *sessiontable.State, cert enrol.Cert) time.Time {
+func (rm *Remover) findOfflineSince(state *sessiontable.State, cert enrol.Cert) time.Time {
 	switch {
 	case state.Since.IsZero() && cert.Serial == "":
 		return time.Now()
 	case state.Since.IsZero(): // It has never connected.
 		return cert.NotBefore.Add(pki.Backdate)
 	case state.Reason == sessiontable.NotBackYet: // The overlord went away, and not the machine.
-		return cm.Started
+		return rm.Started
 	}
 	return state.Since
 }
@@ -252,19 +252,4 @@ func (s *selection) addOutcome(w *removal) {
 			s.removed = append(s.removed, name)
 		}
 	}
-}
-
-// listFillingNotices warns before the revocation list refuses routine work. Each sub-overlord has the same list, so
-// only the top overlord opens an event.
-func (cm *Manager) listFillingNotices() []*apipb.Notice {
-	text := enrol.DescribeFilling(cm.Access.Revocations(), time.Now())
-	if text == "" {
-		return nil
-	}
-
-	level := apipb.NoticeWarning
-	if cm.Parent != nil {
-		level = apipb.NoticeInfo
-	}
-	return []*apipb.Notice{{Subject: "revocations", Level: level, Text: text}}
 }

@@ -1,4 +1,4 @@
-package certs
+package removal
 
 import (
 	"cmp"
@@ -39,9 +39,9 @@ type removal struct {
 }
 
 // remove plans an admitted request with at least one name, and applies it unless it is a dry run. It needs the store.
-func (cm *Manager) remove(ctx context.Context, r removalRequest) (*removal, error) {
+func (rm *Remover) remove(ctx context.Context, r removalRequest) (*removal, error) {
 	ctx = store.Urgent(ctx)
-	w, err := cm.prepareRemoval(ctx, r)
+	w, err := rm.prepareRemoval(ctx, r)
 	if err != nil || r.isDryRun {
 		return w, err
 	}
@@ -49,39 +49,39 @@ func (cm *Manager) remove(ctx context.Context, r removalRequest) (*removal, erro
 	first := w.certs.All[0]
 	hasNoCerts := r.isAlone && r.serial == "" && first.Err != nil
 	isUnknown := w.plans[first.Identity.Name].refusal != notRefused || r.role == pki.Operator
-	if hasNoCerts && isUnknown && cm.Access.MayLackCerts() {
-		if err := cm.banUnknown(ctx, w); err != nil {
+	if hasNoCerts && isUnknown && rm.Access.MayLackCerts() {
+		if err := rm.banUnknown(ctx, w); err != nil {
 			return nil, err
 		}
 	}
-	return w, cm.applyRemoval(ctx, w)
+	return w, rm.applyRemoval(ctx, w)
 }
 
 // prepareRemoval reads the state of each name, and plans. That comes first, because the removal ends jobs and streams.
-func (cm *Manager) prepareRemoval(ctx context.Context, r removalRequest) (*removal, error) {
+func (rm *Remover) prepareRemoval(ctx context.Context, r removalRequest) (*removal, error) {
 	isRoutine := r.isRemoval && r.role == pki.Minion
 	certs := &enrol.Removals{Reason: r.reason, IsRoutine: isRoutine}
 	for _, name := range r.names {
 		certs.All = append(certs.All, enrol.Removal{Identity: pki.Identity{Role: r.role, Name: name}, Serial: r.serial})
 	}
-	if err := cm.Registrar.PlanRemovals(ctx, certs); err != nil {
+	if err := rm.Registrar.PlanRemovals(ctx, certs); err != nil {
 		return nil, err
 	}
 
 	w := &removal{removalRequest: r, certs: certs, plans: make(map[string]*namePlan)}
 	var moves map[string]session.Move
 	if isRoutine && r.serial == "" {
-		moves = cm.findMoves(ctx, certs)
+		moves = rm.findMoves(ctx, certs)
 	}
 	if r.role == pki.Overlord && r.serial == "" {
-		w.untold = cm.findUntold(ctx, certs)
+		w.untold = rm.findUntold(ctx, certs)
 	}
 
 	var dropped []string
-	cm.Directory.Now() // Each name then reads it at no cost.
+	rm.Directory.Now() // Each name then reads it at no cost.
 	for i := range certs.All {
 		m := &certs.All[i]
-		state, err := cm.readNameState(ctx, r, *m)
+		state, err := rm.readNameState(ctx, r, *m)
 		if err != nil {
 			return nil, err
 		}
@@ -100,22 +100,22 @@ func (cm *Manager) prepareRemoval(ctx context.Context, r removalRequest) (*remov
 }
 
 // findUntold returns the machines that depend on the overlords of a removal, and that a list cannot reach now.
-func (cm *Manager) findUntold(ctx context.Context, certs *enrol.Removals) (untold nameset.Set) {
-	inBranch, elsewhere := cm.Routes.FindConnected(ctx).Split(certs.All[0].Identity.Name)
+func (rm *Remover) findUntold(ctx context.Context, certs *enrol.Removals) (untold nameset.Set) {
+	inBranch, elsewhere := rm.Routes.FindConnected(ctx).Split(certs.All[0].Identity.Name)
 	for _, m := range certs.All {
 		if m.Err == nil && len(m.Certs) > 0 {
-			untold = untold.With(m.Identity.Name).With(cm.Directory.Last().ListBelow(m.Identity.Name).List()...)
+			untold = untold.With(m.Identity.Name).With(rm.Directory.Last().ListBelow(m.Identity.Name).List()...)
 		}
 	}
 
-	hasMoved := func(name string) bool { return elsewhere.Has(name) && cm.Directory.Last().HasSecondPlace(name) }
+	hasMoved := func(name string) bool { return elsewhere.Has(name) && rm.Directory.Last().HasSecondPlace(name) }
 	return nameset.Of(slices.DeleteFunc(slices.Clone(untold.Without(inBranch).List()), hasMoved)...)
 }
 
 // applyRemoval revokes the certificates, and then takes away the rest. After an error nothing has changed.
-func (cm *Manager) applyRemoval(ctx context.Context, w *removal) error {
+func (rm *Remover) applyRemoval(ctx context.Context, w *removal) error {
 	c := caller.From(ctx)
-	if err := cm.Registrar.ApplyRemovals(ctx, c.Actor(), w.certs); err != nil {
+	if err := rm.Registrar.ApplyRemovals(ctx, c.Actor(), w.certs); err != nil {
 		return err
 	}
 
@@ -129,20 +129,20 @@ func (cm *Manager) applyRemoval(ctx context.Context, w *removal) error {
 		}
 	}
 	if w.serial == "" && len(ids) > 0 {
-		w.failure = cm.banUnrecorded(ctx, c, ids)
+		w.failure = rm.banUnrecorded(ctx, c, ids)
 	}
 	if w.role == pki.Operator && len(ids) > 0 {
-		w.failure = errors.Join(w.failure, cm.stopSignedWork(ctx, w))
+		w.failure = errors.Join(w.failure, rm.stopSignedWork(ctx, w))
 	}
-	w.failure = errors.Join(w.failure, cm.forgetMachines(ctx, c, accepted))
+	w.failure = errors.Join(w.failure, rm.forgetMachines(ctx, c, accepted))
 	if w.failure != nil {
-		cm.Log.Error("groups, labels, facts or rules not deleted after a revocation", "error", w.failure)
+		rm.Log.Error("groups, labels, facts or rules not deleted after a revocation", "error", w.failure)
 	}
 
 	for _, id := range ids {
 		effects := accepted[id.Name].effects
-		effects.Unreached = cm.Jobs.UnreachedOf(ctx, id)
-		effects.SchedulesMayRun = cm.Schedules.Revoke(ctx, effects.Schedules)
+		effects.Unreached = rm.Jobs.UnreachedOf(ctx, id)
+		effects.SchedulesMayRun = rm.Schedules.Revoke(ctx, effects.Schedules)
 	}
 	w.certs.RunPostHooks(ctx)
 	return nil
@@ -163,35 +163,42 @@ func (w *removal) findAccepted(m enrol.Removal) *namePlan {
 func isVetoed(m enrol.Removal) bool { return m.Err != nil && call.CodeOf(m.Err) != call.NotFound }
 
 // stopSignedWork stops the rules of a revoked operator, and the running steps of a removed one.
-func (cm *Manager) stopSignedWork(ctx context.Context, w *removal) error {
+func (rm *Remover) stopSignedWork(ctx context.Context, w *removal) error {
 	operator := w.certs.All[0]
 	if w.isRemoval {
-		cm.Schedules.Halt(operator.Identity)
+		rm.Schedules.Halt(operator.Identity)
 	}
 	if w.isRemoval && len(operator.OtherKeys) == 0 {
-		cm.OnOperatorRemoved(ctx, operator.Identity.Name)
+		rm.OnOperatorRemoved(ctx, operator.Identity.Name)
 	}
-	return cm.Rules.Revoke(ctx, w.plans[operator.Identity.Name].effects.Rules)
+	return rm.Rules.Revoke(ctx, w.plans[operator.Identity.Name].effects.Rules)
 }
 
 // banUnrecorded revokes the certificates whose records a restore may have lost, whenever they appear.
-func (cm *Manager) banUnrecorded(ctx context.Context, c caller.Caller, ids []pki.Identity) error {
-	if !cm.Access.MayLackCerts() {
+func (rm *Remover) banUnrecorded(ctx context.Context, c caller.Caller, ids []pki.Identity) error {
+	if !rm.Access.MayLackCerts() {
 		return nil
 	}
 	for _, id := range ids {
-		if err := cm.Access.Ban(ctx, id, "revoked by "+c.Actor()); err != nil {
+		if err := rm.Access.Ban(ctx, id, "revoked by "+c.Actor()); err != nil {
 			return err
 		}
 	}
-	cm.CutRevoked()
-	cm.DropRevoked(ids)
+	rm.Revocations.CutRevoked()
+	rm.Revocations.DropRevoked(ids)
 	return nil
+}
+
+// ForgetName takes away the groups, labels and facts of one name, and leaves its certificates.
+func (rm *Remover) ForgetName(ctx context.Context, c caller.Caller, name string) error {
+	loses := &apipb.RevokeCertResponse{Groups: rm.groupsToLeave(ctx, name), Labels: rm.Storage.Labels.Of(name)}
+	plan := &namePlan{effects: loses, deletesFacts: true, freesName: true}
+	return rm.forgetMachines(ctx, c, map[string]*namePlan{name: plan})
 }
 
 // forgetMachines takes away the groups, labels and facts that some plans name, so that the next machine of a name
 // inherits no rights.
-func (cm *Manager) forgetMachines(ctx context.Context, c caller.Caller, plans map[string]*namePlan) error {
+func (rm *Remover) forgetMachines(ctx context.Context, c caller.Caller, plans map[string]*namePlan) error {
 	var labels []storage.LabelChange
 	var freed, withoutFacts []string
 	leaving := make(map[string][]string)
@@ -212,12 +219,12 @@ func (cm *Manager) forgetMachines(ctx context.Context, c caller.Caller, plans ma
 	}
 
 	if len(labels) > 0 {
-		if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
+		if _, err := rm.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
 			return err
 		}
 	}
 	for _, group := range slices.Sorted(maps.Keys(leaving)) {
-		if _, err := cm.Storage.SetGroup(ctx, c, group, leaving[group], apipb.SetGroupRequest_REMOVE); err != nil {
+		if _, err := rm.Storage.SetGroup(ctx, c, group, leaving[group], apipb.SetGroupRequest_REMOVE); err != nil {
 			return err
 		}
 	}
@@ -226,10 +233,10 @@ func (cm *Manager) forgetMachines(ctx context.Context, c caller.Caller, plans ma
 	}
 
 	change := directory.Change{Kind: directory.Removed, Names: nameset.Of(freed...), Actor: c.Actor()}
-	if err := cm.Directory.Announce(ctx, change); err != nil {
+	if err := rm.Directory.Announce(ctx, change); err != nil {
 		return err
 	}
-	return cm.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+	return rm.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		for _, name := range withoutFacts {
 			if err := errors.Join(tx.DeleteMinion(ctx, name), tx.DeleteInventory(ctx, name)); err != nil {
 				return err
@@ -279,11 +286,11 @@ func (w *removal) describe() *apipb.RevokeCertResponse {
 // addKeysAndTokens adds the ways back in that a removal closes, and those that stay open.
 func (w *removal) addKeysAndTokens(sum *apipb.RevokeCertResponse, m enrol.Removal) {
 	for _, t := range m.Tokens {
-		sum.Tokens = append(sum.Tokens, tokenPB(t))
+		sum.Tokens = append(sum.Tokens, DescribeToken(t))
 	}
 	for _, t := range m.Shared {
 		if !slices.ContainsFunc(sum.SharedTokens, func(known *apipb.Token) bool { return known.Id == t.ID }) {
-			sum.SharedTokens = append(sum.SharedTokens, tokenPB(t))
+			sum.SharedTokens = append(sum.SharedTokens, DescribeToken(t))
 		}
 	}
 	for _, p := range m.Requests {
@@ -297,4 +304,17 @@ func (w *removal) addKeysAndTokens(sum *apipb.RevokeCertResponse, m enrol.Remova
 			sum.SameKey = append(sum.SameKey, c.Identity.String())
 		}
 	}
+}
+
+// DescribeToken returns a token as the API shows it.
+func DescribeToken(t enrol.Token) *apipb.Token {
+	out := &apipb.Token{
+		Id: t.ID, Name: t.Name, Role: string(t.Role), Uses: t.Uses, Used: t.Used, ExpiresMs: apipb.Millis(t.Expires), Replace: t.Replace, CreatedBy: t.CreatedBy,
+		Labels: t.Labels, EphemeralMs: uint64(t.Ephemeral.Milliseconds()), Pool: t.Pool,
+		CreatedMs: apipb.Millis(t.Created),
+	}
+	for _, n := range t.Networks {
+		out.Networks = append(out.Networks, n.String())
+	}
+	return out
 }

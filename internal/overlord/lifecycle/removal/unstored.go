@@ -1,4 +1,4 @@
-package certs
+package removal
 
 import (
 	"context"
@@ -22,30 +22,30 @@ import (
 // that looks like the proof of a restore.
 
 // mayRevokeUnstored reports whether memory suffices to tell what the request for one name revokes.
-func (cm *Manager) mayRevokeUnstored(r removalRequest) bool {
+func (rm *Remover) mayRevokeUnstored(r removalRequest) bool {
 	id := pki.Identity{Role: r.role, Name: r.names[0]}
-	if r.isDryRun || r.serial != "" || !cm.Registrar.IsRevocable(id, r.reason) {
+	if r.isDryRun || r.serial != "" || !rm.Registrar.IsRevocable(id, r.reason) {
 		return false
 	}
 	if id.Role == pki.Operator {
 		return id.Name != caller.Root
 	}
 
-	state, isMember := cm.Fleet.State(id.Name)
+	state, isMember := rm.Fleet.State(id.Name)
 	return isMember && id.Role != pki.Issuing && state.Sub == (id.Role == pki.Overlord)
 }
 
 // tryWithStore calls use, unless the store is away and the caller can do without it. It reports whether the caller must.
-func (cm *Manager) tryWithStore(ctx context.Context, canDoWithout bool, use func() error) (isStoreAway bool) {
-	if canDoWithout && storage.TryBriefly(ctx, cm.Storage.CheckLease) != nil {
+func (rm *Remover) tryWithStore(ctx context.Context, canDoWithout bool, use func() error) (isStoreAway bool) {
+	if canDoWithout && storage.TryBriefly(ctx, rm.Storage.CheckLease) != nil {
 		return true
 	}
 	err := use()
-	return canDoWithout && storage.IsFault(err) && cm.Storage.Problem() != ""
+	return canDoWithout && storage.IsFault(err) && rm.Storage.Problem() != ""
 }
 
-func (cm *Manager) newRevocationNote(ctx context.Context, r removalRequest) *storage.StopNote {
-	note := cm.Storage.NewStopNote(storage.CertRevoke, caller.From(ctx).Actor(), target.Fold(r.names))
+func (rm *Remover) newRevocationNote(ctx context.Context, r removalRequest) *storage.StopNote {
+	note := rm.Storage.NewStopNote(storage.CertRevoke, caller.From(ctx).Actor(), target.Fold(r.names))
 	note.Role = r.role
 	note.Reason = r.reason
 	note.IsRemoval = r.isRemoval
@@ -53,14 +53,14 @@ func (cm *Manager) newRevocationNote(ctx context.Context, r removalRequest) *sto
 }
 
 // RedoRevocation revokes some names before any session begins; see Storage.RedoStops. It spares successors.
-func (cm *Manager) RedoRevocation(ctx context.Context, note *storage.StopNote) error {
+func (rm *Remover) RedoRevocation(ctx context.Context, note *storage.StopNote) error {
 	names, err := target.Unfold(note.Object)
 	if err != nil {
 		return err
 	}
 	var open []string
 	for _, name := range names {
-		certs, err := cm.Storage.DB.CertsOf(ctx, string(note.Role), name)
+		certs, err := rm.Storage.DB.CertsOf(ctx, string(note.Role), name)
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (cm *Manager) RedoRevocation(ctx context.Context, note *storage.StopNote) e
 	if len(open) > 0 {
 		note.Object = target.Fold(open)
 		// Each cancellation has a note of its own. The queue repeats and logs a write that fails.
-		_, _ = cm.revokeUnstored(ctx, note, nil)
+		_, _ = rm.revokeUnstored(ctx, note, nil)
 	}
 	return nil
 }
@@ -94,24 +94,24 @@ func isSettled(note *storage.StopNote, id pki.Identity, certs []enrol.Cert) bool
 // cancels that operator's jobs among open.
 //
 //nolint:contextcheck,nolintlint // The revocation outlives its request.
-func (cm *Manager) revokeUnstored(ctx context.Context, note *storage.StopNote, open []*jobs.Running) (*removal, error) {
+func (rm *Remover) revokeUnstored(ctx context.Context, note *storage.StopNote, open []*jobs.Running) (*removal, error) {
 	c := caller.From(ctx)
 	names, _ := target.Unfold(note.Object) // The callers have folded them.
 	r := removalRequest{
 		role: note.Role, names: nameset.Sort(names), reason: note.Reason, isRemoval: note.IsRemoval, isAlone: len(names) == 1,
 	}
 
-	life := caller.With(cm.Life, c)
-	release := cm.Access.LockOut(r.role, nameset.Of(r.names...), "revoked by "+c.Actor())
-	cm.Background.Go(cm.CutRevoked)
+	life := caller.With(rm.Life, c)
+	release := rm.Access.LockOut(r.role, nameset.Of(r.names...), "revoked by "+c.Actor())
+	rm.Background.Go(rm.Revocations.CutRevoked)
 	if r.role == pki.Operator {
-		cm.stopWorkOf(life, pki.Identity{Role: r.role, Name: names[0]}, r.isRemoval, open)
+		rm.stopWorkOf(life, pki.Identity{Role: r.role, Name: names[0]}, r.isRemoval, open)
 	}
 
 	// It has a queue of its own, because a revocation waits for the writes of other stops.
 	var done *removal
-	err := cm.Storage.QueueStop(new(storage.StopQueue), note, func(context.Context) (err error) {
-		done, err = cm.remove(life, r)
+	err := rm.Storage.QueueStop(new(storage.StopQueue), note, func(context.Context) (err error) {
+		done, err = rm.remove(life, r)
 		if !storage.IsStopPending(err) {
 			release()
 		}
@@ -133,18 +133,18 @@ func (cm *Manager) revokeUnstored(ctx context.Context, note *storage.StopNote, o
 
 // stopWorkOf stops an operator's schedules. For a removal it also cancels the jobs, as the command would
 // after a successful answer.
-func (cm *Manager) stopWorkOf(ctx context.Context, id pki.Identity, isRemoval bool, open []*jobs.Running) {
-	cm.Background.Go(func() {
+func (rm *Remover) stopWorkOf(ctx context.Context, id pki.Identity, isRemoval bool, open []*jobs.Running) {
+	rm.Background.Go(func() {
 		if isRemoval {
-			cm.Schedules.Halt(id)
+			rm.Schedules.Halt(id)
 		}
-		cm.Schedules.Revoke(ctx, cm.Schedules.SignedBy(id.Name, enrol.Revocation{}))
+		rm.Schedules.Revoke(ctx, rm.Schedules.SignedBy(id.Name, enrol.Revocation{}))
 	})
 
 	for _, job := range open {
 		if p := job.Run.Plan; isRemoval && p.Operator == id.Name {
 			request := connect.NewRequest(&apipb.CancelRequest{Job: p.ID.String()})
-			cm.Background.Go(func() { _, _ = cm.Jobs.Cancel(ctx, request) }) // The repeated command reports a denial.
+			rm.Background.Go(func() { _, _ = rm.Jobs.Cancel(ctx, request) }) // The repeated command reports a denial.
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package certs
+package renaming
 
 import (
 	"context"
@@ -18,51 +18,51 @@ import (
 	"dominion/internal/wire/session"
 )
 
-// Rename answers session.rename. The overlord's DESIGN.md has the steps.
-func (cm *Manager) Rename(ctx context.Context, s *session.Session, args []byte) (out session.RenewResult, _ error) {
+// Rename answers session.rename. DESIGN.md has the steps.
+func (rn *Renamer) Rename(ctx context.Context, s *session.Session, args []byte) (out session.RenewResult, _ error) {
 	var in session.RenameArgs
 	if err := json.Unmarshal(args, &in); err != nil {
 		return out, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
-	if err := cm.Storage.CheckNotHeld(); err != nil {
+	if err := rn.Storage.CheckNotHeld(); err != nil {
 		return out, err
 	}
-	cm.renaming.Lock()
-	defer cm.renaming.Unlock()
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
 	if in.Abandon {
-		return out, cm.abandonRenamesOf(ctx, s)
+		return out, rn.abandonRenamesOf(ctx, s)
 	}
 	if in.Done {
-		return out, cm.followRenameBelow(ctx, s.Peer().Name, in.Job)
+		return out, rn.followRenameBelow(ctx, s.Peer().Name, in.Job)
 	}
-	r, asked, err := cm.findRenameOrder(s.Peer(), in.Job)
+	r, asked, err := rn.findRenameOrder(s.Peer(), in.Job)
 	if err != nil {
 		return out, err
 	}
-	for _, other := range cm.Storage.Renames() {
+	for _, other := range rn.Storage.Renames() {
 		if other.Job == r.Job && other.Stage != storage.RenameAllowed {
 			return out, call.Errorf(call.Conflict, "a certificate was already issued for this order; "+
 				"run the command again")
 		}
 	}
-	if err := cm.abandonRenamesOf(ctx, s); err != nil {
+	if err := rn.abandonRenamesOf(ctx, s); err != nil {
 		return out, err
 	}
-	if err := cm.checkRename(ctx, r, asked); err != nil {
+	if err := rn.checkRename(ctx, r, asked); err != nil {
 		return out, err
 	}
 	if r.Peer != r.Old {
-		return out, cm.Storage.AdvanceRename(ctx, r, storage.RenameAllowed)
+		return out, rn.Storage.AdvanceRename(ctx, r, storage.RenameAllowed)
 	}
 	r.OldKey = pki.FingerprintOf(s.PeerCert())
-	out.Chain, err = cm.grantRename(ctx, r, in.CSR)
+	out.Chain, err = rn.grantRename(ctx, r, in.CSR)
 	return out, err
 }
 
 // findRenameOrder returns the rename that an open order demands of a peer, or of a machine below it.
-func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Rename, q policy.Request, _ error) {
+func (rn *Renamer) findRenameOrder(peer pki.Identity, job string) (r storage.Rename, q policy.Request, _ error) {
 	id, _ := call.ParseJobID(job) // No job has the zero id.
-	for _, open := range cm.Jobs.Table.Of(id) {
+	for _, open := range rn.Jobs.Table.Of(id) {
 		p := open.Run.Plan
 		if p.Order.Method != session.OrderRename || !open.NeedsPeer(peer.Name) || open.Run.Cancelled() || open.Signer == nil {
 			continue
@@ -71,7 +71,7 @@ func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 			return r, q, call.Errorf(call.Invalid, "an order can rename only one machine")
 		}
 		signer, err := pki.IdentityOf(open.Signer)
-		if _, revoked := cm.Access.IsRevoked(open.Signer); err != nil || revoked {
+		if _, revoked := rn.Access.IsRevoked(open.Signer); err != nil || revoked {
 			break
 		}
 		r = storage.Rename{Job: id.String(), Operator: signer.Name, Old: p.Machines()[0], Peer: peer.Name, Above: p.Part}
@@ -90,29 +90,29 @@ func (cm *Manager) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 }
 
 // checkRename asks this overlord, and those that the order came through.
-func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked policy.Request) error {
-	denied := cm.Access.Policy().Check(asked, []string{r.Old, r.New}).Denied
+func (rn *Renamer) checkRename(ctx context.Context, r storage.Rename, asked policy.Request) error {
+	denied := rn.Access.Policy().Check(asked, []string{r.Old, r.New}).Denied
 	if isLocalRoot := r.Operator == caller.Root && !r.Above; len(denied) > 0 && !isLocalRoot {
-		cm.Access.AuditDenied(ctx, operatorOf(r), session.OrderRename, denied[0], "policy")
+		rn.Access.AuditDenied(ctx, operatorOf(r), session.OrderRename, denied[0], "policy")
 		return call.Errorf(call.Denied, "operator %q may not call %s on %s; it needs the right on both names",
 			r.Operator, session.OrderRename, denied[0])
 	}
-	_, isNode, err := storage.Found(cm.Storage.DB.Node(ctx, r.New))
+	_, isNode, err := storage.Found(rn.Storage.DB.Node(ctx, r.New))
 	if err != nil {
 		return err
 	}
-	if isTaken, err := cm.Routes.IsInTree(ctx, r.New); err != nil {
+	if isTaken, err := rn.Routes.IsInTree(ctx, r.New); err != nil {
 		return err
 	} else if isNode || isTaken {
 		return call.Errorf(call.Conflict, "another machine or a node has the name %s", r.New)
 	}
-	claims := cm.Directory.ReadClaims(cm.Directory.Last())
-	if (claims.HasLeft(r.New) || claims.IsRetired(r.New)) && cm.Storage.IsPinned(r.New) {
+	claims := rn.Directory.ReadClaims(rn.Directory.Last())
+	if (claims.HasLeft(r.New) || claims.IsRetired(r.New)) && rn.Storage.IsPinned(r.New) {
 		return call.Errorf(call.Conflict, "%s still has the labels or groups of a former machine; first run: "+
 			"dominion machines remove %[1]s", r.New)
 	}
 	var others []string
-	for _, open := range cm.Jobs.Table.All() {
+	for _, open := range rn.Jobs.Table.All() {
 		if p := open.Run.Plan; p.Order.Job.String() != r.Job && !p.Read && open.Run.Pending(r.Old) {
 			others = append(others, p.Order.Job.String())
 		}
@@ -122,10 +122,10 @@ func (cm *Manager) checkRename(ctx context.Context, r storage.Rename, asked poli
 			"them: %s",
 			r.Old, strings.Join(others[:min(len(others), 5)], ", "))
 	}
-	if err := cm.Schedules.CheckRename(ctx, r.Old, r.New); err != nil || !r.Above {
+	if err := rn.Schedules.CheckRename(ctx, r.Old, r.New); err != nil || !r.Above {
 		return err
 	}
-	return cm.Parent.Agent.Ask(ctx, session.MethodRename, session.RenameArgs{Job: r.Job}, new(struct{}))
+	return rn.Parent.Agent.Ask(ctx, session.MethodRename, session.RenameArgs{Job: r.Job}, new(struct{}))
 }
 
 func operatorOf(r storage.Rename) caller.Caller {
@@ -133,40 +133,40 @@ func operatorOf(r storage.Rename) caller.Caller {
 }
 
 // grantRename returns the new certificate only after the new name has the groups, which may forbid something.
-func (cm *Manager) grantRename(ctx context.Context, r storage.Rename, csr []byte) ([][]byte, error) {
+func (rn *Renamer) grantRename(ctx context.Context, r storage.Rename, csr []byte) ([][]byte, error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil || req.Identity != (pki.Identity{Role: pki.Minion, Name: r.New}) {
 		return nil, call.Errorf(call.Invalid, "the request is not for the certificate of %s", r.New)
 	}
 	r.NewKey = pki.Fingerprint(req.PublicKey)
-	if err := cm.Storage.AdvanceRename(ctx, r, storage.RenameGranted); err != nil {
+	if err := rn.Storage.AdvanceRename(ctx, r, storage.RenameGranted); err != nil {
 		return nil, err
 	}
 	c := operatorOf(r)
 	ask := enrol.Rename{Request: req, Former: r.Old, Actor: c.Actor()}
-	chain, err := cm.Registrar.GrantRename(ctx, ask)
+	chain, err := rn.Registrar.GrantRename(ctx, ask)
 	if err == nil {
-		err = cm.copyMemberships(ctx, r)
+		err = rn.copyMemberships(ctx, r)
 	}
-	if old, _ := cm.Fleet.State(r.Old); err == nil && old.DialAddress != "" {
-		if err = cm.Storage.SetDial(ctx, c, r.New, old.DialAddress); err == nil {
-			err = cm.Fleet.SetDial(r.New, old.DialAddress)
+	if old, _ := rn.Fleet.State(r.Old); err == nil && old.DialAddress != "" {
+		if err = rn.Storage.SetDial(ctx, c, r.New, old.DialAddress); err == nil {
+			err = rn.Fleet.SetDial(r.New, old.DialAddress)
 		}
 	}
 	return chain, err
 }
 
 // copyMemberships gives the new name the groups, labels and maintenance of the old one.
-func (cm *Manager) copyMemberships(ctx context.Context, r storage.Rename) error {
+func (rn *Renamer) copyMemberships(ctx context.Context, r storage.Rename) error {
 	c, to := operatorOf(r), []string{r.New}
-	for _, group := range nameset.Subtract(cm.Storage.ListGroupsOf(r.Old), cm.Storage.ListGroupsOf(r.New)) {
-		if _, err := cm.Storage.SetGroup(ctx, c, group, to, apipb.SetGroupRequest_ADD); err != nil {
+	for _, group := range nameset.Subtract(rn.Storage.ListGroupsOf(r.Old), rn.Storage.ListGroupsOf(r.New)) {
+		if _, err := rn.Storage.SetGroup(ctx, c, group, to, apipb.SetGroupRequest_ADD); err != nil {
 			return err
 		}
 	}
-	labels := []storage.LabelChange{{Machines: to, Set: cm.Storage.Labels.Of(r.Old)}}
-	if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
+	labels := []storage.LabelChange{{Machines: to, Set: rn.Storage.Labels.Of(r.Old)}}
+	if _, err := rn.Storage.ChangeLabels(ctx, c.Actor(), labels, false); err != nil {
 		return err
 	}
-	return cm.Storage.CopyMaintenance(ctx, c.Actor(), r.Old, r.New)
+	return rn.Storage.CopyMaintenance(ctx, c.Actor(), r.Old, r.New)
 }

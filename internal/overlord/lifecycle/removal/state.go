@@ -1,4 +1,4 @@
-package certs
+package removal
 
 import (
 	"cmp"
@@ -17,20 +17,20 @@ import (
 )
 
 // findMoves asks whether the offline machines of a removal have moved, and notes the answer in their plans.
-func (cm *Manager) findMoves(ctx context.Context, certs *enrol.Removals) map[string]session.Move {
-	members, _ := cm.Storage.Members(ctx) // The plan has just read the store.
+func (rm *Remover) findMoves(ctx context.Context, certs *enrol.Removals) map[string]session.Move {
+	members, _ := rm.Storage.Members(ctx) // The plan has just read the store.
 	keys := make(map[string]string)
 	for _, m := range certs.All {
 		name := m.Identity.Name
-		isOffline := cm.Fleet.Session(name) == nil
-		if m.Err == nil && len(m.Certs) > 0 && isOffline && !cm.IsEphemeral(name) {
+		isOffline := rm.Fleet.Session(name) == nil
+		if m.Err == nil && len(m.Certs) > 0 && isOffline && !rm.IsEphemeral(name) {
 			keys[name] = cmp.Or(members[name].Fingerprint, m.Certs[0].Fingerprint)
 		}
 	}
 
-	moves, err := cm.Routes.FindMoves(ctx, keys)
+	moves, err := rm.Routes.FindMoves(ctx, keys)
 	if err != nil {
-		cm.Log.Warn("unknown whether offline machines have moved, so their keys stay valid elsewhere", "error", err)
+		rm.Log.Warn("unknown whether offline machines have moved, so their keys stay valid elsewhere", "error", err)
 	}
 	for i := range certs.All {
 		m := &certs.All[i]
@@ -44,23 +44,23 @@ func (cm *Manager) findMoves(ctx context.Context, certs *enrol.Removals) map[str
 }
 
 // readNameState collects what planRemoval needs, except for the move.
-func (cm *Manager) readNameState(ctx context.Context, r removalRequest, m enrol.Removal) (s nameState, err error) {
+func (rm *Remover) readNameState(ctx context.Context, r removalRequest, m enrol.Removal) (s nameState, err error) {
 	name := m.Identity.Name
 	s.certs = m
-	if s.work, err = cm.findDependentWork(ctx, r, m); err != nil {
+	if s.work, err = rm.findDependentWork(ctx, r, m); err != nil {
 		return s, err
 	}
 	if m.Identity.Role != pki.Operator {
-		d := cm.Directory.Last()
-		state, isMember := cm.Fleet.State(name)
+		d := rm.Directory.Last()
+		state, isMember := rm.Fleet.State(name)
 		s.hasOtherRole = isMember && state.Sub != (m.Identity.Role == pki.Overlord)
 		s.isBelow = isEnrolledBelow(d, m.Identity)
 		s.isAwaited = d.Awaited.Has(name)
 		s.hasLeft = d.HasLeft(name)
-		s.isRetired = cm.Directory.ReadClaims(d).IsRetired(name)
-		s.groups = cm.groupsToLeave(ctx, name)
-		s.labels = cm.Storage.Labels.Of(name)
-		for _, period := range cm.Storage.Maintenance().ListPeriods([]string{name}) {
+		s.isRetired = rm.Directory.ReadClaims(d).IsRetired(name)
+		s.groups = rm.groupsToLeave(ctx, name)
+		s.labels = rm.Storage.Labels.Of(name)
+		for _, period := range rm.Storage.Maintenance().ListPeriods([]string{name}) {
 			s.rests = append(s.rests, period.String())
 		}
 	}
@@ -68,20 +68,20 @@ func (cm *Manager) readNameState(ctx context.Context, r removalRequest, m enrol.
 		return s, nil
 	}
 
-	former, err := cm.Storage.DB.CertsOf(ctx, string(m.Identity.Role), name)
+	former, err := rm.Storage.DB.CertsOf(ctx, string(m.Identity.Role), name)
 	s.hadCerts = len(former) > 0
 	if err != nil || m.Identity.Role == pki.Operator {
 		return s, err
 	}
-	_, hasFacts, factsErr := storage.Found(cm.Storage.DB.Minion(ctx, name))
-	_, hasNode, nodeErr := storage.Found(cm.Storage.DB.Node(ctx, name)) // The caller deletes it, and may have failed.
+	_, hasFacts, factsErr := storage.Found(rm.Storage.DB.Minion(ctx, name))
+	_, hasNode, nodeErr := storage.Found(rm.Storage.DB.Node(ctx, name)) // The caller deletes it, and may have failed.
 	s.hasRows = hasFacts || hasNode
 
 	// A range may have machines that are about to enrol, so only a name that is given alone can be stray.
 	isExplained := s.hadCerts || s.isBelow || s.isAwaited || s.hasLeft
-	if r.isAlone && r.isRemoval && !isExplained && (hasFacts || cm.Storage.IsPinned(name)) {
-		isTaken, err := cm.Routes.IsInTree(ctx, name)
-		s.isStray = err == nil && !isTaken && cm.Directory.Last().Unheard.Len() == 0
+	if r.isAlone && r.isRemoval && !isExplained && (hasFacts || rm.Storage.IsPinned(name)) {
+		isTaken, err := rm.Routes.IsInTree(ctx, name)
+		s.isStray = err == nil && !isTaken && rm.Directory.Last().Unheard.Len() == 0
 	}
 	return s, cmp.Or(factsErr, nodeErr)
 }
@@ -96,33 +96,33 @@ func isEnrolledBelow(d *directory.Directory, id pki.Identity) bool {
 }
 
 // findDependentWork returns what stops with the certificates of a removal.
-func (cm *Manager) findDependentWork(
+func (rm *Remover) findDependentWork(
 	ctx context.Context, r removalRequest, m enrol.Removal,
 ) (out *apipb.RevokeCertResponse, err error) {
 	name := m.Identity.Name
 	out = new(apipb.RevokeCertResponse)
 	if m.Err == nil {
-		out = cm.affectedBy(ctx, m.Identity, m.Revocation)
+		out = rm.affectedBy(ctx, m.Identity, m.Revocation)
 	}
 	if m.Identity.Role != pki.Operator {
 		return out, nil
 	}
 
-	out.Rules = cm.Rules.SignedBy(name, m.Revocation)
-	out.Schedules = cm.Schedules.SignedBy(name, m.Revocation)
+	out.Rules = rm.Rules.SignedBy(name, m.Revocation)
+	out.Schedules = rm.Schedules.SignedBy(name, m.Revocation)
 	if len(m.OtherKeys) == 0 { // Some may be signed with a key that was revoked earlier.
-		out.Jobs, err = cm.Jobs.OpenOf(ctx, name, r.isRemoval)
+		out.Jobs, err = rm.Jobs.OpenOf(ctx, name, r.isRemoval)
 	}
 	return out, err
 }
 
 // affectedBy returns the jobs, streams and machines that depend on the certificates of a revocation.
-func (cm *Manager) affectedBy(ctx context.Context, id pki.Identity, v enrol.Revocation) *apipb.RevokeCertResponse {
+func (rm *Remover) affectedBy(ctx context.Context, id pki.Identity, v enrol.Revocation) *apipb.RevokeCertResponse {
 	out := new(apipb.RevokeCertResponse)
 	hit := func(cert *x509.Certificate) bool {
 		return cert != nil && isOf(cert, id) && slices.ContainsFunc(v.Certs, func(c enrol.Cert) bool { return c.Fingerprint == pki.FingerprintOf(cert) })
 	}
-	for _, r := range cm.Jobs.Table.All() {
+	for _, r := range rm.Jobs.Table.All() {
 		through := id.Role != pki.Operator && len(v.OtherKeys) == 0 && r.NeedsPeer(id.Name)
 		if hit(r.Signer) || through {
 			out.Jobs = append(out.Jobs, r.Run.Plan.ID.String())
@@ -132,13 +132,13 @@ func (cm *Manager) affectedBy(ctx context.Context, id pki.Identity, v enrol.Revo
 		}
 	}
 	slices.Sort(out.Jobs)
-	for _, r := range cm.Access.Shares.Requests() {
+	for _, r := range rm.Access.Shares.Requests() {
 		if hit(r.Cert) && !r.Carrier && r != access.RequestFrom(ctx) {
 			out.Streams++
 		}
 	}
 	if id.Role == pki.Overlord {
-		out.Machines = cm.Directory.Now().ListBelow(id.Name).String()
+		out.Machines = rm.Directory.Now().ListBelow(id.Name).String()
 	}
 	return out
 }
@@ -150,7 +150,7 @@ func isOf(cert *x509.Certificate, id pki.Identity) bool {
 }
 
 // groupsToLeave returns a machine's fixed groups. A node keeps its primary group, for its scripts.
-func (cm *Manager) groupsToLeave(ctx context.Context, name string) []string {
-	node, _ := cm.Storage.DB.Node(ctx, name) // most machines are not nodes
-	return slices.DeleteFunc(cm.Storage.ListGroupsOf(name), func(group string) bool { return group == node.Group })
+func (rm *Remover) groupsToLeave(ctx context.Context, name string) []string {
+	node, _ := rm.Storage.DB.Node(ctx, name) // most machines are not nodes
+	return slices.DeleteFunc(rm.Storage.ListGroupsOf(name), func(group string) bool { return group == node.Group })
 }

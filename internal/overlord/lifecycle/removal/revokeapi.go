@@ -1,4 +1,4 @@
-package certs
+package removal
 
 import (
 	"cmp"
@@ -22,18 +22,18 @@ import (
 	"dominion/target"
 )
 
-// RevokeCert implements AdminServiceHandler.
-func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
+// RevokeCert answers the procedure of that name in dominion.v1.AdminService.
+func (rm *Remover) RevokeCert(ctx context.Context, r *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
 	role, asked := cmp.Or(pki.Role(r.Msg.Role), pki.Minion), cmp.Or(r.Msg.DryRunName, r.Msg.Name)
 	name, err := input.Name(asked)
 	if err != nil || !role.Valid() {
 		return nil, call.Errorf(call.Invalid, "%q of role %q is not an identity", asked, role)
 	}
-	if role == pki.Minion && r.Msg.Forget && cm.isDeepOverlord(name) {
+	if role == pki.Minion && r.Msg.Forget && rm.isDeepOverlord(name) {
 		role = pki.Overlord
 	}
 	id := pki.Identity{Role: role, Name: name}
-	if _, err := cm.Access.Admit(ctx, policy.CertRevoke, id.String()); err != nil {
+	if _, err := rm.Access.Admit(ctx, policy.CertRevoke, id.String()); err != nil {
 		return nil, err
 	}
 
@@ -42,18 +42,18 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 		isRemoval: r.Msg.Forget, isAlone: true, isDryRun: r.Msg.DryRunName != "",
 	}
 	var w *removal
-	isStoreAway := cm.tryWithStore(ctx, cm.mayRevokeUnstored(request), func() error {
-		w, err = cm.remove(ctx, request)
+	isStoreAway := rm.tryWithStore(ctx, rm.mayRevokeUnstored(request), func() error {
+		w, err = rm.remove(ctx, request)
 		return err
 	})
 	if isStoreAway {
-		w, err = cm.revokeUnstored(ctx, cm.newRevocationNote(ctx, request), cm.Jobs.Table.All())
+		w, err = rm.revokeUnstored(ctx, rm.newRevocationNote(ctx, request), rm.Jobs.Table.All())
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	out, err := cm.describeAlone(ctx, w)
+	out, err := rm.describeAlone(ctx, w)
 	if err != nil {
 		return nil, err
 	}
@@ -61,17 +61,17 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 }
 
 // isDeepOverlord reports whether a name belongs to a sub-overlord below another one.
-func (cm *Manager) isDeepOverlord(name string) bool {
-	d := cm.Directory.Now()
+func (rm *Remover) isDeepOverlord(name string) bool {
+	d := rm.Directory.Now()
 	return !d.IsOwn(name) && d.ListOverlords().Has(name)
 }
 
 // describeAlone answers the request for one name.
-func (cm *Manager) describeAlone(ctx context.Context, w *removal) (*apipb.RevokeCertResponse, error) {
+func (rm *Remover) describeAlone(ctx context.Context, w *removal) (*apipb.RevokeCertResponse, error) {
 	m := w.certs.All[0]
 	p := w.plans[m.Identity.Name]
 	if p.refusal != notRefused {
-		return nil, cm.explainRefusal(ctx, w)
+		return nil, rm.explainRefusal(ctx, w)
 	}
 	for _, other := range w.certs.All {
 		switch {
@@ -105,11 +105,11 @@ func describeFailure(err error) string {
 }
 
 // explainRefusal says why nothing of one name was revoked, and what to do.
-func (cm *Manager) explainRefusal(ctx context.Context, w *removal) error {
+func (rm *Remover) explainRefusal(ctx context.Context, w *removal) error {
 	m := w.certs.All[0]
 	name := m.Identity.Name
 	view := caller.ViewOf(ctx)
-	d := cm.Directory.Last()
+	d := rm.Directory.Last()
 	if m.Identity.Role == pki.Operator || len(view.Select(policy.Names, []string{name})) == 0 {
 		return m.Err
 	}
@@ -134,7 +134,7 @@ func (cm *Manager) explainRefusal(ctx context.Context, w *removal) error {
 	if w.isRemoval {
 		return call.Errorf(call.NoMatch, "%s", strings.Join(lines, "\n"))
 	}
-	if cm.Parent == nil {
+	if rm.Parent == nil {
 		for _, site := range owners.ListSites() {
 			lines = append(lines, fmt.Sprintf("if %s cannot be reached or trusted, revoke it with its whole branch: "+
 				"dominion cert revoke overlord/%[1]s", site))
@@ -168,27 +168,27 @@ func (r removalRequest) spellFlags() (flags string) {
 
 // banUnknown refuses a name that has nothing to revoke, if a restore may have lost its certificate. After the hold, the
 // name is more likely mistyped.
-func (cm *Manager) banUnknown(ctx context.Context, w *removal) error {
+func (rm *Remover) banUnknown(ctx context.Context, w *removal) error {
 	c := caller.From(ctx)
 	m := &w.certs.All[0]
-	if err := cm.banUnrecorded(ctx, c, []pki.Identity{m.Identity}); err != nil {
+	if err := rm.banUnrecorded(ctx, c, []pki.Identity{m.Identity}); err != nil {
 		return err
 	}
 	p := w.plans[m.Identity.Name]
-	if certs, _ := cm.Storage.DB.CertsOf(ctx, string(w.role), m.Identity.Name); len(certs) > 0 {
+	if certs, _ := rm.Storage.DB.CertsOf(ctx, string(w.role), m.Identity.Name); len(certs) > 0 {
 		return nil
 	}
 
-	err := cm.Storage.Record(ctx, &auditpb.Record{
+	err := rm.Storage.Record(ctx, &auditpb.Record{
 		Actor: c.Actor(), Action: "restore.revoked", Subject: m.Identity.String(), Detail: "no certificate is on record",
 	})
 	if err != nil {
-		cm.Log.Error("the revocation of a name stands, and is not on the audit log", "name", m.Identity.String(), "error", err)
+		rm.Log.Error("the revocation of a name stands, and is not on the audit log", "name", m.Identity.String(), "error", err)
 	}
 
-	_, revoked := cm.Access.LostSubs()
+	_, revoked := rm.Access.LostSubs()
 	isLostSub := w.role == pki.Overlord && slices.Contains(revoked, m.Identity.Name)
-	w.isUnrecorded = isLostSub || (cm.Storage.Held() && p.refusal != refusedBelow)
+	w.isUnrecorded = isLostSub || (rm.Storage.Held() && p.refusal != refusedBelow)
 	if w.isUnrecorded {
 		p.refusal = notRefused
 	}

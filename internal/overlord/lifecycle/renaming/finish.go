@@ -1,4 +1,4 @@
-package certs
+package renaming
 
 import (
 	"context"
@@ -20,25 +20,25 @@ import (
 const renameTime = time.Minute
 
 // followRenameBelow takes a sub-overlord's word that a rename which this overlord has allowed is done.
-func (cm *Manager) followRenameBelow(ctx context.Context, sub, job string) error {
-	for _, r := range cm.Storage.Renames() {
+func (rn *Renamer) followRenameBelow(ctx context.Context, sub, job string) error {
+	for _, r := range rn.Storage.Renames() {
 		if r.Job == job && r.Peer == sub && r.Stage == storage.RenameAllowed {
-			return cm.finishRename(ctx, r)
+			return rn.finishRename(ctx, r)
 		}
 	}
 	return nil // It was told before, or a restore has lost the record.
 }
 
 // FinishRenames removes the old names of the machines that have connected under their new ones.
-func (cm *Manager) FinishRenames(ctx context.Context) (failed error) {
-	cm.renaming.Lock()
-	defer cm.renaming.Unlock()
-	for _, r := range cm.Storage.Renames() {
-		if !isUnfinished(r) || cm.Storage.Held() || time.Since(cm.renameFailed[r.Job]) < renameTime {
+func (rn *Renamer) FinishRenames(ctx context.Context) (failed error) {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	for _, r := range rn.Storage.Renames() {
+		if !isUnfinished(r) || rn.Storage.Held() || time.Since(rn.failedAt[r.Job]) < renameTime {
 			continue
 		}
-		if err := cm.finishRename(ctx, r); err != nil {
-			cm.renameFailed[r.Job] = time.Now()
+		if err := rn.finishRename(ctx, r); err != nil {
+			rn.failedAt[r.Job] = time.Now()
 			failed = errors.Join(failed, fmt.Errorf("rename %s to %s: %w", r.Old, r.New, err))
 		}
 	}
@@ -51,12 +51,12 @@ func isUnfinished(r storage.Rename) bool {
 
 // finishRename takes the steps that are possible now. Each can be repeated. The keys tell whether the names still
 // belong to this machine, so that no other one is ever removed.
-func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
-	members, err := cm.Storage.Members(ctx)
+func (rn *Renamer) finishRename(ctx context.Context, r storage.Rename) error {
+	members, err := rn.Storage.Members(ctx)
 	if err != nil {
 		return err
 	}
-	facts, err := cm.gatherRenameFacts(ctx, r)
+	facts, err := rn.gatherRenameFacts(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -66,86 +66,84 @@ func (cm *Manager) finishRename(ctx context.Context, r storage.Rename) error {
 	switch step := facts.chooseStep(); {
 	case r.Stage == storage.RenameCarried:
 	case step == stepAbandon:
-		return cm.abandonRename(ctx, r)
+		return rn.abandonRename(ctx, r)
 	case step == stepWait:
 		return nil
 	default:
-		if err = cm.copyMemberships(ctx, r); err == nil {
-			err = cm.Storage.AdvanceRename(ctx, r, storage.RenameCarried)
+		if err = rn.copyMemberships(ctx, r); err == nil {
+			err = rn.Storage.AdvanceRename(ctx, r, storage.RenameCarried)
 		}
 	}
 	if err == nil && r.Above { // This comes first, because the command returns when the old name is gone.
 		asking, stop := context.WithTimeout(ctx, 10*time.Second)
 		defer stop()
-		err = cm.Parent.Agent.Ask(asking, session.MethodRename, session.RenameArgs{Job: r.Job, Done: true}, new(struct{}))
+		err = rn.Parent.Agent.Ask(asking, session.MethodRename, session.RenameArgs{Job: r.Job, Done: true}, new(struct{}))
 	}
 	if err == nil && !hasSuccessor {
 		change := directory.Change{Kind: directory.Renamed, Names: nameset.Of(r.Old), NewName: r.New}
-		err = cm.Directory.Announce(ctx, change)
+		err = rn.Directory.Announce(ctx, change)
 	}
 	if err == nil && !hasSuccessor {
-		err = cm.removeName(ctx, r, r.Old, describeRenamed(r))
+		err = rn.removeName(ctx, r, r.Old, describeRenamed(r))
 	}
 	if err != nil {
 		return err
 	}
-	return cm.Storage.AdvanceRename(ctx, r, storage.RenameDone)
+	return rn.Storage.AdvanceRename(ctx, r, storage.RenameDone)
 }
 
 // hasKeptOldName reports whether a machine has come back under its old name, and its order is over.
-func (cm *Manager) hasKeptOldName(r storage.Rename) bool {
+func (rn *Renamer) hasKeptOldName(r storage.Rename) bool {
 	const drainTime = 45 * time.Second // An agent that has the new name keeps no session longer.
 	job, _ := call.ParseJobID(r.Job)   // The overlord has written it.
-	s := cm.Fleet.Session(r.Old)
-	return s != nil && s.Since().After(r.At) && time.Since(s.Since()) > drainTime && len(cm.Jobs.Table.Of(job)) == 0
+	s := rn.Fleet.Session(r.Old)
+	return s != nil && s.Since().After(r.At) && time.Since(s.Since()) > drainTime && len(rn.Jobs.Table.Of(job)) == 0
 }
 
-func (cm *Manager) abandonRenamesOf(ctx context.Context, s *session.Session) (err error) {
-	for _, r := range cm.Storage.Renames() {
+func (rn *Renamer) abandonRenamesOf(ctx context.Context, s *session.Session) (err error) {
+	for _, r := range rn.Storage.Renames() {
 		if r.Stage == storage.RenameGranted && r.OldKey == pki.FingerprintOf(s.PeerCert()) {
-			err = errors.Join(err, cm.abandonRename(ctx, r))
+			err = errors.Join(err, rn.abandonRename(ctx, r))
 		}
 	}
 	return err
 }
 
 // abandonRename takes the new name back, unless another key has it by now.
-func (cm *Manager) abandonRename(ctx context.Context, r storage.Rename) error {
+func (rn *Renamer) abandonRename(ctx context.Context, r storage.Rename) error {
 	ctx = store.Urgent(ctx)
-	members, err := cm.Storage.Members(ctx)
+	members, err := rn.Storage.Members(ctx)
 	if err == nil && r.NewKey != "" && members[r.New].Fingerprint == r.NewKey {
-		err = cm.removeName(ctx, r, r.New, fmt.Sprintf("the rename of %.100s has not finished", r.Old))
+		err = rn.removeName(ctx, r, r.New, fmt.Sprintf("the rename of %.100s has not finished", r.Old))
 	}
 	if err != nil {
 		return err
 	}
-	return cm.Storage.AdvanceRename(ctx, r, storage.RenameDropped)
+	return rn.Storage.AdvanceRename(ctx, r, storage.RenameDropped)
 }
 
 // removeName removes one of a rename's two names. Only the machine's own overlord has certificates to revoke.
-func (cm *Manager) removeName(ctx context.Context, r storage.Rename, name, reason string) error {
+func (rn *Renamer) removeName(ctx context.Context, r storage.Rename, name, reason string) error {
 	c := operatorOf(r)
-	loses := &apipb.RevokeCertResponse{Groups: cm.groupsToLeave(ctx, name), Labels: cm.Storage.Labels.Of(name)}
-	plan := &namePlan{effects: loses, deletesFacts: true, freesName: true}
-	if err := cm.forgetMachines(ctx, c, map[string]*namePlan{name: plan}); err != nil || r.OldKey == "" {
+	if err := rn.Removals.ForgetName(ctx, c, name); err != nil || r.OldKey == "" {
 		return err
 	}
 	if name == r.Old { // Renaming a whole fleet is as routine as removing it.
-		if err := cm.Registrar.CheckRoom(ctx, name, reason); err != nil {
+		if err := rn.Registrar.CheckRoom(ctx, name, reason); err != nil {
 			return err
 		}
 	}
-	_, err := cm.Registrar.Revoke(ctx, c.Actor(), pki.Identity{Role: pki.Minion, Name: name}, "", reason)
+	_, err := rn.Registrar.Revoke(ctx, c.Actor(), pki.Identity{Role: pki.Minion, Name: name}, "", reason)
 	if call.CodeOf(err) == call.NotFound {
 		return nil
 	}
 	return err
 }
 
-// RenameNotices names the renames that take too long.
-func (cm *Manager) RenameNotices() (notices []*apipb.Notice) {
-	for _, r := range cm.Storage.Renames() {
-		if !isUnfinished(r) || cm.Storage.Held() || time.Since(r.At) < renameTime {
+// listNotices names the renames that take too long.
+func (rn *Renamer) listNotices() (notices []*apipb.Notice) {
+	for _, r := range rn.Storage.Renames() {
+		if !isUnfinished(r) || rn.Storage.Held() || time.Since(r.At) < renameTime {
 			continue
 		}
 		text := "%[1]s has not connected as %[2]s; both names exist until it returns"
