@@ -71,7 +71,7 @@ func TestMetrics(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
 	o.Config.Hooks.Dir, o.Config.Grace = filepath.Join(t.TempDir(), "missing"), 1 // so that hooks fail
-	o.events.PrepareHooks()
+	o.hooks.Prepare()
 	address, moved := running(t, o), make(map[string]bool)
 	moves := func(names string, do func()) {
 		t.Helper()

@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -64,6 +65,7 @@ type Overlord struct {
 	targets     *targets.Resolver
 	routes      *routes.Router
 	events      *eventstore.Keeper
+	hooks       *hooks.Keeper
 	alerts      *alerts.Service
 	rules       *sharedrules.Keeper
 	schedules   *scheduler.Keeper

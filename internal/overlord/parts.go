@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -52,6 +53,7 @@ func (o *Overlord) listParts() []core.Part {
 		o.rosters.Part(),
 		o.signOn.Part(),
 		{Notices: o.reloads.Notices},
+		o.hooks.Part(),
 		o.events.Part(),
 		o.alerts.Part(),
 		cleanups.NewAPI(o.jobs.Cleanups, o.jobs.ListRunningSteps, o.schedules.ListRunningSteps).Part(),
@@ -100,7 +102,8 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.targets = targets.New(co, o.access)
 	o.routes = routes.New(co, o.access, o.targets)
 	o.events = eventstore.New(co, o.targets)
-	o.alerts = alerts.New(co, o.access, o.targets, o.events)
+	o.hooks = hooks.New(co, o.events)
+	o.alerts = alerts.New(co, o.access, o.targets, o.events, o.hooks)
 	o.rules = sharedrules.New(co, o.access, o.targets)
 	missed := cleanups.New(co, o.access, o.events)
 	o.schedules = scheduler.New(co, scheduler.Parts{

@@ -64,7 +64,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 }
 
 func (o *Overlord) prepareRegistrar() error {
-	o.events.PrepareHooks()
+	o.hooks.Prepare()
 	r, err := enrol.New(enrol.Config{
 		Store: o.Storage.Enrolment(), RootCert: o.Keys.RootCert, Root: o.Keys.Root, Issuing: o.Keys.Issuing.Load(),
 		Overlord: o.Config.Name, LogID: o.Storage.LogID(), RootHost: o.rootHost, RootAway: o.hosts.RootAway(), Relay: o.uplink.GrantRelay(), RelayRevoke: o.uplink.RevokeRelay(), RenewAway: o.hosts.RenewalSigner(),
@@ -76,7 +76,7 @@ func (o *Overlord) prepareRegistrar() error {
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted, OnReplaced: o.jobs.StopReplaced,
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
 		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.Directory.IsTakenBelow,
-		Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
+		Hooks: o.hooks.Runner, Look: o.TrustedTime, Log: o.Log,
 	})
 	if err != nil {
 		return err

@@ -125,7 +125,7 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	} else {
 		out.Warnings = o.access.ListWarnings(o.access.Policy())
 	}
-	o.events.WarnOfStrayHooks()
+	o.hooks.WarnOfStrays()
 	if o.Parent != nil {
 		agent := o.Parent.Agent.Reload()
 		for _, why := range agent.Refused {

@@ -11,6 +11,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -31,8 +32,9 @@ func TestHooksGetTheEventsOfAMachineInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	keeper := eventstore.New(co, nil)
-	keeper.PrepareHooks()
-	keeper.Hooks.Timeout = wait.Patience
+	programs := hooks.New(co, keeper)
+	programs.Prepare()
+	programs.Runner.Timeout = wait.Patience
 	err := co.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 		return metatest.Set(t.Context(), tx, "events_hooked", "0")
 	})
@@ -45,10 +47,10 @@ func TestHooksGetTheEventsOfAMachineInOrder(t *testing.T) {
 		t.Fatal("the events are not stored", err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	var hooks sync.WaitGroup
-	defer hooks.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer stop()
-	hooks.Go(func() { keeper.RunHooks(ctx) })
+	running.Go(func() { programs.Run(ctx) })
 	var order []string
 	wait.Until(t, "all hooks have run", func() bool {
 		log, _ := os.ReadFile(filepath.Join(dir, "log"))

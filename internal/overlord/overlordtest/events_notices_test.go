@@ -14,6 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -112,20 +113,21 @@ func TestProgramThatFailsShowsInStatus(t *testing.T) {
 	co := coretest.Open(t)
 	co.Config.Hooks.Dir = t.TempDir()
 	keeper := eventstore.New(co, nil)
-	keeper.PrepareHooks()
-	dir := keeper.Hooks.Dir(eventstore.PointEvent)
+	programs := hooks.New(co, keeper)
+	programs.Prepare()
+	dir := programs.Runner.Dir(hooks.PointEvent)
 	err := errors.Join(os.Mkdir(dir, 0o700), os.Symlink("/bin/false", dir+"/page"),
 		co.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 			return metatest.Set(t.Context(), tx, "events_hooked", "0")
 		}),
 		keeper.RaiseOwn(t.Context(), []store.Event{{Name: "disk", Level: 1, Since: time.Now()}}, time.Now()))
-	if err != nil || len(keeper.HookNotices()) > 0 {
-		t.Fatal(err, keeper.HookNotices())
+	if err != nil || len(programs.ListNotices()) > 0 {
+		t.Fatal(err, programs.ListNotices())
 	}
 	var running sync.WaitGroup
-	running.Go(func() { keeper.RunHooks(t.Context()) })
+	running.Go(func() { programs.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	wait.Until(t, "status names the failure", func() bool {
-		return strings.Contains(fmt.Sprint(keeper.HookNotices()), "a program failed for the last event")
+		return strings.Contains(fmt.Sprint(programs.ListNotices()), "a program failed for the last event")
 	})
 }

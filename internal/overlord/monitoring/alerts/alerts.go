@@ -16,6 +16,7 @@ import (
 
 	"dominion/internal/machine/notify"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"
@@ -35,6 +36,7 @@ type Service struct {
 	access  *access.Control
 	targets *targets.Resolver
 	events  *eventstore.Keeper
+	hooks   *hooks.Keeper
 	site    notify.Site
 	began   time.Time // began is when Load ran.
 	dropped prometheus.Counter
@@ -58,9 +60,9 @@ type Service struct {
 }
 
 // New returns a Service. Load reads its state.
-func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore.Keeper) *Service {
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore.Keeper, hk *hooks.Keeper) *Service {
 	s := &Service{
-		Core: co, access: ac, targets: tr, events: ek,
+		Core: co, access: ac, targets: tr, events: ek, hooks: hk,
 		stored: make(map[string]*destination), gone: make(map[string]bool),
 		lanes: make(map[store.AlertQueue]*lane), losses: make(map[string]loss),
 		dropped: co.Counter("dominion_alerts_dropped_total", "Alerts that were given up."),
@@ -71,7 +73,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore
 	return s
 }
 
-// Load reads the destinations and the state of the queues. The hooks of package events must be prepared.
+// Load reads the destinations and the state of the queues. The hooks must be prepared.
 func (s *Service) Load(ctx context.Context) (err error) {
 	s.began = time.Now()
 	if s.site, err = s.Config.Hooks.Site(); err != nil {

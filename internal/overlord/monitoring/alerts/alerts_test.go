@@ -23,6 +23,7 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
@@ -66,8 +67,9 @@ func (s *scene) load() {
 	ac := access.New(s.Core, nil)
 	tr := targets.New(s.Core, ac)
 	ek := eventstore.New(s.Core, tr)
-	ek.PrepareHooks()
-	s.Service = New(s.Core, ac, tr, ek)
+	hk := hooks.New(s.Core, ek)
+	hk.Prepare()
+	s.Service = New(s.Core, ac, tr, ek, hk)
 	s.must(ek.Open(s.t.Context()))
 	s.must(s.Load(s.t.Context()))
 }

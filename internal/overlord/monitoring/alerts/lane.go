@@ -170,7 +170,7 @@ func (s *Service) attempt(ctx context.Context, l *lane, d *destination, alerts [
 		s.Log.Warn("alert not delivered; it is tried again", "destination", d.name, "error", f)
 	}
 	if f != nil {
-		s.events.CountFailure()
+		s.hooks.CountFailure()
 	}
 	if l.failure == nil {
 		l.since = began

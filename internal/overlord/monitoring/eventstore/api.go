@@ -38,7 +38,7 @@ func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsReq
 	if err != nil {
 		return err
 	}
-	last, newer := ek.newestID()
+	last, newer := ek.Newest()
 	rows, err := ek.newestEvents(ctx, q, last, names, m.After, m.Limit)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsReq
 				return err
 			}
 		case <-newer:
-			_, newer = ek.newestID()
+			_, newer = ek.Newest()
 			if names, _, err = ek.names(ctx, m); err == nil {
 				err = ek.follow(ctx, &q, names, out)
 			}

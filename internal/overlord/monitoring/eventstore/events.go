@@ -1,4 +1,4 @@
-// Package eventstore keeps the events of machines and of the overlord itself, and runs their hooks.
+// Package eventstore keeps the events of machines and of the overlord itself.
 package eventstore
 
 import (
@@ -23,7 +23,6 @@ import (
 	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
-	"dominion/internal/sys/hook"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -37,15 +36,12 @@ const (
 	maxFeed       = 64     // bytes of a feed's id
 )
 
-// Keeper stores events, and passes them on to hooks, watchers and the parent. It serves
+// Keeper stores events, and passes them on to watchers and the parent. It serves
 // dominion.v1.EventService.
 type Keeper struct {
 	*core.Core
 
-	Hooks *hook.Runner
-
-	targets                *targets.Resolver
-	hooksFailed, hooksLate prometheus.Counter
+	targets *targets.Resolver
 
 	unchecked uncheckedProblems
 
@@ -58,7 +54,6 @@ type Keeper struct {
 	feed  string        // id of this overlord's feed at the parent
 
 	replayed map[string]time.Time // These sources were last seen repeating their feeds. The mutex covers it too.
-	failedAt time.Time            // The last run of the hooks failed then, or else it is zero. Likewise.
 
 	cached map[string]openProblems // cached is by the prefix of the scope. The mutex covers only the outer map.
 }
@@ -67,8 +62,6 @@ type Keeper struct {
 func New(co *core.Core, tr *targets.Resolver) *Keeper {
 	ek := &Keeper{
 		Core: co, targets: tr, fresh: make(chan struct{}), replayed: make(map[string]time.Time),
-		hooksFailed: co.Counter("dominion_event_hooks_failed_total", "Events for which a hook failed."),
-		hooksLate:   co.Counter("dominion_event_hooks_skipped_total", "Events that waited too long and reached no hook."),
 	}
 	co.Metrics.MustRegister(collector{ek})
 	return ek
@@ -116,15 +109,12 @@ func (ek *Keeper) notify(id int64) {
 	}
 }
 
-// newestID returns the id of the newest event, and a channel that is closed when a newer one is stored.
-func (ek *Keeper) newestID() (last int64, newer <-chan struct{}) {
+// Newest returns the id of the newest event, and a channel that is closed when a newer one is stored.
+func (ek *Keeper) Newest() (last int64, newer <-chan struct{}) {
 	ek.mu.Lock()
 	defer ek.mu.Unlock()
 	return ek.last, ek.fresh
 }
-
-// Newest is newestID for other parts.
-func (ek *Keeper) Newest() (last int64, newer <-chan struct{}) { return ek.newestID() }
 
 // Receive stores the events that a machine or sub-overlord reports. Each is stored once, because the
 // feed's cursor advances in the same transaction. The session identifies the sender. Only a sub-overlord

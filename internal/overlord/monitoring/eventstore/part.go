@@ -7,17 +7,15 @@ import (
 
 	"connectrpc.com/connect"
 
-	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/wire/session"
 )
 
-// Part adds events and their hooks to the daemon.
+// Part adds events to the daemon.
 func (ek *Keeper) Part() core.Part {
 	return core.Part{
-		Run:     ek.RunHooks,
-		Notices: func() []*apipb.Notice { return append(ek.HookNotices(), ek.unchecked.listNotices()...) },
+		Notices: ek.unchecked.listNotices,
 		Tasks: []core.Task{
 			core.Every(time.Second, "raise events after maintenance", ek.RaiseHeld),
 			core.EveryDo(10*time.Minute, "prune events", ek.Prune),

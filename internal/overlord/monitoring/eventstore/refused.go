@@ -55,25 +55,3 @@ func (ek *Keeper) NoticesFromBelow(ctx context.Context) (out []*apipb.Notice) {
 	}
 	return out
 }
-
-// HookNotices names the hooks that are set up and never run. A run that failed is only information: many scripts
-// skip an event with a status other than 0, and an event about a hook would run that hook again.
-func (ek *Keeper) HookNotices() (out []*apipb.Notice) {
-	ek.mu.Lock()
-	failedAt := ek.failedAt
-	ek.mu.Unlock()
-	if !failedAt.IsZero() {
-		text := "a program failed for the last event, at " + failedAt.UTC().Format("2006-01-02 15:04 MST") +
-			"; the overlord's log has its output"
-		out = append(out, &apipb.Notice{Subject: "hooks", Level: apipb.NoticeInfo, Text: text})
-	}
-	problems := ek.Hooks.Problems(hookPoints()...)
-	if len(problems) == 0 {
-		return out
-	}
-	text := problems[0]
-	if len(problems) > 1 {
-		text += fmt.Sprintf(" (and %d more)", len(problems)-1)
-	}
-	return append(out, &apipb.Notice{Subject: "hooks", Level: apipb.NoticeWarning, Text: text})
-}

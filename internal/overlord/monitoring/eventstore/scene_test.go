@@ -28,9 +28,8 @@ func newScene(t *testing.T) *scene {
 	co, faults := coretest.OpenWithFaults(t)
 	s := &scene{t: t, faults: faults}
 	co.Log = slog.New(slog.NewTextHandler(&s.log, nil))
-	co.Config.Hooks.Dir, co.Config.Groups.Dir = t.TempDir(), t.TempDir()
+	co.Config.Groups.Dir = t.TempDir()
 	s.Keeper = New(co, targets.New(co, access.New(co, nil)))
-	s.PrepareHooks()
 	s.must(s.Open(t.Context()))
 	return s
 }

@@ -7,6 +7,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/machine/event"
+	"dominion/internal/machine/notify"
 	"dominion/internal/store"
 )
 
@@ -35,3 +37,11 @@ func (ek *Keeper) SelectOpen(
 
 // Describe returns events in the form of the API.
 func Describe(rows []store.Event) []*apipb.Event { return eventsPB(rows).Events }
+
+// AlertOf converts an event to the form that hooks and destinations get.
+func AlertOf(e store.Event) notify.Alert {
+	return notify.Alert{
+		ID: e.ID, Machine: e.Machine, Way: e.Way, Name: e.Name, Level: event.Level(e.Level), Text: e.Text,
+		Value: e.Value, Time: e.Time.UTC(), Since: e.Since.UTC(), Received: e.Received.UTC(), Machines: e.Machines,
+	}
+}
