@@ -13,10 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
-	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/confddata"
 	"dominion/internal/overlord/lifecycle/ephemeral"
+	"dominion/internal/overlord/lifecycle/labels"
+	"dominion/internal/overlord/lifecycle/maintenance"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
@@ -72,7 +73,8 @@ type Overlord struct {
 	files       *files.Service
 	jobs        *jobs.Manager
 	rosters     *rosterapprovals.Keeper
-	annotations *annotations.Service
+	labels      *labels.Service
+	maintenance *maintenance.Service
 	streams     *terminals.Service
 	presence    *presence.Watcher
 	ephemeral   *ephemeral.Keeper

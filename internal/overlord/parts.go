@@ -6,10 +6,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"dominion/internal/overlord/lifecycle/annotations"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/confddata"
 	"dominion/internal/overlord/lifecycle/ephemeral"
+	"dominion/internal/overlord/lifecycle/labels"
+	"dominion/internal/overlord/lifecycle/maintenance"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/lifecycle/renaming"
@@ -59,7 +60,8 @@ func (o *Overlord) listParts() []core.Part {
 		cleanups.NewAPI(o.jobs.Cleanups, o.jobs.ListRunningSteps, o.schedules.ListRunningSteps).Part(),
 		o.jobs.Part(),
 		{Notices: o.warnOfDamagedStops},
-		o.annotations.Part(),
+		o.labels.Part(),
+		o.maintenance.Part(),
 		renaming.New(o.Core, renaming.Parts{
 			Access: o.access, Jobs: o.jobs, Removals: o.certs.Removals, Routes: o.routes, Schedules: o.schedules,
 		}).Part(),
@@ -80,7 +82,7 @@ func (o *Overlord) listParts() []core.Part {
 		backupstatus.API{Core: o.Core}.Part(),
 		backupstatus.RoomPart(o.Core),
 		policies.Part(),
-		previews.New(o.targets, o.annotations, o.rules, o.schedules, o.alerts, policies).Part(),
+		previews.New(o.targets, o.labels, o.rules, o.schedules, o.alerts, policies).Part(),
 		rosterapprovals.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
 		o.status.Part(),
@@ -115,7 +117,8 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs,
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,
 	})
-	o.annotations = annotations.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
+	o.labels = labels.New(co, o.access, o.targets)
+	o.maintenance = maintenance.New(co, o.access, o.jobs, o.targets, o.schedules.TellOfMaintenance)
 	o.streams = terminals.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = confddata.New(co, o.access)
@@ -141,7 +144,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	})
 	dialer := sessiontable.NewDialer(&co.Fleet, o.dial)
 	o.fleetAPI = overview.New(co, overview.Parts{
-		Access: o.access, Annotations: o.annotations, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
+		Access: o.access, Maintenance: o.maintenance, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
 		Targets: o.targets, WakeDialer: dialer.Wake,
 	})
 

@@ -36,7 +36,7 @@ func (a *API) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveReque
 	if err := a.Routes.AddOffline(ctx, r.Msg, out); err != nil {
 		return nil, err
 	}
-	out.Maintenance = a.Annotations.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
+	out.Maintenance = a.Maintenance.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
 	if call.CheckMethod(r.Msg.Method) == nil {
 		out.Modules, _ = a.Jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
 		out.Delegate = a.Reporter.DelegatesByDefault(r.Header())

@@ -9,7 +9,7 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/delegation"
-	"dominion/internal/overlord/lifecycle/annotations"
+	"dominion/internal/overlord/lifecycle/maintenance"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
@@ -22,7 +22,7 @@ import (
 // Parts are the parts of the overlord that an API uses. All are required.
 type Parts struct {
 	Access      *access.Control
-	Annotations *annotations.Service
+	Maintenance *maintenance.Service
 	Jobs        *jobs.Manager
 	Reporter    *Reporter
 	Routes      *routes.Router

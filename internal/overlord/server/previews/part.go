@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/internal/overlord/lifecycle/annotations"
+	"dominion/internal/overlord/lifecycle/labels"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/scheduler"
@@ -22,7 +22,7 @@ import (
 // API joins the previews of all settings.
 type API struct {
 	targets.GroupPreview
-	annotations.LabelPreview
+	labels.LabelPreview
 	sharedrules.RulePreview
 	scheduler.SchedulePreview
 	*alerts.DestinationPreview
@@ -31,12 +31,12 @@ type API struct {
 
 // New returns an API.
 func New(
-	tr *targets.Resolver, ms *annotations.Service, rk *sharedrules.Keeper,
+	tr *targets.Resolver, ms *labels.Service, rk *sharedrules.Keeper,
 	sk *scheduler.Keeper, as *alerts.Service, ra policyapi.API,
 ) API {
 	return API{
 		GroupPreview:       targets.GroupPreview{Resolver: tr},
-		LabelPreview:       annotations.LabelPreview{Service: ms},
+		LabelPreview:       labels.LabelPreview{Service: ms},
 		RulePreview:        sharedrules.RulePreview{Keeper: rk},
 		SchedulePreview:    scheduler.SchedulePreview{Keeper: sk},
 		DestinationPreview: alerts.NewDestinationPreview(as),

@@ -124,3 +124,19 @@ func (f *Finder) judgeGroup(ctx context.Context, g *storage.LiveGroup, r Route) 
 func (f *Finder) HasGroup(name string) bool {
 	return slices.ContainsFunc(f.ListSites(), func(via string) bool { return f.Directory.FindRecords(via).HasGroup(name) })
 }
+
+// VisitRecords calls visit for each record on the routes that orders take, the highest overlord of a machine first.
+func (f *Finder) VisitRecords(visit func(machine, site string, r directory.Record)) {
+	for _, r := range f.Routes {
+		if r.IsSecond {
+			continue
+		}
+		words := f.Directory.ListWords(r.Via)
+		for _, name := range r.Machines {
+			for _, w := range words {
+				record, _ := w.FindRecord(name)
+				visit(name, w.Site, record)
+			}
+		}
+	}
+}

@@ -5,10 +5,13 @@ import (
 	"strings"
 	"time"
 
+	"dominion/api/apipb"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
+	"dominion/target"
 )
 
 // newsTime covers the way of a change to the top, and that of a refusal back.
@@ -65,4 +68,12 @@ func (k *Keeper) selectSites(link *session.Session, fits func(*site) bool) (path
 		}
 	}
 	return paths
+}
+
+// AskSites returns the routes to those of some machines that are below sub-overlords, with records of this moment.
+func (k *Keeper) AskSites(ctx context.Context, machines []string) (*groupmembers.Finder, *apipb.Coverage) {
+	f := groupmembers.NewFinder(k.Directory.Now(), k.Storage, caller.ViewOf(ctx).Select(policy.Names, machines))
+	silent := k.Refresh(ctx, f.ListSites())
+	f.Directory = k.Directory.Last()
+	return f, &apipb.Coverage{Silent: target.Fold(silent)}
 }

@@ -1,4 +1,4 @@
-package annotations
+package labels
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ func (s *Service) Labels(
 	coverage := s.targets.DescribeLeftOut(ctx)
 	if r.Msg.Delegate && coverage != nil {
 		var sites *groupmembers.Finder
-		sites, coverage = s.askSites(ctx, below)
+		sites, coverage = s.targets.Records.AskSites(ctx, below)
 		s.addSiteLabels(table, sites)
 	}
 	return connect.NewResponse(&apipb.LabelsResponse{Labels: table.describe(), Coverage: coverage}), nil

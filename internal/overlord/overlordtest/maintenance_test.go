@@ -1,4 +1,4 @@
-package annotations
+package overlordtest_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/lifecycle/maintenance"
 	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -24,78 +25,43 @@ import (
 	"dominion/internal/trust/policy"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// newService knows web1 and db1. The operator alice may only set the maintenance of web1.
-func newService(t *testing.T) *Service {
+// newMaintenanceService knows web1 and db1. The operator alice may only set the maintenance of web1.
+func newMaintenanceService(t *testing.T) *maintenance.Service {
 	t.Helper()
 	co := coretest.Open(t)
 	co.Fleet.Load([]string{"db1", "web1"}, nil)
 	catalogue, err := methods.New(co)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	ac := access.New(co, catalogue)
 	rule := "- {operators: alice, methods: " + policy.Maintenance.Name + ", targets: web1}"
 	coretest.WriteFile(t, co, statedir.Policy, rule)
-	must(t, ac.LoadPolicy())
+	if err := ac.LoadPolicy(); err != nil {
+		t.Fatal(err)
+	}
 
 	tr := targets.New(co, ac)
 	rt := routes.New(co, ac, tr)
 	noSchedules := func(context.Context, []string) []*apipb.Unreached { return nil }
 	jm := jobs.New(co, ac, catalogue, tr, rt, files.New(co, ac), cleanups.New(co, ac, eventstore.New(co, tr)))
-	return New(co, ac, jm, tr, noSchedules)
+	return maintenance.New(co, ac, jm, tr, noSchedules)
 }
 
-func as(t *testing.T, name string) context.Context {
+func asOperator(t *testing.T, name string) context.Context {
 	id := pki.Identity{Role: pki.Operator, Name: name}
 	return caller.With(t.Context(), caller.Caller{Identity: id, Local: name == "root"})
 }
 
-func TestLabelsChangeOnlyByAValidAndAllowedRequest(t *testing.T) {
-	s := newService(t)
-	for _, tt := range []struct {
-		name, by, key string
-		isDry         bool
-		code          call.Code
-		labelled      string
-	}{
-		{"without the right", "alice", "rack", false, call.Denied, ""},
-		{"invalid key", "root", "a b", false, call.Invalid, ""},
-		{"dry run", "root", "rack", true, call.OK, ""},
-		{"change", "root", "rack", false, call.OK, "new1,web1"},
-	} {
-		changes := []*apipb.LabelChange{{Machines: "web1,new1", Set: map[string]string{tt.key: "r7"}}}
-		request := &apipb.SetLabelsRequest{Changes: changes, DryRun: tt.isDry}
-		r, err := s.SetLabels(as(t, tt.by), connect.NewRequest(request))
-		if call.CodeOf(err) != tt.code || err == nil && (r.Msg.Changed != "new1,web1" || r.Msg.Unknown != "new1") {
-			t.Errorf("%s: %v, %v; want the code %v, or both changed and new1 unknown", tt.name, r, err, tt.code)
-		}
-
-		list, err := s.Labels(t.Context(), connect.NewRequest(new(apipb.LabelsRequest)))
-		must(t, err)
-		var labelled []string
-		for _, l := range list.Msg.Labels {
-			labelled = append(labelled, l.Machines)
-		}
-		if strings.Join(labelled, " ") != tt.labelled {
-			t.Errorf("%s: %q have labels; want %q", tt.name, labelled, tt.labelled)
-		}
-	}
-}
-
-func beginMaintenance(t *testing.T, s *Service, by, machines string, lengthMs uint64) error {
+func beginMaintenance(t *testing.T, s *maintenance.Service, by, machines string, lengthMs uint64) error {
 	request := &apipb.BeginMaintenanceRequest{Machines: machines, LengthMs: lengthMs, Reason: "disk"}
-	_, err := s.BeginMaintenance(as(t, by), connect.NewRequest(request))
+	_, err := s.BeginMaintenance(asOperator(t, by), connect.NewRequest(request))
 	return err
 }
 
 func TestRefusedMaintenanceBeginsNowhere(t *testing.T) {
-	s := newService(t)
+	s := newMaintenanceService(t)
 	for _, tt := range []struct {
 		by, machines string
 		lengthMs     uint64
@@ -114,17 +80,19 @@ func TestRefusedMaintenanceBeginsNowhere(t *testing.T) {
 }
 
 func TestStatusShowsMaintenanceUntilItIsEnded(t *testing.T) {
-	s := newService(t)
-	must(t, beginMaintenance(t, s, "alice", "web1", 3_600_000))
+	s := newMaintenanceService(t)
+	if err := beginMaintenance(t, s, "alice", "web1", 3_600_000); err != nil {
+		t.Fatal(err)
+	}
 	end := connect.NewRequest(&apipb.EndMaintenanceRequest{Machines: "web1"})
-	if _, err := s.EndMaintenance(as(t, "bob"), end); call.CodeOf(err) != call.Denied {
+	if _, err := s.EndMaintenance(asOperator(t, "bob"), end); call.CodeOf(err) != call.Denied {
 		t.Errorf("ending it without the right: %v; want denied", err)
 	}
 	if n := s.Notices(); len(n) != 1 || !strings.HasPrefix(n[0].Text, "web1;") {
 		t.Errorf("the notices are %v; want one about web1", n)
 	}
 
-	_, err := s.EndMaintenance(as(t, "alice"), end)
+	_, err := s.EndMaintenance(asOperator(t, "alice"), end)
 	if err != nil || s.Notices() != nil {
 		t.Errorf("after its end: %v, and the notices %v; want none", err, s.Notices())
 	}

@@ -1,4 +1,4 @@
-package annotations
+package labels
 
 import (
 	"cmp"

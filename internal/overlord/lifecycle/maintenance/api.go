@@ -1,4 +1,4 @@
-package annotations
+package maintenance
 
 import (
 	"cmp"
@@ -45,7 +45,7 @@ func (s *Service) ListMaintenance(
 	sites := new(groupmembers.Finder)
 	coverage := s.targets.DescribeLeftOut(ctx)
 	if r.Msg.Delegate && coverage != nil {
-		sites, coverage = s.askSites(ctx, below)
+		sites, coverage = s.targets.Records.AskSites(ctx, below)
 	}
 	if !r.Msg.All {
 		return connect.NewResponse(&apipb.MaintenanceList{Maintenance: s.describeLongest(sites, names), Coverage: coverage}), nil

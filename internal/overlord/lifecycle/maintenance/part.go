@@ -1,17 +1,23 @@
-// Package annotations serves what operators record about machines at the overlord: labels and maintenance.
-package annotations
+// Package maintenance begins, lists and finishes the maintenance of machines.
+package maintenance
 
 import (
 	"context"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/targeting/targets"
 )
 
-// Service serves dominion.v1.LabelService and dominion.v1.MaintenanceService.
+// Service serves dominion.v1.MaintenanceService.
 type Service struct {
 	*core.Core
 	// tellSchedules brings a new maintenance to the schedules of some sorted machines, and returns what may run
@@ -29,4 +35,18 @@ func New(
 	tellSchedules func(context.Context, []string) []*apipb.Unreached,
 ) *Service {
 	return &Service{Core: co, access: ac, jobs: jm, targets: tr, tellSchedules: tellSchedules}
+}
+
+// Part adds maintenance to the daemon.
+func (s *Service) Part() core.Part {
+	return core.Part{
+		Life:    directory.Hooks{directory.Succeeded: s.dropMaintenance, directory.Removed: s.dropMaintenance},
+		Notices: s.Notices,
+		Tasks: []core.Task{
+			core.Every(time.Second, "begin and end maintenance", s.AdvanceMaintenance),
+		},
+		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
+			mux.Handle(apipbconnect.NewMaintenanceServiceHandler(s, options))
+		},
+	}
 }

@@ -1,94 +1,18 @@
-package annotations
+package maintenance
 
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
-	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
-
-// askSites returns the routes to those of some machines that are below sub-overlords, with records of this moment.
-func (s *Service) askSites(ctx context.Context, machines []string) (*groupmembers.Finder, *apipb.Coverage) {
-	f := groupmembers.NewFinder(s.Directory.Now(), s.Storage, caller.ViewOf(ctx).Select(policy.Names, machines))
-	silent := s.targets.Records.Refresh(ctx, f.ListSites())
-	f.Directory = s.Directory.Last()
-	return f, &apipb.Coverage{Silent: target.Fold(silent)}
-}
-
-// visitRecords calls visit for each record on the routes that orders take, the highest overlord of a machine first.
-func visitRecords(f *groupmembers.Finder, visit func(machine, site string, r directory.Record)) {
-	for _, r := range f.Routes {
-		if r.IsSecond {
-			continue
-		}
-		words := f.Directory.ListWords(r.Via)
-		for _, name := range r.Machines {
-			for _, w := range words {
-				record, _ := w.FindRecord(name)
-				visit(name, w.Site, record)
-			}
-		}
-	}
-}
-
-// labelTable has the machines of each label, by the sub-overlord at which it was set. This overlord is "".
-type labelTable map[[2]string]map[string][]string
-
-func (t labelTable) add(key, value, site, machine string) {
-	pair := [2]string{key, value}
-	if t[pair] == nil {
-		t[pair] = make(map[string][]string)
-	}
-	t[pair][site] = append(t[pair][site], machine)
-}
-
-// addSiteLabels adds the labels of sub-overlords that no higher overlord overrides.
-func (s *Service) addSiteLabels(t labelTable, f *groupmembers.Finder) {
-	last := ""
-	var taken []string
-	visitRecords(f, func(machine, site string, r directory.Record) {
-		if machine != last {
-			last = machine
-			taken = slices.AppendSeq(taken[:0], maps.Keys(s.Storage.Labels.Of(machine)))
-		}
-		for key, value := range r.Labels() {
-			if !slices.Contains(taken, key) {
-				taken = append(taken, key)
-				t.add(key, value, site, machine)
-			}
-		}
-	})
-}
-
-func (t labelTable) describe() (labels []*apipb.Label) {
-	for pair, bySite := range t {
-		l := &apipb.Label{Key: pair[0], Value: pair[1], Sites: make(map[string]string)}
-		var all []string
-		for site, names := range bySite {
-			all = append(all, names...)
-			if site != "" {
-				l.Sites[site] = target.Fold(nameset.Sort(names))
-			}
-		}
-		l.Machines = target.Fold(nameset.Sort(all))
-		l.Count = uint64(len(all))
-		labels = append(labels, l)
-	}
-	slices.SortFunc(labels, func(a, b *apipb.Label) int {
-		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Value, b.Value))
-	})
-	return labels
-}
 
 // listSiteMaintenance returns the periods of sub-overlords that are not over. If onlyLongest is set, it returns for each
 // machine the one that has begun and lasts longest, unless one of this overlord lasts as long.
@@ -99,7 +23,7 @@ func (s *Service) listSiteMaintenance(f *groupmembers.Finder, onlyLongest bool) 
 	}
 	now := time.Now()
 	periods := make(map[string][]period)
-	visitRecords(f, func(machine, site string, r directory.Record) {
+	f.VisitRecords(func(machine, site string, r directory.Record) {
 		for _, p := range r.Maintenance {
 			if p.UntilMs > now.UnixMilli() && (!onlyLongest || p.SinceMs <= now.UnixMilli()) {
 				periods[machine] = append(periods[machine], period{MapMaintenance: p, site: site})
@@ -172,11 +96,41 @@ func (s *Service) DescribeForOrder(ctx context.Context, folded string, delegates
 	}
 
 	var resting []string
-	visitRecords(groupmembers.NewFinder(d, s.Storage, machines), func(machine, _ string, r directory.Record) {
+	groupmembers.NewFinder(d, s.Storage, machines).VisitRecords(func(machine, _ string, r directory.Record) {
 		if len(r.Maintenance) > 0 {
 			resting = append(resting, machine)
 		}
 	})
-	f, _ := s.askSites(ctx, nameset.Sort(resting))
+	f, _ := s.targets.Records.AskSites(ctx, nameset.Sort(resting))
 	return s.describeLongest(f, machines)
+}
+
+// checkMaintenanceAtSites returns an error if a sub-overlord has a maintenance that a request means.
+func (s *Service) checkMaintenanceAtSites(
+	ctx context.Context, r *apipb.EndMaintenanceRequest, machines []string,
+) (hints []string, _ error) {
+	if len(s.Fleet.Subs()) == 0 {
+		return nil, nil
+	}
+
+	left := s.targets.AskForLeftovers(ctx, nameset.Sort(machines))
+	now := time.Now().UnixMilli()
+	isMeant := func(p session.MapMaintenance) bool {
+		if !r.Planned {
+			return p.SinceMs <= now && p.UntilMs > now
+		}
+		return p.SinceMs > now && (r.AtMs == 0 || p.SinceMs/1000 == r.AtMs/1000)
+	}
+	hasPeriod := func(record directory.Record) bool { return slices.ContainsFunc(record.Maintenance, isMeant) }
+
+	switch {
+	case !r.Planned:
+		left.Find(machines, hasPeriod, "a maintenance", "maintenance remove")
+	case r.AtMs == 0:
+		left.Find(machines, hasPeriod, "a planned maintenance", "maintenance cancel")
+	default:
+		at := time.UnixMilli(r.AtMs).UTC().Format(time.RFC3339)
+		left.Find(machines, hasPeriod, "a planned maintenance", "maintenance cancel", "--at", at)
+	}
+	return left.Judge(false)
 }
