@@ -65,7 +65,7 @@ func (a *Service) List(ctx context.Context, r *connect.Request[apipb.AuditListRe
 }
 
 func (a *Service) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
-	search, err := a.targets.SearchOf(ctx, m.Search)
+	search, err := CompileSearch(ctx, a.targets, m.Search)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/monitoring/auditlog"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/serving"
@@ -407,7 +408,7 @@ func (jm *Manager) oneJob(ctx context.Context, text string) (store.Job, error) {
 }
 
 func (jm *Manager) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]store.Job, error) {
-	search, err := jm.targets.SearchOf(ctx, m.Search)
+	search, err := auditlog.CompileSearch(ctx, jm.targets, m.Search)
 	if err != nil {
 		return nil, err
 	}

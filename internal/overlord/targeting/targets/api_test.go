@@ -208,7 +208,7 @@ func TestFaultOfTheStoreReachesTheCaller(t *testing.T) {
 	} {
 		sweep(func() error { _, err := s.Select(t.Context(), q, 0); return err })
 	}
-	sweep(func() error { _, err := s.SearchOf(t.Context(), &apipb.Search{Machine: "@big"}); return err })
+	sweep(func() error { _, err := s.CompileFilter(t.Context(), "@big"); return err })
 	sweep(func() error {
 		return s.set(&apipb.SetGroupRequest{Name: "web", Members: "*", Live: true, Where: "facts.memory_gb < 64"})
 	})
