@@ -14,6 +14,7 @@ import (
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/keyring"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/sys/wallclock"
@@ -74,13 +75,25 @@ func TestNothingIsPrunedWhileClockOrStoreIsInDoubt(t *testing.T) {
 		}
 		must(t, errors.Join(o.Dir.Remove(statedir.Checkpoint), o.Dir.Root().Mkdir(statedir.Checkpoint, 0o700)))
 		o.record(t, "a")
-		if time.Sleep(o.Config.Retention.PruneInterval()); o.log.count("pruned old data") > 0 {
+		if time.Sleep(retention.PruneInterval(o.Config.Retention)); o.log.count("pruned old data") > 0 {
 			t.Error("it prunes although the store has a problem")
 		}
 		must(t, o.Dir.Remove(statedir.Checkpoint))
 		o.record(t, "b")
-		if time.Sleep(o.Config.Retention.PruneInterval()); o.log.count("certificates=1") != 1 {
+		if time.Sleep(retention.PruneInterval(o.Config.Retention)); o.log.count("certificates=1") != 1 {
 			t.Error("the old certificate is not pruned once the doubt is over")
 		}
 	})
+}
+
+func TestRetentionLooksOften(t *testing.T) {
+	t.Parallel()
+	for results, want := range map[time.Duration]time.Duration{
+		0: time.Hour, 8760 * time.Hour: time.Hour, time.Hour: 6 * time.Minute, 3 * time.Second: time.Second,
+	} {
+		keep := settings.RetentionConfig{Results: new(settings.Duration(results))}
+		if got := retention.PruneInterval(keep); got != want {
+			t.Errorf("every with results: %s = %s; want %s", results, got, want)
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/targeting/inventories"
 	"dominion/internal/store"
 	"dominion/internal/sys/wallclock"
@@ -57,7 +58,7 @@ func (c *Cleaner) Part() core.Part {
 func (c *Cleaner) Run(ctx context.Context) {
 	keep, db := c.Config.Retention, c.Storage.DB
 	c.clockStored = time.Now() // This host may have stood by for long.
-	delay := min(FirstDelay, keep.PruneInterval())
+	delay := min(FirstDelay, PruneInterval(keep))
 	if db.IsDiskCrowded() { // The administrator may have lowered the settings for this start.
 		delay = min(delay, checkDiskEvery)
 	}
@@ -73,7 +74,7 @@ func (c *Cleaner) Run(ctx context.Context) {
 			if db.Problem() == "" { // A problem is reported already.
 				c.logFailure(ctx, c.prune(ctx))
 			}
-			next.Reset(keep.PruneInterval())
+			next.Reset(PruneInterval(keep))
 		}
 		c.FreeFullDisk(ctx)
 	}
@@ -166,4 +167,13 @@ func (c *Cleaner) logFailure(ctx context.Context, err error) {
 		c.loggedError = err.Error()
 		c.Log.Error("old data not pruned", "error", err)
 	}
+}
+
+// PruneInterval returns the interval between two prunings.
+func PruneInterval(keep settings.RetentionConfig) time.Duration {
+	every := time.Hour
+	if r := keep.ResultsFor(); r > 0 { // Audit is never shorter
+		every = min(every, r/10)
+	}
+	return max(every, time.Second)
 }

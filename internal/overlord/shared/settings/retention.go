@@ -51,11 +51,3 @@ func (c *RetentionConfig) check() error {
 	return nil
 }
 
-// PruneInterval returns the interval between two prunings.
-func (c *RetentionConfig) PruneInterval() time.Duration {
-	every := time.Hour
-	if r := c.ResultsFor(); r > 0 { // Audit is never shorter
-		every = min(every, r/10)
-	}
-	return max(every, time.Second)
-}

@@ -3,7 +3,6 @@ package settings
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"dominion/internal/text/config"
 )
@@ -31,15 +30,6 @@ func TestRetentionConfig(t *testing.T) {
 		}
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v; want %q", text, err, want)
-		}
-	}
-}
-
-func TestRetentionLooksOften(t *testing.T) {
-	t.Parallel()
-	for results, want := range map[time.Duration]time.Duration{0: time.Hour, 8760 * time.Hour: time.Hour, time.Hour: 6 * time.Minute, 3 * time.Second: time.Second} {
-		if got := (&RetentionConfig{Results: new(Duration(results))}).PruneInterval(); got != want {
-			t.Errorf("every with results: %s = %s; want %s", results, got, want)
 		}
 	}
 }
