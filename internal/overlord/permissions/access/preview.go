@@ -3,6 +3,8 @@ package access
 import (
 	"context"
 
+	"connectrpc.com/connect"
+
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/trust/policy"
 )
@@ -33,4 +35,11 @@ func (ac *Control) findRosterPolicy() *policy.Policy {
 		return v.Policy
 	}
 	return nil
+}
+
+// MarkAsPreview gives the requests of a handler the context of ForPreview.
+func MarkAsPreview(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		return next(ForPreview(ctx), req)
+	}
 }

@@ -3,7 +3,6 @@
 package previews
 
 import (
-	"context"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -48,14 +47,8 @@ func New(
 func (a API) Part() core.Part {
 	return core.Part{
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
-			unrecorded := connect.WithInterceptors(connect.UnaryInterceptorFunc(markAsPreview))
+			unrecorded := connect.WithInterceptors(connect.UnaryInterceptorFunc(access.MarkAsPreview))
 			mux.Handle(apipbconnect.NewPreviewServiceHandler(a, options, unrecorded))
 		},
-	}
-}
-
-func markAsPreview(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		return next(access.ForPreview(ctx), req)
 	}
 }

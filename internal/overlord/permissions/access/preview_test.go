@@ -1,4 +1,4 @@
-package previews
+package access
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/call"
-	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
@@ -20,13 +19,13 @@ func TestOnlyAPreviewIsDeniedWithoutARecord(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ac := access.New(co, catalogue)
+	ac := New(co, catalogue)
 	ctx := caller.With(t.Context(), caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: "ann"}})
 	deny := func(ctx context.Context, _ connect.AnyRequest) (connect.AnyResponse, error) {
 		return nil, ac.Deny(ctx, "groups.set", "web")
 	}
 
-	for records, handler := range []connect.UnaryFunc{markAsPreview(deny), deny} {
+	for records, handler := range []connect.UnaryFunc{MarkAsPreview(deny), deny} {
 		before := co.Storage.LogSize()
 		_, err := handler(ctx, nil)
 		if got := int(co.Storage.LogSize() - before); call.CodeOf(err) != call.Denied || got != records {
