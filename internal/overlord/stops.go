@@ -8,23 +8,23 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/statedir"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 )
 
 // redoStop gives a stop that an earlier process could not store to its part. The stop was admitted back then.
-func (o *Overlord) redoStop(ctx context.Context, note *storage.StopNote) error {
+func (o *Overlord) redoStop(ctx context.Context, note *unstoredstops.Note) error {
 	switch note.Kind {
-	case storage.JobCancel, storage.JobPause:
+	case unstoredstops.JobCancel, unstoredstops.JobPause:
 		return o.jobs.RedoStop(ctx, note)
-	case storage.JobRefusals:
+	case unstoredstops.JobRefusals:
 		o.jobs.RedoRefusals(note)
 		return nil
-	case storage.SchedulePause, storage.ScheduleRemove:
+	case unstoredstops.SchedulePause, unstoredstops.ScheduleRemove:
 		o.schedules.RedoStop(ctx, note)
 		return nil
-	case storage.MaintenanceSet:
+	case unstoredstops.MaintenanceSet:
 		return o.Storage.RedoMaintenance(ctx, note)
-	case storage.CertRevoke:
+	case unstoredstops.CertRevoke:
 		return o.certs.Removals.RedoRevocation(ctx, note)
 	}
 	return fmt.Errorf("unknown kind of stop %.60q", note.Kind)

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -41,11 +42,11 @@ func (rm *Remover) tryWithStore(ctx context.Context, canDoWithout bool, use func
 		return true
 	}
 	err := use()
-	return canDoWithout && storage.IsFault(err) && rm.Storage.Problem() != ""
+	return canDoWithout && unstoredstops.IsFault(err) && rm.Storage.Problem() != ""
 }
 
-func (rm *Remover) newRevocationNote(ctx context.Context, r removalRequest) *storage.StopNote {
-	note := rm.Storage.NewStopNote(storage.CertRevoke, caller.From(ctx).Actor(), target.Fold(r.names))
+func (rm *Remover) newRevocationNote(ctx context.Context, r removalRequest) *unstoredstops.Note {
+	note := rm.Storage.NewStopNote(unstoredstops.CertRevoke, caller.From(ctx).Actor(), target.Fold(r.names))
 	note.Role = r.role
 	note.Reason = r.reason
 	note.IsRemoval = r.isRemoval
@@ -53,7 +54,7 @@ func (rm *Remover) newRevocationNote(ctx context.Context, r removalRequest) *sto
 }
 
 // RedoRevocation revokes some names before any session begins; see Storage.RedoStops. It spares successors.
-func (rm *Remover) RedoRevocation(ctx context.Context, note *storage.StopNote) error {
+func (rm *Remover) RedoRevocation(ctx context.Context, note *unstoredstops.Note) error {
 	names, err := target.Unfold(note.Object)
 	if err != nil {
 		return err
@@ -78,7 +79,7 @@ func (rm *Remover) RedoRevocation(ctx context.Context, note *storage.StopNote) e
 }
 
 // isSettled reports whether the store has a noted revocation of a name, or a successor.
-func isSettled(note *storage.StopNote, id pki.Identity, certs []enrol.Cert) bool {
+func isSettled(note *unstoredstops.Note, id pki.Identity, certs []enrol.Cert) bool {
 	var hasOld, hasNew bool
 	for _, c := range certs {
 		isOld := c.NotBefore.Add(pki.Backdate).Before(note.At)
@@ -94,7 +95,7 @@ func isSettled(note *storage.StopNote, id pki.Identity, certs []enrol.Cert) bool
 // cancels that operator's jobs among open.
 //
 //nolint:contextcheck,nolintlint // The revocation outlives its request.
-func (rm *Remover) revokeUnstored(ctx context.Context, note *storage.StopNote, open []*jobs.Running) (*removal, error) {
+func (rm *Remover) revokeUnstored(ctx context.Context, note *unstoredstops.Note, open []*jobs.Running) (*removal, error) {
 	c := caller.From(ctx)
 	names, _ := target.Unfold(note.Object) // The callers have folded them.
 	r := removalRequest{
@@ -110,9 +111,9 @@ func (rm *Remover) revokeUnstored(ctx context.Context, note *storage.StopNote, o
 
 	// It has a queue of its own, because a revocation waits for the writes of other stops.
 	var done *removal
-	err := rm.Storage.QueueStop(new(storage.StopQueue), note, func(context.Context) (err error) {
+	err := rm.Storage.Unstored.QueueStop(new(unstoredstops.Queue), note, func(context.Context) (err error) {
 		done, err = rm.remove(life, r)
-		if !storage.IsStopPending(err) {
+		if !unstoredstops.IsPending(err) {
 			release()
 		}
 		return err
@@ -120,7 +121,7 @@ func (rm *Remover) revokeUnstored(ctx context.Context, note *storage.StopNote, o
 	if err == nil {
 		return done, nil
 	}
-	if storage.IsFault(err) {
+	if unstoredstops.IsFault(err) {
 		who := "them"
 		if r.isAlone {
 			who = pki.Identity{Role: r.role, Name: names[0]}.String()

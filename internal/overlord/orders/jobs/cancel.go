@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/pki"
@@ -104,7 +104,7 @@ func (jm *Manager) outlineOpen(ctx context.Context, id string) (out []*apipb.Job
 //nolint:contextcheck,nolintlint // A stop must be stored even if the request that caused it ends.
 func (r *Running) cancel(by caller.Caller) (running, skipped []string, err error) {
 	id := r.Run.Plan.ID
-	note := r.jm.Storage.NewStopNote(storage.JobCancel, by.Actor(), id.String())
+	note := r.jm.Storage.NewStopNote(unstoredstops.JobCancel, by.Actor(), id.String())
 	awaitStored := r.jm.Storage.RetryStop(note, func(ctx context.Context) error {
 		err := r.jm.Storage.CancelJob(ctx, by, id)
 		if call.CodeOf(err) == call.NotFound && r.Run.Cancelled() { // The job's last results were stored first.

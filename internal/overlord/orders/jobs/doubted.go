@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/wire/session"
 )
 
@@ -40,12 +40,12 @@ func (jm *Manager) cancelLost(ctx context.Context, id call.JobID, notFound error
 }
 
 func (jm *Manager) auditLostCancel(ctx context.Context, id call.JobID) error {
-	note := jm.Storage.NewStopNote(storage.JobCancel, caller.From(ctx).Actor(), id.String())
+	note := jm.Storage.NewStopNote(unstoredstops.JobCancel, caller.From(ctx).Actor(), id.String())
 	record := &auditpb.Record{Actor: note.Actor, Action: "job.cancel", Subject: id.String(), Detail: "lost in a restore"}
 	return jm.auditStop(ctx, note, record)
 }
 
-func (jm *Manager) auditStop(ctx context.Context, note *storage.StopNote, record *auditpb.Record) error {
+func (jm *Manager) auditStop(ctx context.Context, note *unstoredstops.Note, record *auditpb.Record) error {
 	return jm.Storage.RetryStop(note, func(ctx context.Context) error { return jm.Storage.Record(ctx, record) })(ctx)
 }
 

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/stream"
@@ -152,7 +153,7 @@ func (jm *Manager) withdrawClosed(ctx context.Context, order call.JobID, parent 
 
 // stopClosed stores the cancellation of a closed job, and tells the machines even if that fails.
 func (jm *Manager) stopClosed(ctx context.Context, by caller.Caller, j store.Job, machines []string) error {
-	note := jm.Storage.NewStopNote(storage.JobCancel, by.Actor(), j.ID.String())
+	note := jm.Storage.NewStopNote(unstoredstops.JobCancel, by.Actor(), j.ID.String())
 	awaitStored := jm.Storage.RetryStop(note, func(ctx context.Context) error {
 		return jm.Storage.CancelClosedJob(ctx, by, j.ID)
 	})

@@ -15,7 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
@@ -217,7 +217,7 @@ func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now
 
 func (jm *Manager) holdRollout(ctx context.Context, c caller.Caller, run *Running) error {
 	id := run.Run.Plan.ID
-	note := jm.Storage.NewStopNote(storage.JobPause, c.Actor(), id.String())
+	note := jm.Storage.NewStopNote(unstoredstops.JobPause, c.Actor(), id.String())
 	run.Run.Hold(c.Name)
 	return jm.Storage.RetryStop(note, func(ctx context.Context) error {
 		return jm.Storage.SteerRollout(ctx, c, "job.pause", id, c.Name, 0)

@@ -11,7 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/wire/session"
@@ -334,7 +334,7 @@ func (jm *Manager) saveStops() {
 		return
 	}
 
-	note := jm.Storage.NewStopNote(storage.JobRefusals, jm.Actor(), "")
+	note := jm.Storage.NewStopNote(unstoredstops.JobRefusals, jm.Actor(), "")
 	note.Refusals = make(map[string][]session.Refusal)
 	for st, row := range rows {
 		if row != nil {

@@ -7,14 +7,15 @@ import (
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 )
 
 // RedoStop cancels or pauses a job before it resumes; see Storage.RedoStops. It returns no error of a write, because
 // the queue of stops repeats and logs that.
-func (jm *Manager) RedoStop(ctx context.Context, note *storage.StopNote) error {
-	isPause := note.Kind == storage.JobPause
+func (jm *Manager) RedoStop(ctx context.Context, note *unstoredstops.Note) error {
+	isPause := note.Kind == unstoredstops.JobPause
 	wasSteered := note.HasLater(note.Object, "job.pause", "job.resume")
 	if note.HasLater(note.Object, "job.cancel") || (isPause && wasSteered) {
 		return nil
@@ -59,7 +60,7 @@ func (jm *Manager) redoCancelOfClosed(ctx context.Context, id call.JobID) error 
 
 // RedoRefusals refuses the calls of open jobs again, since the ground may be gone, or known only to the parent.
 // Nothing supersedes a refusal.
-func (jm *Manager) RedoRefusals(note *storage.StopNote) {
+func (jm *Manager) RedoRefusals(note *unstoredstops.Note) {
 	for _, r := range jm.listReviewed() {
 		r.Inherit(refusalsPB(note.Refusals[r.Run.Plan.ID.String()]))
 	}

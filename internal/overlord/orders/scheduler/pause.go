@@ -10,7 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"
@@ -26,13 +26,13 @@ func (k *Keeper) PauseSchedule(
 		return nil, err
 	}
 
-	note := k.Storage.NewStopNote(storage.SchedulePause, caller.From(ctx).Actor(), r.Msg.Name)
+	note := k.Storage.NewStopNote(unstoredstops.SchedulePause, caller.From(ctx).Actor(), r.Msg.Name)
 	note.Reason = truncate.Line(mask.Text(r.Msg.Reason), call.MaxComment)
 	return k.applyStop(ctx, note, seen)
 }
 
 // choosePause returns the pause that a version has after a command to pause it.
-func (k *Keeper) choosePause(e *entry, c caller.Caller, note *storage.StopNote) pause {
+func (k *Keeper) choosePause(e *entry, c caller.Caller, note *unstoredstops.Note) pause {
 	next := pause{By: c.Name, At: note.At, Reason: note.Reason}
 	switch {
 	case e.Pause == nil, k.Storage.Held(): // A pause of the backup may have been lifted since.

@@ -10,7 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -23,12 +23,12 @@ func (k *Keeper) StopSchedule(
 	if err != nil {
 		return nil, err
 	}
-	return k.applyStop(ctx, k.Storage.NewStopNote(storage.ScheduleRemove, caller.From(ctx).Actor(), r.Msg.Name), seen)
+	return k.applyStop(ctx, k.Storage.NewStopNote(unstoredstops.ScheduleRemove, caller.From(ctx).Actor(), r.Msg.Name), seen)
 }
 
 // RedoStop pauses or removes a schedule before any is offered; see Storage.RedoStops. A new version supersedes a
 // removal, but inherits a pause.
-func (k *Keeper) RedoStop(ctx context.Context, note *storage.StopNote) {
+func (k *Keeper) RedoStop(ctx context.Context, note *unstoredstops.Note) {
 	e := k.plan.Load().findEntry(note.Object)
 	if e == nil || e.State == stopped {
 		return
@@ -36,7 +36,7 @@ func (k *Keeper) RedoStop(ctx context.Context, note *storage.StopNote) {
 
 	subject := "schedule/" + e.Name
 	isSettled := note.HasLater(subject, "schedule.set")
-	if note.Kind == storage.SchedulePause {
+	if note.Kind == unstoredstops.SchedulePause {
 		isRemoval := func(r *auditpb.Record) bool { return r.Subject == subject && r.Detail == stopped }
 		wasRemoved := slices.ContainsFunc(note.Later, isRemoval)
 		isSettled = wasRemoved || note.HasLater(subject, "schedule.pause", "schedule.resume")
@@ -48,7 +48,7 @@ func (k *Keeper) RedoStop(ctx context.Context, note *storage.StopNote) {
 
 // applyStop puts a stop in force, and tells the machines while it is being stored. The caller was admitted for seen.
 func (k *Keeper) applyStop(
-	ctx context.Context, note *storage.StopNote, seen *entry,
+	ctx context.Context, note *unstoredstops.Note, seen *entry,
 ) (_ *connect.Response[apipb.Schedule], err error) {
 	name := note.Object
 	k.change(func(d *draft) {
@@ -60,7 +60,7 @@ func (k *Keeper) applyStop(
 		if k.Storage.Held() { // A version from after the backup may have any target.
 			e.Machines = fold(append(unfold(e.Machines), k.peers.findUnasked(k.plan.Load())...))
 		}
-		if note.Kind == storage.SchedulePause {
+		if note.Kind == unstoredstops.SchedulePause {
 			d.pauseEntry(e, k.choosePause(e, caller.From(ctx), note), note.Actor, note.Reason)
 		} else {
 			d.endEntry(e, stopped, note.Actor)

@@ -235,7 +235,7 @@ func (l *Link) queueList() {
 		return
 	}
 
-	l.Storage.QueueStop(&l.lists, nil, func(ctx context.Context) error {
+	l.Storage.Unstored.QueueStop(&l.lists, nil, func(ctx context.Context) error {
 		ids, err := l.storeList(ctx, l.Keys.RootCert, signed, list, "overlord/"+l.Parent.Name)
 		if err == nil {
 			l.Certs.OnMarked(ids)

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/overlord/targeting/routes"
 )
 
@@ -34,7 +34,7 @@ type Link struct {
 	renewing sync.Mutex // held while certificates are requested and saved
 	adopting sync.Mutex // held while a revocation list is taken from the agent
 
-	lists storage.StopQueue
+	lists unstoredstops.Queue
 }
 
 // Parts are the components that serve a parent's requests. All are required.

@@ -6,7 +6,3 @@ var ReadMembers = (*Storage).readMembers
 
 func (k *Storage) GroupsLock() *sync.Mutex { return &k.Groups.reading }
 
-var (
-	DecodeNotes     = decodeNotes
-	ErrDamagedStops = errDamagedStops
-)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/work/maintenance"
 	"dominion/target"
 )
@@ -24,7 +25,7 @@ type Maintenance struct {
 
 type maintenanceCache struct {
 	now   atomic.Pointer[Maintenance]
-	queue StopQueue // queue is not Storage.Stops, which gets further on a full disk.
+	queue unstoredstops.Queue // queue is not Storage.Stops, which gets further on a full disk.
 
 	changing sync.Mutex // changing is held from reading stored until the next table is stored.
 

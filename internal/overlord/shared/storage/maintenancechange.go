@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/work/maintenance"
 	"dominion/target"
@@ -45,14 +46,14 @@ func (k *Storage) EnforceMaintenance(
 		return nil, err
 	}
 
-	note := k.NewStopNote(MaintenanceSet, actor, target.Fold(machines))
+	note := k.NewStopNote(unstoredstops.MaintenanceSet, actor, target.Fold(machines))
 	note.Period = *p
 
 	c := &k.maintenance
 	c.publish(func() { c.unstored = c.unstored.With(change.added) })
-	return k.QueueStop(&c.queue, note, func(context.Context) error {
+	return k.Unstored.QueueStop(&c.queue, note, func(context.Context) error {
 		_, err := k.BeginMaintenance(ctx, actor, machines, *p) // It is not urgent, because scripts repeat it.
-		if !IsFault(err) {
+		if !unstoredstops.IsFault(err) {
 			c.publish(func() { c.unstored = c.unstored.Without(change.added) })
 		}
 		return err
@@ -61,7 +62,7 @@ func (k *Storage) EnforceMaintenance(
 
 // RedoMaintenance is EnforceMaintenance for RedoStops. It leaves out the machines for which the period was stored, and
 // those whose maintenance the same operator has removed or set anew since.
-func (k *Storage) RedoMaintenance(ctx context.Context, note *StopNote) error {
+func (k *Storage) RedoMaintenance(ctx context.Context, note *unstoredstops.Note) error {
 	machines, err := target.Unfold(note.Object)
 	if err != nil {
 		return err

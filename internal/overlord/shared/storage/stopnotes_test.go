@@ -13,14 +13,14 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/statedir"
-	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 )
 
 // leaveUnstored queues a stop that the store does not take, and returns what the operator is told.
 func (s *site) leaveUnstored(actor, object string) error {
 	s.faults.FailAll("StoreStop")
-	note := s.NewStopNote(storage.JobCancel, actor, object)
+	note := s.NewStopNote(unstoredstops.JobCancel, actor, object)
 	return s.StoreStop(note, func(context.Context, *store.Tx) error { return nil })(s.t.Context())
 }
 
@@ -28,7 +28,7 @@ func (s *site) wantRedoneAfterRestart(want ...string) {
 	s.t.Helper()
 	must(s.t, s.start())
 	var got []string
-	must(s.t, s.RedoStops(s.t.Context(), func(ctx context.Context, n *storage.StopNote) error {
+	must(s.t, s.RedoStops(s.t.Context(), func(ctx context.Context, n *unstoredstops.Note) error {
 		got = append(got, n.Object+" by "+caller.From(ctx).Actor())
 		return nil
 	}))
@@ -66,11 +66,11 @@ func TestStopOutlastsStartsThatCannotStoreIt(t *testing.T) {
 		wantError(t, s.leaveUnstored("local/root", "job"), "also after a restart")
 
 		must(t, s.start())
-		failToRead := func(context.Context, *storage.StopNote) error { return call.Errorf(call.Unavailable, "away") }
+		failToRead := func(context.Context, *unstoredstops.Note) error { return call.Errorf(call.Unavailable, "away") }
 		wantError(t, s.RedoStops(t.Context(), failToRead), "away")
 
 		must(t, s.start())
-		must(t, s.RedoStops(t.Context(), func(_ context.Context, n *storage.StopNote) error {
+		must(t, s.RedoStops(t.Context(), func(_ context.Context, n *unstoredstops.Note) error {
 			wantError(t, s.leaveUnstored(n.Actor, n.Object), "not stored yet")
 			return nil
 		}))
@@ -106,20 +106,4 @@ func TestDamagedFileOfStopsIsSetAside(t *testing.T) {
 			t.Errorf("%s: the file is not set aside: %v", name, err)
 		}
 	}
-}
-
-func FuzzDecodeNotes(f *testing.F) {
-	f.Add([]byte(validNotes))
-	f.Add([]byte(`[{"kind":"x","actor":"/","period":{"since":"2030-01-01T00:00:00Z"},"refusals":{"":[{}]}},null]`))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		notes, err := storage.DecodeNotes(text)
-		if err != nil && (notes != nil || !errors.Is(err, storage.ErrDamagedStops)) {
-			t.Fatalf("DecodeNotes = %v, %v; want only ErrDamagedStops", notes, err)
-		}
-		for _, n := range notes {
-			if caller.ParseActor(n.Actor).Actor() != n.Actor || n.Version < 0 || n.Later != nil {
-				t.Fatalf("accepted %+v", n)
-			}
-		}
-	})
 }

@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/shared/keyring"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
@@ -83,13 +84,13 @@ type Storage struct {
 	// Changes has the records that machines must witness.
 	Changes Changes
 	// Stops has the writes that stop jobs and schedules.
-	Stops StopQueue
+	Stops unstoredstops.Queue
+	// Unstored stores the stops of all queues.
+	Unstored *unstoredstops.Writer
 
 	log      *slog.Logger
 	mark     mark
 	restores restores
-	writers  stopWriters
-	stopFile stopFile
 	isShared bool // isShared reports whether standby hosts can use the store.
 
 	mu   sync.Mutex
@@ -105,7 +106,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	k := &Storage{dir: dir, root: keys.Root, log: log, seen: witnesses{}, late: witnesses{}, isShared: cfg.Store != ""}
 	k.restores.changed = make(chan struct{}, 1)
 	k.Changes.added = make(chan struct{}, 1)
-	k.writers.life, k.writers.cancel = context.WithCancel(store.Urgent(context.WithoutCancel(ctx)))
+	k.Unstored = unstoredstops.NewWriter(ctx, dir, log, k.isShared)
 	var err error
 	if k.Changes.key, err = seal.NewKey(keys.LogKey); err != nil {
 		return nil, err
@@ -159,11 +160,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 // Close closes the store.
 func (k *Storage) Close() error {
 	defer k.mark.freeze()
-	defer k.writers.Wait()
-
-	_ = k.Stops.Await(k.writers.life) // The stops that are left stay in their file.
-	k.writers.cancel()
-	return k.DB.Close()
+	return k.Unstored.Close(&k.Stops, k.DB.Close)
 }
 
 // newestRecordTime returns the time of the newest audit record, or the current time if it is missing or unreadable.

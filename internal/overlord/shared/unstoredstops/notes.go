@@ -1,4 +1,4 @@
-package storage
+package unstoredstops
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
-	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/statedir"
@@ -27,23 +26,23 @@ const maxStopFile = 16 << 20
 
 var errDamagedStops = errors.New("the file of unstored stops is damaged")
 
-// StopKind says what a StopNote stops.
-type StopKind string
+// Kind says what a Note stops.
+type Kind string
 
 // The kinds of stop. Files have these texts.
 const (
-	JobCancel      StopKind = "job.cancel"
-	JobPause       StopKind = "job.pause"
-	JobRefusals    StopKind = "job.refusals"
-	SchedulePause  StopKind = "schedule.pause"
-	ScheduleRemove StopKind = "schedule.remove"
-	MaintenanceSet StopKind = "maintenance.set"
-	CertRevoke     StopKind = "cert.revoke"
+	JobCancel      Kind = "job.cancel"
+	JobPause       Kind = "job.pause"
+	JobRefusals    Kind = "job.refusals"
+	SchedulePause  Kind = "schedule.pause"
+	ScheduleRemove Kind = "schedule.remove"
+	MaintenanceSet Kind = "maintenance.set"
+	CertRevoke     Kind = "cert.revoke"
 )
 
-// StopNote describes a stop that is not stored yet, so that the next process on this host can redo it.
-type StopNote struct {
-	Kind   StopKind  `json:"kind"`
+// Note describes a stop that is not stored yet, so that the next process on this host can redo it.
+type Note struct {
+	Kind   Kind      `json:"kind"`
 	Actor  string    `json:"actor"`
 	Object string    `json:"object"` // Object is a job's id, a name, or folded machines.
 	At     time.Time `json:"at"`
@@ -56,25 +55,16 @@ type StopNote struct {
 	Period    maintenance.Period           `json:"period,omitzero"`    // Period belongs to MaintenanceSet.
 	Refusals  map[string][]session.Refusal `json:"refusals,omitempty"` // Refusals is by job, for JobRefusals.
 
-	// Later has the audit records since Version, except for routine ones. RedoStops sets it.
+	// Later has the audit records since Version, except for routine ones. Redo sets it.
 	Later []*auditpb.Record `json:"-"`
 }
 
-// NewStopNote begins the note of a stop. Call it before the stop takes effect.
-func (k *Storage) NewStopNote(kind StopKind, actor, object string) *StopNote {
-	return &StopNote{Kind: kind, Actor: actor, Object: object, At: time.Now(), Version: k.LogSize()}
-}
-
 // HasLater reports whether a later record has the subject and one of the actions.
-func (n *StopNote) HasLater(subject string, actions ...string) bool {
+func (n *Note) HasLater(subject string, actions ...string) bool {
 	return slices.ContainsFunc(n.Later, func(r *auditpb.Record) bool {
 		return r.Subject == subject && slices.Contains(actions, r.Action)
 	})
 }
-
-// IsShared reports whether standby hosts can use the store. A command that finds no stop to lift then leaves a record
-// all the same, because another host may have that stop in its file.
-func (k *Storage) IsShared() bool { return k.isShared }
 
 // stopFile mirrors the notes of the queued stops in statedir.Stops.
 type stopFile struct {
@@ -104,35 +94,35 @@ func (f *stopFile) listStops() []*queuedStop {
 }
 
 // keepNote has a stop in the file for as long as the store lacks it. A stop that is stored promptly costs no write.
-func (k *Storage) keepNote(stop *queuedStop) {
+func (w *Writer) keepNote(stop *queuedStop) {
 	select {
 	case <-stop.done:
 	case <-time.After(noteDelay):
-		k.saveNoteOf(stop, true)
+		w.saveNoteOf(stop, true)
 		<-stop.done
 	}
 
-	isUnstored := IsStopPending(stop.err)
+	isUnstored := IsPending(stop.err)
 	if !isUnstored {
-		k.stopFile.removeStop(stop)
+		w.file.removeStop(stop)
 	}
-	k.saveNoteOf(stop, isUnstored)
+	w.saveNoteOf(stop, isUnstored)
 }
 
 // saveNoteOf writes the file, unless that already has or lacks a stop as wanted.
-func (k *Storage) saveNoteOf(stop *queuedStop, isWanted bool) {
-	k.stopFile.saving.Lock()
-	defer k.stopFile.saving.Unlock()
-	if stop.isInFile.Load() != isWanted && !k.stopFile.isRedoing.Load() {
-		k.saveNotesLocked()
+func (w *Writer) saveNoteOf(stop *queuedStop, isWanted bool) {
+	w.file.saving.Lock()
+	defer w.file.saving.Unlock()
+	if stop.isInFile.Load() != isWanted && !w.file.isRedoing.Load() {
+		w.saveNotesLocked()
 	}
 }
 
-func (k *Storage) saveNotesLocked() {
-	stops := k.stopFile.listStops()
-	err := writeNotes(k.dir, stops)
+func (w *Writer) saveNotesLocked() {
+	stops := w.file.listStops()
+	err := writeNotes(w.dir, stops)
 	if err != nil {
-		k.log.Error("the file of unstored stops was not written", "error", err)
+		w.log.Error("the file of unstored stops was not written", "error", err)
 		return
 	}
 
@@ -146,7 +136,7 @@ func writeNotes(dir *pki.Dir, stops []*queuedStop) error {
 		return dir.Remove(statedir.Stops)
 	}
 
-	var notes []*StopNote
+	var notes []*Note
 	for _, stop := range stops {
 		notes = append(notes, stop.note)
 	}
@@ -157,7 +147,7 @@ func writeNotes(dir *pki.Dir, stops []*queuedStop) error {
 	return dir.WriteFile(statedir.Stops, text)
 }
 
-func decodeNotes(text []byte) (notes []StopNote, _ error) {
+func decodeNotes(text []byte) (notes []Note, _ error) {
 	err := json.Unmarshal(text, &notes)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamagedStops, err)
@@ -171,26 +161,28 @@ func decodeNotes(text []byte) (notes []StopNote, _ error) {
 	return notes, nil
 }
 
-// RedoStops passes each stop that an earlier process has left in the file to redo, oldest first, with its operator in
-// the context. redo queues the stop anew, unless it is stored or superseded. If the store cannot be read, RedoStops
+// Redo passes each stop that an earlier process has left in the file to redo, oldest first, with its operator in
+// the context. redo queues the stop anew, unless it is stored or superseded. If the store cannot be read, Redo
 // fails and leaves the file as it is. A file that cannot be applied in full becomes statedir.DamagedStops.
-func (k *Storage) RedoStops(ctx context.Context, redo func(context.Context, *StopNote) error) error {
-	text, damage := k.dir.ReadFile(statedir.Stops)
+func (w *Writer) Redo(
+	ctx context.Context, readLater func(context.Context, []Note) error, redo func(context.Context, *Note) error,
+) error {
+	text, damage := w.dir.ReadFile(statedir.Stops)
 	if errors.Is(damage, fs.ErrNotExist) {
 		return nil
 	}
-	var notes []StopNote
+	var notes []Note
 	if damage == nil {
 		notes, damage = decodeNotes(text)
 	}
 
-	k.stopFile.isRedoing.Store(true)
-	err := k.readLaterRecords(ctx, notes)
+	w.file.isRedoing.Store(true)
+	err := readLater(ctx, notes)
 	if err != nil {
 		return err
 	}
 	for _, n := range notes {
-		k.log.Info("unstored stop found", "kind", n.Kind, "object", n.Object, "operator", n.Actor)
+		w.log.Info("unstored stop found", "kind", n.Kind, "object", n.Object, "operator", n.Actor)
 		err := redo(caller.With(ctx, caller.ParseActor(n.Actor)), &n)
 		if call.CodeOf(err) == call.Unavailable {
 			return err
@@ -199,37 +191,13 @@ func (k *Storage) RedoStops(ctx context.Context, redo func(context.Context, *Sto
 	}
 
 	if damage != nil {
-		err := k.dir.Root().Rename(statedir.Stops, statedir.DamagedStops)
-		k.log.Error("unstored stops not applied", "file", statedir.DamagedStops, "error", errors.Join(damage, err))
+		err := w.dir.Root().Rename(statedir.Stops, statedir.DamagedStops)
+		w.log.Error("unstored stops not applied", "file", statedir.DamagedStops, "error", errors.Join(damage, err))
 	}
 
-	k.stopFile.saving.Lock()
-	defer k.stopFile.saving.Unlock()
-	k.stopFile.isRedoing.Store(false)
-	k.saveNotesLocked()
-	return nil
-}
-
-// readLaterRecords sets Later in all notes before any is redone, so that none supersedes another.
-func (k *Storage) readLaterRecords(ctx context.Context, notes []StopNote) error {
-	oldest := k.LogSize()
-	for _, n := range notes {
-		oldest = min(oldest, n.Version)
-	}
-
-	for row, err := range k.DB.LogRows(ctx, oldest, k.LogSize()) {
-		if err != nil {
-			return err
-		}
-		record, err := audit.Decode(row.Leaf)
-		if err != nil || slices.Contains(routineActions, record.Action) { // A damaged record lifts no stop.
-			continue
-		}
-		for i := range notes {
-			if row.Index >= notes[i].Version {
-				notes[i].Later = append(notes[i].Later, record)
-			}
-		}
-	}
+	w.file.saving.Lock()
+	defer w.file.saving.Unlock()
+	w.file.isRedoing.Store(false)
+	w.saveNotesLocked()
 	return nil
 }
