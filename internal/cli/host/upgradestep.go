@@ -17,6 +17,7 @@ import (
 	"dominion/internal/deploy/upgrade"
 	"dominion/internal/minion"
 	"dominion/internal/minion/upgrader"
+	"dominion/internal/sys/reload"
 	"dominion/internal/text/config"
 )
 
@@ -118,7 +119,7 @@ func watchUpgrade(ctx context.Context, a *cli.App) (stopped bool, err error) {
 	}
 	ctx, stop := cli.DaemonContext(ctx)
 	defer stop()
-	hangups, stopHangups := watchHangups()
+	hangups, stopHangups := reload.WatchHangups()
 	defer stopHangups()
 	err = upgrade.Watch(ctx, self, upgrade.WatchOptions{
 		Log:    func(format string) *slog.Logger { return a.DaemonLog(new(slog.LevelVar), config.LogFormat(format)) },

@@ -109,3 +109,16 @@ func Commented(text, comment string) string {
 	}
 	return strings.TrimSpace(text + "  # " + comment)
 }
+
+// RecordLine returns a record as one line of a list.
+func RecordLine(d document.Record) string {
+	if d.Removed > 0 {
+		return fmt.Sprintf("%6d  to %d: content removed, as a later record says", d.Index, d.Index+d.Removed-1)
+	}
+	words := []string{fmt.Sprintf("%6d", d.Index), phrase.StampOf(d.Time), d.Actor, d.Action, d.Subject}
+	words = append(words, RecordWords(d)...)
+	for i, w := range words {
+		words[i] = EscapeLine(w)
+	}
+	return strings.Join(words, "  ")
+}

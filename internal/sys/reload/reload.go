@@ -13,7 +13,9 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 	"time"
 
 	"dominion/internal/sys/await"
@@ -158,4 +160,11 @@ func askPeer[T any](conn net.Conn, ask func(fd int) (T, error)) (answer T, err e
 		return answer, closed
 	}
 	return answer, err
+}
+
+// WatchHangups returns a channel with each SIGHUP. The caller calls stop.
+func WatchHangups() (signals chan os.Signal, stop func()) {
+	signals = make(chan os.Signal, 1) // One pending signal stands for any number.
+	signal.Notify(signals, syscall.SIGHUP)
+	return signals, func() { signal.Stop(signals) }
 }

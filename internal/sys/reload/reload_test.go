@@ -81,3 +81,14 @@ func TestPlainSignalKeepsThePolicy(t *testing.T) {
 		t.Error("SIGHUP drops the policy")
 	}
 }
+
+func TestHangups(t *testing.T) {
+	signals, stop := WatchHangups()
+	defer stop()
+	if err := syscall.Kill(syscall.Getpid(), syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	if s := <-signals; s != syscall.SIGHUP {
+		t.Errorf("the daemon got %v", s)
+	}
+}

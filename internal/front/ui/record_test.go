@@ -1,4 +1,4 @@
-package auditlog
+package ui
 
 import (
 	"strings"
@@ -13,7 +13,7 @@ func TestRecords(t *testing.T) {
 	if doc.Problem == "" || doc.LeafHash != "01" {
 		t.Errorf("a damaged leaf gives %+v; want a problem", doc)
 	}
-	if l := recordLine(doc); !strings.Contains(l, "DAMAGED") {
-		t.Errorf("recordLine = %q; want it to say DAMAGED", l)
+	if l := RecordLine(doc); !strings.Contains(l, "DAMAGED") {
+		t.Errorf("RecordLine = %q; want it to say DAMAGED", l)
 	}
 }
