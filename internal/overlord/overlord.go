@@ -22,8 +22,8 @@ import (
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/orders/jobs"
@@ -66,7 +66,7 @@ type Overlord struct {
 	targets     *targets.Resolver
 	routes      *routes.Router
 	events      *eventstore.Keeper
-	hooks       *hooks.Keeper
+	hooks       *eventhooks.Keeper
 	alerts      *alerts.Service
 	rules       *sharedrules.Keeper
 	schedules   *scheduler.Keeper

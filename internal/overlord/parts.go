@@ -16,8 +16,8 @@ import (
 	"dominion/internal/overlord/lifecycle/renaming"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/auditlog"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/monitoring/sharedrules"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
@@ -104,7 +104,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.targets = targets.New(co, o.access)
 	o.routes = routes.New(co, o.access, o.targets)
 	o.events = eventstore.New(co, o.targets)
-	o.hooks = hooks.New(co, o.events)
+	o.hooks = eventhooks.New(co, o.events)
 	o.alerts = alerts.New(co, o.access, o.targets, o.events, o.hooks)
 	o.rules = sharedrules.New(co, o.access, o.targets)
 	missed := cleanups.New(co, o.access, o.events)

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/hooks"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/text/preview"
 )
@@ -214,7 +214,7 @@ func (h *hooks) testHere(ctx context.Context, p *hookPlace, name string) error {
 	file := filepath.Join(p.dir, name)
 	to, _, err := notify.ReadFile(file)
 	if err == nil {
-		err = p.runner.Check(hooks.PointEvent, name)
+		err = p.runner.Check(eventhooks.PointEvent, name)
 	}
 	if err != nil {
 		return err

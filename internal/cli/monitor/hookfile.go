@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/cli"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/hooks"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 	"dominion/internal/sys/process"
@@ -78,7 +78,7 @@ func isFileRight(p *hookPlace, file string, script []byte) bool {
 		return false
 	}
 	text, err := os.ReadFile(file)
-	return err == nil && bytes.Equal(text, script) && p.runner.Check(hooks.PointEvent, filepath.Base(file)) == nil
+	return err == nil && bytes.Equal(text, script) && p.runner.Check(eventhooks.PointEvent, filepath.Base(file)) == nil
 }
 
 // checkHookDir refuses a directory that others could write to. A missing one is made later.

@@ -19,7 +19,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/hooks"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/hook"
 	"dominion/internal/text/errkind"
@@ -129,7 +129,7 @@ func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) 
 		p.conn = nil
 	}
 	p.runner = hook.New(dir, nil)
-	p.dir = p.runner.Dir(hooks.PointEvent)
+	p.dir = p.runner.Dir(eventhooks.PointEvent)
 	return p, nil
 }
 

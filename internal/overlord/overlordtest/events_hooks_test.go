@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dominion/internal/machine/event"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -32,7 +32,7 @@ func TestHooksGetTheEventsOfAMachineInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	keeper := eventstore.New(co, nil)
-	programs := hooks.New(co, keeper)
+	programs := eventhooks.New(co, keeper)
 	programs.Prepare()
 	programs.Runner.Timeout = wait.Patience
 	err := co.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {

@@ -13,8 +13,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
@@ -113,9 +113,9 @@ func TestProgramThatFailsShowsInStatus(t *testing.T) {
 	co := coretest.Open(t)
 	co.Config.Hooks.Dir = t.TempDir()
 	keeper := eventstore.New(co, nil)
-	programs := hooks.New(co, keeper)
+	programs := eventhooks.New(co, keeper)
 	programs.Prepare()
-	dir := programs.Runner.Dir(hooks.PointEvent)
+	dir := programs.Runner.Dir(eventhooks.PointEvent)
 	err := errors.Join(os.Mkdir(dir, 0o700), os.Symlink("/bin/false", dir+"/page"),
 		co.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 			return metatest.Set(t.Context(), tx, "events_hooked", "0")

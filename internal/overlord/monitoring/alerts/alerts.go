@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/internal/machine/notify"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/targets"
@@ -36,7 +36,7 @@ type Service struct {
 	access  *access.Control
 	targets *targets.Resolver
 	events  *eventstore.Keeper
-	hooks   *hooks.Keeper
+	hooks   *eventhooks.Keeper
 	site    notify.Site
 	began   time.Time // began is when Load ran.
 	dropped prometheus.Counter
@@ -60,7 +60,7 @@ type Service struct {
 }
 
 // New returns a Service. Load reads its state.
-func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore.Keeper, hk *hooks.Keeper) *Service {
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore.Keeper, hk *eventhooks.Keeper) *Service {
 	s := &Service{
 		Core: co, access: ac, targets: tr, events: ek, hooks: hk,
 		stored: make(map[string]*destination), gone: make(map[string]bool),

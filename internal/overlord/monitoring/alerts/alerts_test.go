@@ -22,8 +22,8 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
@@ -67,7 +67,7 @@ func (s *scene) load() {
 	ac := access.New(s.Core, nil)
 	tr := targets.New(s.Core, ac)
 	ek := eventstore.New(s.Core, tr)
-	hk := hooks.New(s.Core, ek)
+	hk := eventhooks.New(s.Core, ek)
 	hk.Prepare()
 	s.Service = New(s.Core, ac, tr, ek, hk)
 	s.must(ek.Open(s.t.Context()))

@@ -19,7 +19,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/hooks"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/store"
@@ -63,7 +63,7 @@ func (s *Service) describe(name string) *apipb.Destination {
 		out.SetBy = d.SetBy
 	case file != "":
 		out, _ = notify.DescribeFile(file) // Check reports a file that cannot be read.
-		if err := s.hooks.Runner.Check(hooks.PointEvent, name); err != nil {
+		if err := s.hooks.Runner.Check(eventhooks.PointEvent, name); err != nil {
 			problem = err.Error()
 		}
 	case problem != "":

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"dominion/internal/machine/notify"
-	"dominion/internal/overlord/monitoring/hooks"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/store"
 )
 
@@ -66,7 +66,7 @@ func (s *Service) loadStored(ctx context.Context) error {
 	return err
 }
 
-func (s *Service) hooksDir() string { return s.hooks.Runner.Dir(hooks.PointEvent) }
+func (s *Service) hooksDir() string { return s.hooks.Runner.Dir(eventhooks.PointEvent) }
 
 // rescan reads the files again, and unites them with the stored destinations. A file counts only if the overlord
 // would run it; package events reports the others.
@@ -76,7 +76,7 @@ func (s *Service) rescan() {
 	usable, damaged, programs := make(map[string]*destination), make(map[string]string), 0
 	entries, _ := os.ReadDir(s.hooksDir()) // Most hosts have no such directory, and status reports other faults.
 	for _, e := range entries {
-		if s.hooks.Runner.Check(hooks.PointEvent, e.Name()) != nil {
+		if s.hooks.Runner.Check(eventhooks.PointEvent, e.Name()) != nil {
 			continue
 		}
 		file := filepath.Join(s.hooksDir(), e.Name())

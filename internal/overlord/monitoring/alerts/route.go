@@ -9,8 +9,8 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
+	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
-	"dominion/internal/overlord/monitoring/hooks"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
@@ -57,7 +57,7 @@ func (s *Service) loadRouting(ctx context.Context) error {
 		cursor, found = r.cursor, true
 	}
 	if err == nil && !found {
-		cursor, found, err = hooks.MetaHooked.Get(ctx, db)
+		cursor, found, err = eventhooks.MetaHooked.Get(ctx, db)
 	}
 	if err == nil && !found {
 		cursor, err = db.LastEvent(ctx)

@@ -10,11 +10,11 @@ import (
 
 // closingEvidence says for each part that stores events itself why a restart cannot make it close one wrongly.
 var closingEvidence = map[string]string{
-	"certs":     "it reads the certificates from the store",
-	"cleanups":  "a step's result, or an operator's command",
-	"events":    "a machine's report or removal; notices wait for Core.IsSettled",
-	"presence":  "a session or an answer; clones are loaded; the refusal of most machines waits for Core.IsSettled",
-	"scheduler": "a run's result, or the plan from stored schedules and receipts",
+	"certs":      "it reads the certificates from the store",
+	"cleanups":   "a step's result, or an operator's command",
+	"eventstore": "a machine's report or removal; notices wait for Core.IsSettled",
+	"presence":   "a session or an answer; clones are loaded; the refusal of most machines waits for Core.IsSettled",
+	"scheduler":  "a run's result, or the plan from stored schedules and receipts",
 
 	"provisioning":    "a boot, a power command, or a change of the node",
 	"rosterapprovals": "the stored state of a request, or the age of an alarm",

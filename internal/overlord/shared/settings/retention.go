@@ -50,4 +50,3 @@ func (c *RetentionConfig) check() error {
 	}
 	return nil
 }
-

@@ -30,7 +30,7 @@ const (
 
 // Files that exist only after an outage of the store. No backup contains them.
 const (
-	Stops        = "stops"         // JSON: the storage.StopNote of each stop that is in force, but not stored yet
+	Stops        = "stops"         // JSON: the unstoredstops.Note of each stop that is in force, but not stored yet
 	DamagedStops = "stops.damaged" // such a file that could not be applied
 )
 

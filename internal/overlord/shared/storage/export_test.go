@@ -5,4 +5,3 @@ import "sync"
 var ReadMembers = (*Storage).readMembers
 
 func (k *Storage) GroupsLock() *sync.Mutex { return &k.Groups.reading }
-

@@ -8,7 +8,7 @@ import (
 )
 
 func FuzzDecodeNotes(f *testing.F) {
-	f.Add([]byte(validNotes))
+	f.Add([]byte(`[{"kind":"job.cancel","actor":"local/root","object":"job","version":3}]`))
 	f.Add([]byte(`[{"kind":"x","actor":"/","period":{"since":"2030-01-01T00:00:00Z"},"refusals":{"":[{}]}},null]`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		notes, err := decodeNotes(text)

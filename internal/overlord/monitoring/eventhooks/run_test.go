@@ -1,4 +1,4 @@
-package hooks
+package eventhooks
 
 import (
 	"context"
@@ -110,7 +110,7 @@ func TestHooksGoOnAfterAFaultOfTheStore(t *testing.T) {
 		for i := range hookWidth + 1 {
 			s.raise(fault("db1", fmt.Sprint("r", i), 2*hookLate))
 		}
-		s.faults.Sweep(t, "hooks.(*Keeper).Run", func() error {
+		s.faults.Sweep(t, "eventhooks.(*Keeper).Run", func() error {
 			s.setCursor("0")
 			return s.logged("event hooks are waiting for the store", func() {
 				if cursor := s.runHooks(hookRetry + time.Second); cursor != fmt.Sprint(hookWidth+1) {

@@ -1,5 +1,5 @@
-// Package hooks finds the site's programs in hooks.dir, and runs those of events. The registrar runs the others.
-package hooks
+// Package eventhooks finds the site's programs in hooks.dir, and runs those of events. The registrar runs the others.
+package eventhooks
 
 import (
 	"cmp"
