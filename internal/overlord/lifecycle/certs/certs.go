@@ -52,7 +52,7 @@ type Parts struct {
 	OnOperatorRemoved func(ctx context.Context, name string)
 }
 
-// overlordHosts are the hosts of this overlord. *hosts.Host is the real one.
+// overlordHosts are the hosts of this overlord. *standbyhosts.Host is the real one.
 type overlordHosts interface {
 	FindHosted() []string
 	InstallPB() *apipb.Install
@@ -65,7 +65,7 @@ func New(co *core.Core, parts Parts) *Manager {
 	cm := &Manager{Core: co, Parts: parts}
 	cm.Removals = removal.New(co, removal.Parts{
 		Access: parts.Access, Jobs: parts.Jobs, Revocations: cm, Routes: parts.Routes, Rules: parts.Rules,
-		Schedules: parts.Schedules, FindHosted: parts.Hosts.FindHosted, OnOperatorRemoved: parts.OnOperatorRemoved,
+		Schedules: parts.Schedules, Hosts: parts.Hosts, OnOperatorRemoved: parts.OnOperatorRemoved,
 	})
 	co.Metrics.MustRegister(endCollector{cm})
 	return cm

@@ -148,7 +148,7 @@ func (rm *Remover) chooseRemovals(
 	var below []string
 	d := rm.Directory.Now()
 	overlords := d.ListOverlords()
-	hosted := rm.FindHosted()
+	hosted := rm.Hosts.FindHosted()
 	least := time.Duration(r.OfflineMs) * time.Millisecond
 	for _, name := range nameset.Sort(names) {
 		state, isMember := rm.Fleet.State(name)

@@ -22,17 +22,19 @@ type Remover struct {
 // Parts are the parts of the overlord that a removal asks or affects. All are required.
 type Parts struct {
 	Access      *access.Control
+	Hosts       overlordHosts
 	Jobs        *jobs.Manager
 	Revocations revocations
 	Routes      *routes.Router
 	Rules       *sharedrules.Keeper
 	Schedules   *scheduler.Keeper
 
-	// FindHosted returns the machines on the overlord's own hosts.
-	FindHosted func() []string
 	// OnOperatorRemoved runs after dominion operator remove.
 	OnOperatorRemoved func(ctx context.Context, name string)
 }
+
+// overlordHosts knows the machines on the overlord's own hosts. *standbyhosts.Host is the real one.
+type overlordHosts interface{ FindHosted() []string }
 
 // revocations puts revocations in force. *certs.Manager is the real one.
 type revocations interface {
