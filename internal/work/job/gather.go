@@ -67,7 +67,7 @@ func (r *Run) gather(ctx context.Context, w wire, k keeper) (end *End, err error
 			return nil, ctx.Err()
 		case <-r.unstored:
 		}
-		pause(ctx, fold, r.complete)
+		pause(ctx, fold, r.urgent)
 		if end, err = r.store(ctx, w, k); err != nil {
 			return nil, err
 		}
@@ -79,7 +79,8 @@ func (r *Run) gather(ctx context.Context, w wire, k keeper) (end *End, err error
 // the user sees some results. Later waits grow up to last, because each write costs a transaction, a
 // signed checkpoint and an event per watcher. The writes dominate in a large job (6 µs of CPU per call for
 // 5,000 machines at a fixed 5 ms), so the waits grow with the number of machines. A sub-overlord waits
-// longer, because no user watches it. The wait ends early when all machines have answered.
+// longer, because no user watches it. The wait ends early when all machines of the job, or of a stage,
+// have answered.
 func (p *Plan) storeIntervals() (first, last time.Duration) {
 	n := time.Duration(len(p.machines))
 	first = min(max(n*20*time.Microsecond, 5*time.Millisecond), 100*time.Millisecond)
@@ -90,7 +91,7 @@ func (p *Plan) storeIntervals() (first, last time.Duration) {
 	return first, last
 }
 
-// pause waits for d, or until early is closed (nil: never).
+// pause waits for d, or until it can receive from early (nil: never).
 func pause(ctx context.Context, d time.Duration, early <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()

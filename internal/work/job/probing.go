@@ -66,12 +66,7 @@ func (p *Plan) findReach(machines []string) *fleetpb.Branch {
 	if p.Reach == nil {
 		return &fleetpb.Branch{Machines: target.Fold(machines)}
 	}
-
-	reach, _ := filterBranch(p.Reach, func(name string) bool { // NewScope has parsed the same branch.
-		_, isWanted := slices.BinarySearch(machines, name)
-		return isWanted
-	})
-	return reach
+	return p.filterBranch(p.Reach, machines)
 }
 
 // untilCancelled returns a context that also ends when the job is cancelled.

@@ -140,18 +140,11 @@ func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32
 		b.at = slices.DeleteFunc(slices.Clone(at), func(i int32) bool { return rt.spared[i] })
 	}
 	if len(rt.ways.more) > 0 || len(b.at) < len(hop.best) {
-		var err error
-		b.reach, err = filterBranch(hop.branch, func(name string) bool {
-			i, ok := rt.run.Plan.index(name)
-			if ok {
-				_, ok = slices.BinarySearch(b.at, int32(i))
-			}
-			return ok
-		})
-		if err != nil { // unexpected: readReach parsed the same branch
-			b.end(b.at, call.CodeOf(err), err.Error())
-			return
+		names := make([]string, len(b.at))
+		for k, i := range b.at {
+			names[k] = rt.run.name(int(i))
 		}
+		b.reach = rt.run.Plan.filterBranch(hop.branch, names)
 	}
 	rt.batches.Go(func() { b.run(ctx) })
 }

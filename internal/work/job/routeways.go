@@ -217,31 +217,44 @@ func locate(all, some []string) []int32 {
 	return out
 }
 
-// filterBranch returns the part of a branch that leads to the machines that keep accepts, or nil.
-func filterBranch(b *fleetpb.Branch, keep func(name string) bool) (*fleetpb.Branch, error) {
-	out := &fleetpb.Branch{Name: b.GetName()}
-	if b.GetMachines() != "" {
-		list, err := target.Expand(b.GetMachines())
-		if err != nil {
-			return nil, call.Errorf(call.Invalid, "machines to be reached: %v", err)
-		}
-		if kept := slices.DeleteFunc(slices.Clone(list), func(n string) bool { return !keep(n) }); len(kept) == len(list) {
-			out.Machines = b.GetMachines()
-		} else {
-			out.Machines = target.Fold(kept)
-		}
+// filterBranch returns the part of one of the scope's branches that leads to some sorted machines, or nil.
+func (s *Scope) filterBranch(b *fleetpb.Branch, machines []string) *fleetpb.Branch {
+	out := &fleetpb.Branch{Name: b.GetName(), Machines: b.GetMachines()}
+	all := s.expandOnce(b.GetMachines())
+	if kept := intersect(all, machines); len(kept) < len(all) {
+		out.Machines = target.Fold(kept)
 	}
 	for _, sub := range b.GetBelow() {
-		o, err := filterBranch(sub, keep)
-		if err != nil {
-			return nil, err
-		}
-		if o != nil {
-			out.Below = append(out.Below, o)
+		if part := s.filterBranch(sub, machines); part != nil {
+			out.Below = append(out.Below, part)
 		}
 	}
+
 	if out.Machines == "" && len(out.Below) == 0 {
-		return nil, nil
+		return nil
 	}
-	return out, nil
+	return out
+}
+
+// expandOnce returns the sorted machines of a branch. It keeps them, because each stage of a rollout needs them.
+func (s *Scope) expandOnce(folded string) []string {
+	if kept, ok := s.expanded.Load(folded); ok {
+		return kept.([]string)
+	}
+	names, _ := target.Unfold(folded) // readReach has expanded the same list.
+	s.expanded.Store(folded, names)
+	return names
+}
+
+// intersect returns the names that are in two sorted lists. Its cost grows with the shorter one.
+func intersect(long, short []string) (both []string) {
+	if len(long) < len(short) {
+		long, short = short, long
+	}
+	for k, at := range locate(long, short) {
+		if at >= 0 {
+			both = append(both, short[k])
+		}
+	}
+	return both
 }

@@ -113,6 +113,7 @@ type Run struct {
 	uncleaned *marks // uncleaned has the machines on which a rollout has left a cleanup missing.
 
 	unstored  chan struct{} // It holds a token while results wait to be stored.
+	urgent    chan struct{} // urgent holds a token once the last result of a stage, or of the job, is known.
 	complete  chan struct{} // It is closed when every result is known.
 	cancelled chan struct{} // It is closed, under mu, when the order is withdrawn.
 	done      chan struct{} // It is closed when Do has ended.
@@ -138,6 +139,7 @@ func NewRun(p *Plan, shared *Shared, log *slog.Logger) *Run {
 		waited:    newMarks(),
 		uncleaned: newMarks(),
 		unstored:  make(chan struct{}, 1),
+		urgent:    make(chan struct{}, 1),
 		complete:  make(chan struct{}),
 		cancelled: make(chan struct{}),
 		done:      make(chan struct{}),
@@ -260,8 +262,10 @@ func (r *Run) addFinalLocked(at []int32, res call.Result) {
 	r.fold.add(at, res, r.output.reserve)
 	r.counts.Add(res.Status(), len(at))
 	r.countFailuresLocked(at, res.Code, res.Detail, res.Status())
+	r.countKnownLocked(at)
 	if r.counts.Done() == r.counts.Targeted {
 		close(r.complete)
+		await.Notify(r.urgent)
 	}
 	await.Notify(r.unstored)
 }

@@ -18,9 +18,10 @@ type Whom struct {
 	// and needs the rest of Names for the proofs.
 	Part bool
 	Via  []string // overlords that the order came through, the top first
+	Like *Scope   // Like has the same Names, and shares its tree. It may be nil.
 }
 
-// Scope holds the data derived from Whom, so orders to the same machines can share it. It is immutable.
+// Scope holds the data derived from Whom, so orders to the same machines can share it. It only gains caches.
 type Scope struct {
 	Tree *call.Names
 
@@ -31,23 +32,28 @@ type Scope struct {
 	roster     func() *target.Roster // It indexes machines.
 	folded     func() string         // It folds all names of Tree.
 	foldedPart func() string         // It folds machines.
+	expanded   sync.Map              // expanded has the results of expandOnce, by folded list.
 }
 
 // NewScope builds a scope. Errors are *call.Error: BadOrder for invalid names and for routes to machines
 // outside the order, Invalid for other faults in Reach.
 func NewScope(w Whom) (*Scope, error) {
-	tree, err := call.NewNames(w.Names)
-	if err != nil {
-		return nil, call.Errorf(call.BadOrder, "%v", err)
+	like := w.Like
+	if like == nil {
+		tree, err := call.NewNames(w.Names)
+		if err != nil {
+			return nil, call.Errorf(call.BadOrder, "%v", err)
+		}
+		like = &Scope{Tree: tree, folded: sync.OnceValue(func() string { return target.Fold(tree.All()) })}
 	}
-	s := &Scope{Tree: tree, machines: tree.All(), own: tree.All()}
+
+	s := &Scope{Tree: like.Tree, machines: like.Tree.All(), own: like.Tree.All(), folded: like.folded}
 	if w.Reach != nil {
 		if err := s.readReach(w); err != nil {
 			return nil, err
 		}
 	}
 	s.roster = sync.OnceValue(func() *target.Roster { return target.NewRoster(s.machines) })
-	s.folded = sync.OnceValue(func() string { return target.Fold(tree.All()) })
 	s.foldedPart = s.folded
 	if s.leaf != nil { // only part of the order
 		s.foldedPart = sync.OnceValue(func() string { return target.Fold(s.machines) })
@@ -77,17 +83,8 @@ func (s *Scope) index(name string) (int, bool) { return slices.BinarySearch(s.ma
 
 // ownOf returns those of the sorted names that are in Own.
 func (s *Scope) ownOf(names []string) []string {
-	switch {
-	case s.ways == nil:
+	if s.ways == nil {
 		return names
-	case len(s.own) == 0:
-		return nil
 	}
-	var out []string
-	for k, at := range locate(s.own, names) {
-		if at >= 0 {
-			out = append(out, names[k])
-		}
-	}
-	return out
+	return intersect(s.own, names)
 }

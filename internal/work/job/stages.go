@@ -62,6 +62,7 @@ func (p *Plan) divide() error {
 // rolling is the state of a running rollout. Run.mu guards the fields that change.
 type rolling struct {
 	state    rollout.State
+	missing  []int           // missing counts, by stage, the machines without a known result.
 	awaited  []int           // by stage, machines without a stored result
 	over     []chan struct{} // by stage, closed when awaited reaches 0
 	failed   []int32         // places of the failed machines, as in folder
@@ -89,6 +90,7 @@ func newRolling(p *Plan) *rolling {
 	for k, at := range p.stages {
 		ro.awaited[k], ro.over[k] = len(at), make(chan struct{})
 	}
+	ro.missing = slices.Clone(ro.awaited)
 	return ro
 }
 
@@ -119,6 +121,20 @@ func (r *Run) addFailuresLocked(at []int32) {
 	ro.failed = append(ro.failed, at...)
 	if len(ro.failed) > r.Plan.Rollout.Rules.Tolerated(len(r.Plan.Machines())) && !await.Closed(ro.exceeded) {
 		close(ro.exceeded)
+	}
+}
+
+// countKnownLocked ends the wait for more results after the last of a stage, because the next stage needs them stored.
+func (r *Run) countKnownLocked(at []int32) {
+	for _, i := range at {
+		if int(i) >= len(r.Plan.stageOf) { // The name is unknown, or there are no stages.
+			continue
+		}
+		k := r.Plan.stageOf[i]
+		r.rolling.missing[k]--
+		if r.rolling.missing[k] == 0 {
+			await.Notify(r.urgent)
+		}
 	}
 }
 
@@ -166,6 +182,7 @@ func (r *Run) restoreLocked(g Group) {
 		}
 	}
 	r.countFailuresLocked(at, g.Code, g.Detail, g.Status)
+	r.countKnownLocked(at)
 	r.countStoredLocked(g)
 	r.noteCleanup(g)
 }

@@ -310,3 +310,14 @@ func TestBadStages(t *testing.T) {
 		})
 	}
 }
+
+func TestNextStageBeginsAtTheLastResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := roll(t, "--batch 2%", 3000, nil)
+		began := time.Now()
+		s.do(t)
+		if took := time.Since(began); took != 50*time.Second {
+			t.Errorf("50 stages of a second took %s", took)
+		}
+	})
+}

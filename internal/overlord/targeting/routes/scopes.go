@@ -17,7 +17,14 @@ func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.S
 		return job.Whom{}, nil, call.Errorf(call.Invalid, "the routes cannot be read: %v", err)
 	}
 	return rt.scopes.of(scopeKey{names: req.Names, reach: string(ways)}, func() (job.Whom, error) {
-		names, err := target.Unfold(req.Names)
+		whom, whole, err := rt.findWholeScope(req.Names, count)
+		return job.Whom{Names: whom.Names, Reach: req.Reach, Part: true, Via: req.Via, Like: whole}, err
+	})
+}
+
+func (rt *Router) findWholeScope(folded string, count int) (job.Whom, *job.Scope, error) {
+	return rt.trees.of(scopeKey{names: folded}, func() (job.Whom, error) {
+		names, err := target.Unfold(folded)
 		if err != nil {
 			return job.Whom{}, call.Errorf(call.Invalid, "names: %v", err)
 		}
@@ -25,7 +32,7 @@ func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.S
 			return job.Whom{}, call.Errorf(call.BadOrder, "the parent sent %d machine names, but the order was signed for %d",
 				len(names), count)
 		}
-		return job.Whom{Names: names, Reach: req.Reach, Part: true, Via: req.Via}, nil
+		return job.Whom{Names: names}, nil
 	})
 }
 

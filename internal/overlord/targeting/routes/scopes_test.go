@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 
+	"dominion/api/fleetpb"
+	"dominion/call"
 	"dominion/internal/work/job"
 	"dominion/target"
 )
@@ -47,5 +49,26 @@ func TestScopesAreKept(t *testing.T) {
 	want := errors.New("no names")
 	if _, _, err := s.of(scopeKey{names: "bad"}, func() (job.Whom, error) { return job.Whom{}, want }); !errors.Is(err, want) || len(s.kept) != kept {
 		t.Errorf("an error: %v; %d scopes are kept, want %d", err, len(s.kept), kept)
+	}
+}
+
+func TestStagesShareTheTreeOfTheirOrder(t *testing.T) {
+	t.Parallel()
+	var rt Router
+	trees := make(map[*call.Names]bool)
+	for i := range 9 {
+		machine := fmt.Sprintf("web%02d", i+1)
+		req := &fleetpb.Delegate{Names: "web[01-09]", Reach: &fleetpb.Branch{Name: "dc1", Machines: machine}}
+		_, sc, err := rt.ScopeBelow(req, 9)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if sc.FoldedMachines() != machine || sc.Folded() != req.Names {
+			t.Errorf("the stage of %s has %s of %s", machine, sc.FoldedMachines(), sc.Folded())
+		}
+		trees[sc.Tree] = true
+	}
+	if len(trees) != 1 {
+		t.Errorf("nine stages have %d trees; want one", len(trees))
 	}
 }
