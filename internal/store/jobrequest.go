@@ -65,7 +65,7 @@ func (j *Job) Spec(routes *fleetpb.Delegate) job.Spec {
 	return s
 }
 
-// Request reverses NewJob for an open job. The caller adds the rollout, which has a table of its own.
+// Request reverses NewJob for a job of OpenJobs. The caller adds the rollout, which has a table of its own.
 func (j *Job) Request() (job.Request, error) {
 	routes, err := j.Routes()
 	if err != nil {

@@ -225,7 +225,17 @@ func (r *Reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
 // OpenJobs returns the jobs that are not closed. At startup these are the jobs that the previous process
 // left unfinished.
 func (db *DB) OpenJobs(ctx context.Context) ([]Job, error) {
-	return scan.All(ctx, db.q, db.scanWholeJob, "SELECT "+readColumns+" FROM jobs WHERE closed_ms = 0 ORDER BY num")
+	const query = "SELECT " + readColumns + " FROM jobs WHERE closed_ms = 0 ORDER BY num"
+	jobs, err := scan.All(ctx, db.q, db.scanWholeJob, query)
+	if err != nil {
+		return nil, err
+	}
+	for i := range jobs {
+		if err := db.restoreNames(ctx, &jobs[i]); err != nil {
+			return nil, err
+		}
+	}
+	return jobs, nil
 }
 
 // jobNumber returns the key that the results of a job are stored under.

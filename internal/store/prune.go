@@ -120,7 +120,8 @@ func (p *Pruner) jobs(ctx context.Context, now time.Time) (int64, error) {
 }
 
 // pruneJobs removes some jobs that were closed before closed and whose orders expired before expired. ids
-// names every job that it touched; whole counts those removed completely.
+// names every job that it touched; whole counts those removed completely. The jobs of an order stay while one is
+// open, because it may need the names in the first.
 func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []byte, whole int64, err error) {
 	type old struct {
 		num, output int64
@@ -130,7 +131,8 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 	jobs, err := scan.All(ctx, tx, func(s scan.Row) (o old, err error) {
 		err = s.Scan(&o.num, &o.output, &o.id)
 		return o, err
-	}, "SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 0 AND closed_ms < $1 AND expires_ms < $2 AND id < $3 ORDER BY closed_ms LIMIT $4",
+	}, `SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 0 AND closed_ms < $1 AND expires_ms < $2 AND id < $3
+		AND order_bytes NOT IN (SELECT order_bytes FROM jobs WHERE closed_ms = 0) ORDER BY closed_ms LIMIT $4`,
 		column.Millis(closed), column.Millis(expired), youngest[:], pruneJobs)
 	if err != nil {
 		return nil, 0, err

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -56,7 +57,7 @@ func RecordTable(d document.Record) Table {
 			add("line", recordArguments(d))
 		}
 		add("starts", phrase.StampOf(o.Starts))
-		add("machines", fmt.Sprintf("%s (%d)", o.Names, o.Machines))
+		add("machines", fmt.Sprintf("%s (%d)", cmp.Or(o.Names, "as in the job's first record"), o.Machines))
 		add("unknown", o.Unknown)
 		add("to reach", o.Reach)
 		add("issued", o.IssuedAt.Format(time.RFC3339))

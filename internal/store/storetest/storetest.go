@@ -105,6 +105,8 @@ func Run(t *testing.T, fresh func(t *testing.T) Place) {
 		{"many at once", testMany},
 		{"verification beside writes", testVerifyBesideWrites},
 		{"verification beside pruning", testVerifyBesidePruning},
+		{"the stages of an order store its names once", testStagesStoreNamesOnce},
+		{"an open stage keeps the names of its order", testOpenStageKeepsItsNames},
 		{"old jobs go", testPruneJobs},
 		{"the content of old records goes", testPruneRecords},
 		{"records go when they are too many", testPruneRecordSize},
@@ -151,8 +153,9 @@ func open(t *testing.T, p Place, opt store.Options) *store.DB {
 
 // Job returns a job of an order that names web1 and web2.
 func Job(at time.Time) store.Job {
+	id := call.NewJobID(at)
 	return store.Job{
-		ID: call.NewJobID(at), Operator: "alice", Method: "test.ping", Order: []byte("order"), Signature: []byte("sig"), OperatorCert: []byte("cert"),
+		ID: id, Operator: "alice", Method: "test.ping", Order: id[:], Signature: []byte("sig"), OperatorCert: []byte("cert"),
 		Args: []byte("{}"), Salt: []byte("0123456789abcdef"), Target: "web*", Names: "web[01-02]", Unknown: "db7",
 		Created: at, Expires: at.Add(time.Hour), Counts: call.Counts{Targeted: 3, Unreachable: 1}, Timeout: time.Minute, Wait: true, Bare: true, Delegated: []byte("reach"),
 	}

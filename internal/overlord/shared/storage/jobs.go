@@ -95,6 +95,9 @@ func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record
 		stages = storedRollout(p.ID, p.Rollout)
 	}
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
+		if err := tx.OmitRepeatedNames(ctx, &row, rec.GetOrder()); err != nil {
+			return err
+		}
 		index, err := tx.AuditNoted(rec, note)
 		if err != nil {
 			return err
