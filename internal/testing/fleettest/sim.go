@@ -42,6 +42,8 @@ type Simulation struct {
 	Prefix   string // of the names: s0001 and on
 	First    int    // how many of these names to skip, for another crowd
 	Count    int
+	// InstanceIDs gives the machines names that do not fold: the prefix and 17 hexadecimal digits.
+	InstanceIDs bool
 	// Journals is a directory for real journal files, one for each minion. Empty: they keep their jobs in
 	// memory. With journals, command.run still counts as a change but starts no process.
 	Journals string
@@ -66,6 +68,14 @@ const sharedAddress = 5000
 
 // maxArriving limits the machines of such a crowd that dial for the first time, so that only a restart is a storm.
 const maxArriving = 1500
+
+func (s Simulation) formatName(number int) string {
+	name := fmt.Sprintf("%s%04d", s.Prefix, number)
+	if s.InstanceIDs {
+		return fmt.Sprintf("%s%x", s.Prefix, sha256.Sum256([]byte(name)))[:len(s.Prefix)+17]
+	}
+	return name
+}
 
 // Run keeps the crowd connected until ctx ends.
 func (s Simulation) Run(ctx context.Context) error {
@@ -112,7 +122,7 @@ func (s Simulation) Run(ctx context.Context) error {
 	wg.Go(func() { _ = shared.Heartbeat.Run(ctx) }) // ends with ctx
 	for i := range s.Count {
 		opt := shared
-		opt.Name = fmt.Sprintf("%s%04d", s.Prefix, s.First+i+1)
+		opt.Name = s.formatName(s.First + i + 1)
 		if s.Journals != "" {
 			j, err := journal.Open(filepath.Join(s.Journals, opt.Name), journal.Options{Sync: limit})
 			if err != nil {

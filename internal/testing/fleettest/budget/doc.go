@@ -26,6 +26,10 @@
 //   - system calls and syncs of an agent's order: TestFleetOrderCostsTheAgentFewSystemCalls
 //   - writes for a job's results: TestResultsAreStoredInFewWritesAndWatchersHearOfEach
 //   - statements in such a write: TestManyResultsNeedNoMoreStatementsThanOne
+//   - simulated time between two stages: TestNextStageBeginsAtTheLastResult, TestQuickStagesDoNotWait
+//   - allocations for a stage's routes: TestRoutesOfAStageCostLittleInALargeOrder
+//   - trees of names for an order's stages: TestStagesShareTheTreeOfTheirOrder
+//   - copies of these names in a sub-overlord's store: TestKillBetweenQuickStagesRepeatsAndLosesNothing
 //   - statements of a search, at two sizes: TestSearchNeedsNoMoreStatementsInALongerHistory
 //   - allocations of group set, at two sizes: TestChangeOfAGroupCostsTheSameAmongManyGroups
 //   - rows that PostgreSQL reads in an import: TestFleetPostgresReadsOnlyTheNamedGroups
