@@ -45,7 +45,7 @@ type Router struct {
 
 	index    mapIndex
 	scopes   scopes
-	trees    scopes                                     // trees has the scopes of a parent's orders without routes, which their stages share.
+	trees    scopes                                     // trees has a parent's orders without their routes.
 	matches  lruCache[matchKey, *apipb.ResolveResponse] // of recent expressions
 	building sync.Mutex                                 // held while a map is built
 
