@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 )
 
 const (
@@ -101,7 +102,7 @@ func (c *Call) failWait(ctx context.Context, blockers string) error {
 // NewWaitError returns the error of a call that has waited in vain. It keeps the detail of the cause at the end, where
 // an overlord looks for a withdrawal.
 func NewWaitError(blockers string, cause error) *call.Error {
-	err := call.Errorf(call.Cancelled, "it has not started, because it still waited for %s", blockers)
+	err := call.Errorf(call.Cancelled, errtext.StillWaited+"%s", blockers)
 	if e, ok := errors.AsType[*call.Error](cause); ok {
 		err.Code, err.Detail = e.Code, strings.TrimSuffix(err.Detail+"; "+e.Detail, "; ")
 	}

@@ -140,7 +140,7 @@ func TestMatchingOnErrorTextsIsFound(t *testing.T) {
 	}
 }
 
-// Python clients search the program's messages for these words, and Go code searches notices and stored audit records.
+// Python clients and scripts search messages for these words, and Go code searches notices and stored data.
 // Most are parts of format strings, so package errtext does not list them. Readers and records outlive a version.
 func TestSearchedWordsAreStillWritten(t *testing.T) {
 	written := make(map[string]string) // by package
@@ -151,24 +151,68 @@ func TestSearchedWordsAreStillWritten(t *testing.T) {
 		}
 	}
 	for dir, texts := range map[string][]string{ // A bar stands for the start or the end of a literal.
-		"internal/cli/":                            {": likely mistake: "},
-		"internal/front/admin/":                    {"|not enrolled: "},
-		"internal/front/document/":                 {"|unknown: "},
-		"internal/front/order/":                    {"|left out %s"},
-		"internal/machine/where/":                  {"|no machine is known ", "|version %s lacks "},
-		"internal/overlord/permissions/access/":    {" may not call "},
-		"internal/overlord/targeting/routes/":      {"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate"},
+		"audit/":        {"|order: |", "| from |", "\nepoch %d\n|"},
+		"client/":       {"|left out, ", "|the schedule |"},
+		"internal/cli/": {": likely mistake: ", "|DOMINION_PROXY|"},
+		"internal/cli/func/": {
+			"|Can't find any minions matching ", "|Func-inventory update: |",
+		},
+		"internal/front/admin/": {
+			"|not enrolled: ", "|%s the maintenance of ", "|kept|", "|replaced|", "|ended|",
+		},
+		"internal/front/document/":    {"|unknown: "},
+		"internal/front/order/":       {"|left out %s"},
+		"internal/machine/inventory/": {"|inventory_skip turns this section off|"},
+		"internal/machine/notify/":    {"| hook send \"$0\"|", "|\n# settings: |"},
+		"internal/machine/where/":     {"|no machine is known ", "|version %s lacks "},
+		"internal/minion/rules/":      {"|false // outside Dominion: |", "|%s is %d %% full|"},
+		"internal/modules/reboot/":    {"|Restart forced by Dominion at |"},
+		"internal/modules/sysctl/": {
+			"|# Values that were set with dominion's sysctl.set and shall last.\n|",
+		},
+		"internal/overlord/lifecycle/provisioning/": {"|left off |", "|cycling |"},
 		"internal/overlord/monitoring/sharedrules/": {"|serial %d; %s|"},
-		"internal/overlord/targeting/targets/":     {"|no machine has the label ", "|left out, "},
-		"internal/store/":                          {"|(removed by audit redact)|"},
-		"internal/store/auditindex/":               {"|policy, for |", "| refusals before this one are not recorded)|", "|by |"},
-		"internal/work/maintenance/":               {"|until %s, by %s|", "|from |", "|2006-01-02 15:04:05 UTC|"},
-		"internal/work/mistake/":                   {"|no machine matches "},
-		"internal/work/steps/":                     {"|(dry run) |"},
+		"internal/overlord/orders/cleanups/":        {"dominion events close %s %s|"},
+		"internal/overlord/orders/rosterapprovals/": {"|the schedule | on |"},
+		"internal/overlord/orders/scheduler/": {
+			"|step %d (%.60s)| in |", "|missed|", "|failed|", "|drift|", "|schedule |",
+		},
+		"internal/overlord/permissions/access/":  {" may not call ", "|operator %q may not call %s on %s%s|"},
+		"internal/overlord/server/standbyhosts/": {"overlord/%s stands by;", "overlord/%s stands by,"},
+		"internal/overlord/targeting/inventories/": {
+			"|its report is not complete yet|", "|, after a time without an inventory|",
+		},
+		"internal/overlord/targeting/routes/": {
+			"has no map yet", "|'*' leaves out ", "|left out, ", "add --delegate",
+		},
+		"internal/overlord/targeting/targets/": {"|no machine has the label ", "|left out, "},
+		"internal/store/":                      {"|(removed by audit redact)|"},
+		"internal/store/auditindex/": {
+			"|policy, for |", "| refusals before this one are not recorded)|", "|by |", "|any machine|",
+			"|sending a file|",
+		},
+		"internal/sys/process/": {"|exit %d|", "|killed by |"},
+		"internal/text/phrase/": {
+			"|stage %d of %d|", "|%d targeted: %d answered, %d failed, %d unreachable, %d skipped|",
+		},
+		"internal/trust/pki/": {"|replaced|"},
 		"internal/trust/roster/": {
 			"|was removed, but that person's ssh key still counts|",
 			"|the roster may still deny it, or want an approval; see: dominion roster show|",
 			"|the roster does not let %s call %s%s|",
+		},
+		"internal/wire/dial/": {" stands by|"},
+		"internal/wire/enrol/": {
+			"|serial %s, key %s, until %s, by %s|", "|serial %s, key %s, until %s|",
+		},
+		"internal/work/maintenance/": {"|until %s, by %s|", "|from |", "|2006-01-02 15:04:05 UTC|"},
+		"internal/work/mistake/":     {"|no machine matches "},
+		"internal/work/schedules/":   {"|schedule |"},
+		"internal/work/steps/": {
+			"|(dry run) |", "|(private)|", "| (private)|", "| (continues |", "|step %d of %d: %s|",
+		},
+		"module/": {
+			"| (private)|", "|no field %s; %s|", "|field %q: ", "|field %q is ",
 		},
 	} {
 		for _, text := range texts {

@@ -77,6 +77,21 @@ const (
 	WithOverlap      = " with --overlap"                          // after 0.3.0: follows RunByHand
 )
 
+// An overlord stores these reasons, and its later versions compare them whole.
+const (
+	Unrecorded     = "renewal of an unrecorded certificate"          // who granted a certificate
+	KeyKept        = "removed while the top overlord did not answer" // why one was revoked
+	AgentStopped   = "agent stopped"                                 // why a machine is offline
+	ConnectionLost = "connection lost"                               // the same
+	NoHeartbeat    = "no heartbeat for "                             // the same, before a duration
+
+	// TakenBelow is the conflict of a held request.
+	TakenBelow = "a machine below a sub-overlord has this name, or has left its labels or groups here"
+)
+
+// StillWaited precedes the jobs that have kept a call from its turn. The error of a private order keeps these words.
+const StillWaited = "it has not started, because it still waited for "
+
 // These find a Python exception in a result.
 var (
 	// FuncException matches the "TYPE: " that begins the failure of a Func method, since 0.1.0.

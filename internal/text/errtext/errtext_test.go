@@ -40,6 +40,16 @@ func TestWordsStayAsReleased(t *testing.T) {
 		{RenamedTo, "renamed to "},
 		{RunByHand, ", run by hand"},
 		{WithOverlap, " with --overlap"},
+		{Unrecorded, "renewal of an unrecorded certificate"},
+		{KeyKept, "removed while the top overlord did not answer"},
+		{AgentStopped, "agent stopped"},
+		{ConnectionLost, "connection lost"},
+		{NoHeartbeat, "no heartbeat for "},
+		{TakenBelow, "a machine below a sub-overlord has this name, or has left its labels or groups here"},
+		{StillWaited, "it has not started, because it still waited for "},
+		{Undecided, "its sub-overlord did not say whether the target includes it"},
+		{RanBut, "ran, but "},
+		{OfService, ".service"},
 		{BeforeField, `field "`},
 	} {
 		if tt[0] != tt[1] {

@@ -7,11 +7,12 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 )
 
 // neutral matches the parts of an error that cannot come from an order's arguments.
 const neutral = `^(exit \d+|killed by \w+)$|no such file or directory|permission denied|no space left on device|` +
-	`read-only file system|^it has not started, because it still waited for job \S+ of [^\s;]+`
+	`read-only file system|^` + errtext.StillWaited + `job \S+ of [^\s;]+`
 
 // Error replaces the text of err if the salt marks a private order. The text may quote an
 // argument, and audit logs keep it for good. The code stays.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 )
@@ -105,7 +106,7 @@ func (r *Registrar) claimName(a *asking, t Token, conflict string) (remaining st
 	return conflict, nil
 }
 
-const takenBelow = "a machine below a sub-overlord has this name, or has left its labels or groups here"
+const takenBelow = errtext.TakenBelow
 
 func (r *Registrar) isTakenBelow(a *asking, isEphemeral bool) bool {
 	return a.Identity.Role == pki.Minion && r.cfg.IsTakenBelow != nil && r.cfg.IsTakenBelow(a.Identity.Name, isEphemeral)

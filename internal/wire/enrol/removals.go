@@ -7,13 +7,14 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
 
 // keyKept is the stored reason of a certificate whose machine may have moved. This overlord refuses the key, but the
 // list gets only the serial number. The audit log has the operator's reason.
-const keyKept = "removed while the top overlord did not answer"
+const keyKept = errtext.KeyKept
 
 // Removals is one revocation of any number of identities. It takes one transaction and one list.
 type Removals struct {

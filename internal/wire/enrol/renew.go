@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 )
 
@@ -63,7 +64,7 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 
 // unrecorded is Cert.GrantedBy of a renewal for a machine that the store had no record of. After a change
 // of the issuing CA, such a machine has to wait for an operator.
-const unrecorded = "renewal of an unrecorded certificate"
+const unrecorded = errtext.Unrecorded
 
 // errAway means that a renewal is due and only another host can sign it.
 var errAway = errors.New("the root's key is on another host")

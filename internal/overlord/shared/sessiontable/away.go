@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/store"
+	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
@@ -57,18 +58,18 @@ func (f *Fleet) Absent(yield func(name string, m *State) bool) {
 // EndReason explains to a user why a session ended.
 func EndReason(err error) string {
 	if errors.Is(err, session.ErrDead) {
-		return "no heartbeat for " + session.DeadAfter.String()
+		return errtext.NoHeartbeat + session.DeadAfter.String()
 	}
 	if g, ok := errors.AsType[*session.Goaway](err); ok {
 		if g.Code == call.Unavailable {
-			return agentStopped
+			return errtext.AgentStopped
 		}
 		return "agent left: " + truncate.Line(g.Reason, MaxRefusal)
 	}
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Code != call.SessionLost {
 		return truncate.Line(e.Detail, MaxRefusal)
 	}
-	return "connection lost"
+	return errtext.ConnectionLost
 }
 
 // AwayText returns a text such as "away since 04:19 UTC (agent stopped)".
