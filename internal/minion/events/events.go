@@ -61,6 +61,7 @@ func open(a *agent.Agent, below Feed) (agent.Hooks, error) {
 		}
 		save := func(b []byte) error { return File.Write(a.Dir(), b) }
 		f.spool = rules.OpenSpool(saved, save, func() { a.Send(f.report) }, a.Log())
+		f.spool.Version = a.Version()
 		f.feed = f.spool
 	}
 	return agent.Hooks{Value: f, Reports: []*agent.Report{f.report}}, nil

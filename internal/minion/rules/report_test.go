@@ -26,3 +26,31 @@ func TestReportFollowsTheTextOfAProblem(t *testing.T) {
 	}
 	report(event.Warning, "another file", 2+maxAlike)
 }
+
+func TestUpgradeDoesNotReportARewordedProblemAgain(t *testing.T) {
+	var saved []byte
+	save := func(b []byte) error {
+		saved = b
+		return nil
+	}
+	for _, step := range []struct {
+		version string // A released agent stores none.
+		level   event.Level
+		text    string
+		want    int64
+	}{
+		{"", event.Warning, "/etc/a is no file", 1},
+		{"2", event.Warning, `"/etc/a" is not a file`, 1},
+		{"2", event.Warning, `"/etc/a" is not a file`, 1},
+		{"2", event.Warning, `"/etc/a" is empty`, 2},
+		{"3", event.Warning, `"/etc/b" is empty`, 3},
+		{"4", event.Critical, `"/etc/b" has no content`, 4},
+	} {
+		s := OpenSpool(saved, save, func() {}, slog.New(slog.DiscardHandler))
+		s.Version = step.version
+		s.Report("a", step.level, step.text)
+		if _, got := s.Feed(); got != step.want {
+			t.Errorf("after %q of version %q there are %d events; want %d", step.text, step.version, got, step.want)
+		}
+	}
+}

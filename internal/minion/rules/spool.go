@@ -21,6 +21,9 @@ const maxKept = 256
 
 // Spool keeps this machine's events on disk. It is one feed, which each overlord reads at its own pace.
 type Spool struct {
+	// Version is that of the program. Set it before the first Report.
+	Version string
+
 	save func([]byte) error
 	wake func()
 	log  *slog.Logger
@@ -34,6 +37,9 @@ type book struct {
 	Feed   string        `json:"feed"`
 	Next   int64         `json:"next"` // index of the next event
 	Events []event.Event `json:"events"`
+
+	// WordedBy has the version that has last reported each of the agent's own problems.
+	WordedBy map[string]string `json:"worded_by,omitempty"`
 }
 
 // OpenSpool restores a spool from saved, which may be nil, and drops unreadable content. save must return
@@ -173,8 +179,13 @@ const OwnPrefix = "dominion."
 
 // Report raises an event if its level has changed, or the text of a problem.
 func (s *Spool) Report(name string, level event.Level, text string) {
-	now, last := time.Now(), s.last(name)
+	now := time.Now()
 	next := event.Event{Name: name, Level: level, Text: truncate.Line(text, event.MaxText), Time: now, Since: now}
+	if level != event.OK {
+		s.adoptWording(next)
+	}
+
+	last := s.last(name)
 	if last.Level == level {
 		if level == event.OK || last.Text == next.Text || s.isRepetitive(next) {
 			return
@@ -182,6 +193,30 @@ func (s *Spool) Report(name string, level event.Level, text string) {
 		next.Since = last.Since
 	}
 	s.Raise(next)
+}
+
+// adoptWording gives an open problem the text of next, without an event, if another version has only reworded it.
+func (s *Spool) adoptWording(next event.Event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.book.WordedBy[next.Name] == s.Version {
+		return
+	}
+	if s.book.WordedBy == nil {
+		s.book.WordedBy = make(map[string]string)
+	}
+	s.book.WordedBy[next.Name] = s.Version
+
+	for i, last := range slices.Backward(s.book.Events) {
+		if last.Name != next.Name {
+			continue
+		}
+		if last.Level == next.Level && event.IsReworded(last.Text, next.Text) {
+			s.book.Events[i].Text = next.Text
+			s.keep()
+		}
+		return
+	}
 }
 
 // maxAlike limits the events in a row, within a day, whose texts differ only in their digits. A text may quote the

@@ -242,13 +242,19 @@ func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
 // raiseEndEvents keeps one event open for each kind of overdue certificate, and closes the others.
 func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.Time) error {
 	var problems []eventstore.Problem
+	ends := make(map[string]time.Time)
 	for _, e := range late {
+		ends[eventOfEnd+e.kind] = e.until
 		problems = append(problems, eventstore.Problem{Name: eventOfEnd + e.kind, Level: e.level(now), Text: e.text(now)})
 	}
 
 	scope := eventstore.Scope{
 		Prefix: eventOfEnd, KeepsSince: true,
 		IsOutdated: func(open *eventstore.OpenProblem, text string, now time.Time) bool {
+			hasEndedSince := ends[open.Name].After(open.RaisedAt) && !ends[open.Name].After(now)
+			if open.IsOfOtherVersion && !hasEndedSince && event.IsReworded(open.Text, text) {
+				return false
+			}
 			return open.Text != text && now.Sub(open.RaisedAt) >= endsAgain
 		},
 		DescribeEnd: func(*eventstore.OpenProblem) string { return "the certificate was renewed, or no longer matters" },

@@ -156,3 +156,21 @@ func TestFailedLookAtExpiriesClosesNoEvent(t *testing.T) {
 		o.wantLogged(`"the newest root is not in force" error="read the statement about the log key`)
 	})
 }
+
+func TestUpgradeRepeatsNoEventUntilTheCertificateEnds(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		coretest.PutCert(t, o.Core, "minion/web1", "1", -3*day, 0, "")
+		old := o.checkExpiries(0)["machines"]
+		old.Text = "in other words, " + old.Text
+		must(t, o.Events.RaiseOwn(t.Context(), []store.Event{old}, time.Now()))
+
+		o.Config.Version = "next"
+		must(t, o.Events.Open(t.Context()))
+		if got := o.checkExpiries(2 * day)["machines"]; got.Text != old.Text {
+			t.Errorf("after the upgrade: %q; want no new event", got.Text)
+		}
+		if got := o.checkExpiries(4 * day)["machines"]; got.Text == old.Text || got.Text == "" {
+			t.Errorf("after the certificate's end: %q; want a new event", got.Text)
+		}
+	})
+}

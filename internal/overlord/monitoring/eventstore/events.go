@@ -45,6 +45,9 @@ type Keeper struct {
 
 	unchecked uncheckedProblems
 
+	wording         wording
+	isWordingStored atomic.Bool
+
 	holds     atomic.Bool          // The store may have held events.
 	raisedFor *storage.Maintenance // RaiseHeld has last seen these periods.
 
@@ -76,9 +79,32 @@ const OwnSource = ""
 // metaFeed holds the id by which the parent knows this overlord's feed.
 var metaFeed = meta.NewKey[string]("events_feed", meta.Text, meta.Fail)
 
+// wording tells which of this overlord's own events have the texts of the running version.
+type wording struct {
+	Version string `json:"version"`
+	After   int64  `json:"after"` // After is the id of the last event before that version.
+}
+
+var metaWording = meta.NewKey[wording]("events_wording", meta.JSON, meta.Warn)
+
+// readWording finds the events of other versions. A change of the version is stored with the next own event.
+func (ek *Keeper) readWording(ctx context.Context) error {
+	stored, found, err := metaWording.Get(ctx, ek.Storage.DB)
+	isCurrent := found && stored.Version == ek.Config.Version
+	if !isCurrent {
+		stored = wording{Version: ek.Config.Version, After: ek.last}
+	}
+	ek.wording = stored
+	ek.isWordingStored.Store(isCurrent)
+	return err
+}
+
 // Open reads the ids of the newest event and of this overlord's feed from the store.
 func (ek *Keeper) Open(ctx context.Context) (err error) {
 	if ek.last, err = ek.Storage.DB.LastEvent(ctx); err != nil {
+		return err
+	}
+	if err := ek.readWording(ctx); err != nil {
 		return err
 	}
 	held, err := ek.Storage.DB.HeldEvents(ctx)
@@ -305,9 +331,13 @@ func (ek *Keeper) Raise(ctx context.Context, events []store.Event) error {
 			}
 			last = max(last, id)
 		}
-		return nil
+		if ek.isWordingStored.Load() {
+			return nil
+		}
+		return metaWording.Set(ctx, tx, ek.wording)
 	})
 	if err == nil {
+		ek.isWordingStored.Store(true)
 		ek.notify(last)
 	}
 	return err

@@ -35,6 +35,8 @@ type problems struct {
 	level event.Level
 	count int
 	text  string
+
+	isOfOtherVersion bool
 }
 
 func sumUpNotices(notices []*apipb.Notice) map[string]problems {
@@ -53,7 +55,7 @@ func sumUpNotices(notices []*apipb.Notice) map[string]problems {
 			worse, other = other, worse
 		}
 		text := truncate.Line(strings.TrimSuffix(worse+" | "+other, " | "), event.MaxText)
-		current[name] = problems{max(level, before.level), before.count + 1, text}
+		current[name] = problems{level: max(level, before.level), count: before.count + 1, text: text}
 	}
 	return current
 }
@@ -72,8 +74,21 @@ func isSameWording(a, b string) bool {
 	return a == b
 }
 
+// isRewordedNotice reports whether the texts of two versions have equally many problems, and name the same things.
+func isRewordedNotice(a, b string) bool {
+	isCut := strings.HasSuffix(a, "…") || strings.HasSuffix(b, "…")
+	if !isCut && strings.Count(a, " | ") != strings.Count(b, " | ") {
+		return false
+	}
+	return event.IsReworded(quantity().ReplaceAllString(a, "$1#"), quantity().ReplaceAllString(b, "$1#"))
+}
+
 // isNoticeOutdated notes the present text, and reports whether the event has had another wording for its delay.
 func isNoticeOutdated(open *OpenProblem, text string, now time.Time) bool {
+	if open.IsOfOtherVersion && isRewordedNotice(open.Text, text) {
+		open.Text = text
+		open.IsOfOtherVersion = false
+	}
 	if isSameWording(open.Text, text) {
 		open.staleSince = time.Time{}
 		if now.Sub(open.RaisedAt) > calmTime {

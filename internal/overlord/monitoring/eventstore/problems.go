@@ -29,6 +29,9 @@ type OpenProblem struct {
 	Problem
 	RaisedAt time.Time
 
+	// IsOfOtherVersion reports whether another version of the program has worded the text.
+	IsOfOtherVersion bool
+
 	rewordings int       // rewordings counts the events in a row that have only changed the text.
 	staleSince time.Time // staleSince is when the text of a notice became wrong, or zero.
 }
@@ -197,7 +200,7 @@ func (ek *Keeper) readOpen(ctx context.Context, scope Scope) (openProblems, erro
 			p.Key = e.Value
 		}
 		if strings.HasPrefix(e.Name, scope.Prefix) && (scope.IsForMachines || e.Machine == ek.Config.Name) {
-			open[p.id()] = &OpenProblem{Problem: p, RaisedAt: e.Time}
+			open[p.id()] = &OpenProblem{Problem: p, RaisedAt: e.Time, IsOfOtherVersion: e.ID <= ek.wording.After}
 		}
 	}
 

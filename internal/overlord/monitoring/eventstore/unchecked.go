@@ -30,7 +30,7 @@ func (u *uncheckedProblems) addLocked(raised openProblems) {
 	}
 	for _, p := range raised {
 		if _, isKnown := u.byEvent[p.Name]; !isKnown {
-			u.byEvent[p.Name] = problems{level: p.Level, text: p.Text}
+			u.byEvent[p.Name] = problems{level: p.Level, text: p.Text, isOfOtherVersion: p.IsOfOtherVersion}
 		}
 	}
 }
@@ -64,11 +64,18 @@ func (u *uncheckedProblems) review(
 
 // includes reports whether p has each of the other problems.
 func (p problems) includes(other problems) bool {
+	isSame := isSameWording
+	if p.isOfOtherVersion || other.isOfOtherVersion {
+		isSame = isRewordedNotice
+	}
+
 	own := strings.Split(p.text, " | ")
 	for text := range strings.SplitSeq(other.text, " | ") {
-		if !slices.ContainsFunc(own, func(t string) bool { return isSameWording(t, text) }) {
+		i := slices.IndexFunc(own, func(t string) bool { return isSame(t, text) })
+		if i < 0 {
 			return false
 		}
+		own = slices.Delete(own, i, i+1)
 	}
 	return p.level >= other.level
 }
