@@ -41,7 +41,8 @@ stopped; a second Ctrl-C exits at once. If the connection to the overlord
 breaks, the job continues and this command reconnects.
 
 -o jsonl prints {"machine", "status", "reason", "result"} for each machine.
-A successful result may also have "warning".
+A successful result may also have "warning". Any other has "code", such as
+"no session": test that in scripts, because "reason" may be reworded.
 -o json prints one document, {"job", "method", "counts", "results"}.
 For the statuses, see: dominion help statuses`
 

@@ -89,6 +89,7 @@ type resultRow struct {
 	Status string `json:"status"`
 	nameList
 	Reason  string          `json:"reason,omitempty"`
+	Code    string          `json:"code,omitempty"`
 	Warning string          `json:"warning,omitempty"`
 	Result  json.RawMessage `json:"result,omitempty"`
 	Start   string          `json:"result_start,omitempty"` // Start stands for a result that is too large.
@@ -100,7 +101,7 @@ type resultRow struct {
 func (r *foldedResult) buildRow(room int) resultRow {
 	row := resultRow{
 		Status: r.status.String(), nameList: foldNames(r.names), Reason: cutText(r.reason, 2*maxNote),
-		Warning: cutText(r.warning, maxNote), IsLate: r.isLate, Lost: r.cut,
+		Warning: cutText(r.warning, maxNote), IsLate: r.isLate, Lost: r.cut, Code: document.NameCode(r.code),
 	}
 	if whole := document.Raw([]byte(r.start)); len(r.start) < r.size || measure(whole) > room {
 		row.Start = takePrefix(r.start, room)
@@ -232,7 +233,7 @@ func (c *session) showWholeResult(ctx context.Context, info *client.JobInfo, mac
 	whole, _ := document.Marshal(resultRow{ // All answers encode.
 		Status: own.Status.String(), nameList: nameList{Count: len(names), Names: target.Fold(names)},
 		Reason: phrase.Reason(own.Code, own.Detail), Warning: joinWarnings(own), Result: document.Raw(own.Output),
-		IsLate: key.isLate, Lost: own.Cut,
+		IsLate: key.isLate, Lost: own.Cut, Code: document.NameCode(own.Code),
 	})
 	return cutPiece(strings.ToValidUTF8(string(whole), "?"), offset)
 }

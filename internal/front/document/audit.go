@@ -77,6 +77,7 @@ type ResultGroup struct {
 	Reason string `json:"reason"`
 	Output string `json:"output_sha256"` // hex, as the machines sent it
 	Stored string `json:"stored_sha256"` // hex, as it is kept
+	Code   string `json:"code,omitempty"`
 }
 
 // RecordOf decodes a record, and checks its readable line. A damaged record has a Problem.
@@ -147,6 +148,7 @@ func resultGroupOf(p *auditpb.Results) *ResultGroup {
 	return &ResultGroup{
 		Job: JobText(p.GetJob()), Group: p.GetGroup(), Names: p.GetNames(), Status: call.Status(p.GetStatus()).String(),
 		Reason: phrase.Reason(call.Code(p.GetCode()), p.GetDetail()), Output: hex.EncodeToString(p.GetOutputSha256()), Stored: hex.EncodeToString(p.GetStoredSha256()),
+		Code: NameCode(call.Code(p.GetCode())),
 	}
 }
 

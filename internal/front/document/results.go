@@ -28,14 +28,24 @@ type Result struct {
 	Recent *Recent `json:"recent,omitempty"` // the last output of a command that is awaited
 
 	Warning string `json:"warning,omitempty"` // all that ListWarnings returns
+
+	Code string `json:"code,omitempty"` // why the machine did not answer: a word of call.Code
 }
 
 // ResultOf converts one machine's result.
 func ResultOf(r call.Result, status call.Status) Result {
 	return Result{
 		Machine: r.Machine, Status: status.String(), Reason: phrase.Reason(r.Code, r.Detail), Result: Raw(r.Output),
-		Cut: r.Cut, Warning: strings.Join(ListWarnings(r.Code, r.Detail, r.Output), "; "),
+		Cut: r.Cut, Warning: strings.Join(ListWarnings(r.Code, r.Detail, r.Output), "; "), Code: NameCode(r.Code),
 	}
+}
+
+// NameCode returns the value of the key code, which a success lacks.
+func NameCode(code call.Code) string {
+	if code == call.OK {
+		return ""
+	}
+	return code.String()
 }
 
 // ListWarnings returns the warnings of a result: that of the agent, and those of the method or of each step.

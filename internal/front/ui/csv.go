@@ -13,6 +13,7 @@ import (
 
 	"dominion/internal/front/document"
 	"dominion/internal/text/input"
+	"dominion/internal/work/steps"
 )
 
 // maxCSVColumns limits the columns that machines' answers can create.
@@ -22,6 +23,7 @@ const maxCSVColumns = 1024
 type sheet struct {
 	columns []string
 	rows    []map[string]string
+	omitted []string // These keys get no column.
 }
 
 // ColumnsOf returns the JSON keys of a row's flat fields, so the header does not depend on the data. A field
@@ -58,12 +60,12 @@ func WriteCSV(out io.Writer, doc any, columns []string) error {
 	}
 	// The facts describe one machine, although some of them are lists.
 	split := v.member("method").scalar != "facts.all"
+	s := sheet{columns: columns, omitted: listCodeColumns(v)}
 	if results := v.member("results"); results.list {
 		v = results
 	} else if v.keys != nil && v.items[0].objects() {
 		v = v.items[0]
 	}
-	s := sheet{columns: columns}
 	if v.list {
 		for _, row := range v.items {
 			if split {
@@ -93,6 +95,17 @@ func WriteCSV(out io.Writer, doc any, columns []string) error {
 	return cmp.Or(err, w.Error())
 }
 
+// listCodeColumns returns the columns that the codes of results would get. They would move the columns after them.
+func listCodeColumns(doc value) []string {
+	switch {
+	case !doc.member("results").list:
+		return []string{"results.code"} // of an audit record
+	case doc.member("method").scalar == steps.Method:
+		return []string{"code", "late.code", "result.code"}
+	}
+	return []string{"code", "late.code"}
+}
+
 // add appends a row for object. If part holds a list of objects, each of those gets its own row.
 func (s *sheet) add(object, part value, prefix string) {
 	each := []value{{empty: true}}
@@ -110,7 +123,7 @@ func (s *sheet) add(object, part value, prefix string) {
 
 func (s *sheet) fill(row map[string]string, column string, v value) {
 	switch {
-	case v.empty, !v.text && v.scalar == "null", len(s.columns) > maxCSVColumns:
+	case v.empty, !v.text && v.scalar == "null", len(s.columns) > maxCSVColumns, slices.Contains(s.omitted, column):
 		return
 	case v.keys != nil:
 		for i, key := range v.keys {

@@ -94,6 +94,7 @@ func FinishAnnounced(args Restart, reboot call.Result) call.Result {
 		out.Code, out.Detail = call.Code(args.Code), args.Detail
 	} else {
 		last.Status, out.Detail = Failed, NameOf(i, *last)+": "+reboot.Detail
+		last.Code = reboot.Code.String()
 	}
 	out.Output = encode(list)
 	return out

@@ -277,7 +277,8 @@ func (r *Run) doStep(ctx context.Context, i int) (Outcome, error) {
 	s, left := r.Steps[i], r.last
 	if r.last = (Mark{}); left.Running {
 		if r.showProgress(i); left.Note == nil {
-			return Outcome{Status: Unknown, Reason: "the machine, or its agent, went down while it ran"}, nil
+			const reason = "the machine, or its agent, went down while it ran"
+			return Outcome{Status: Unknown, Reason: reason, Code: call.Unknown.String()}, nil
 		}
 		return r.attempt(ctx, i, func(ctx context.Context) ([]byte, error) { return r.host.Resume(ctx, s.Call, left.Note) })
 	}
@@ -364,5 +365,9 @@ func (r *Run) save(m Mark) error {
 
 func (r *Run) describeFailure(i int, output []byte, err error) Outcome {
 	reason := r.maskError(i, call.DetailOf(private.Error(r.salt, err)))
-	return Outcome{Status: Failed, Reason: truncate.Marked(reason, maxReason), Result: output}
+	code := call.Failed
+	if e, ok := errors.AsType[*call.Error](err); ok {
+		code = e.Code
+	}
+	return Outcome{Status: Failed, Reason: truncate.Marked(reason, maxReason), Result: output, Code: code.String()}
 }

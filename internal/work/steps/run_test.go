@@ -143,3 +143,24 @@ func TestRerunNeedsTheSameStepsBeforeTheFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedStepHasItsCode(t *testing.T) {
+	const text = "[{run: fail}, {run: a}, {run: hang, always: true}, {run: b, always: true}]"
+	synctest.Test(t, func(t *testing.T) {
+		var whole machine
+		_, output, _ := whole.do(t, read(t, text).Plan)
+		var codes []string
+		for _, o := range steps.ParseResult(output).Steps {
+			codes = append(codes, o.Code)
+		}
+		if want := []string{"failed", "", call.Timeout.String(), ""}; !slices.Equal(codes, want) {
+			t.Errorf("the codes are %q; want %q", codes, want)
+		}
+
+		crashed := machine{marks: whole.marks[:1]}
+		_, output, _ = crashed.do(t, read(t, text).Plan)
+		if got := steps.ParseResult(output).Steps[0].Code; got != "unknown" {
+			t.Errorf("after a crash the code is %q; want unknown", got)
+		}
+	})
+}
