@@ -41,7 +41,7 @@ func firstDay() []page {
 		notes: map[string]note{
 			"make install":   {after: "echo >>/usr/local/bin/dominion"}, // so the package is another version, to upgrade to
 			"setup overlord": {install: "web1 web2"},
-			"dominion ping":  {says: "web[1,2] (2): alive"},
+			"dominion ping":  {says: "web[1,2] (2): online"},
 			"sudo func '*'":  {says: "[ ok ... ] web2"},
 			"map -o -v":      {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},
 			"fc.Overlord":    {says: "{'web1': 1, 'web2': 1}", after: "rm /var/lib/dominion/overlord/map*"},

@@ -153,30 +153,30 @@ func (a *App) CompleteJob(cmd *cobra.Command, words []string, _ string) ([]strin
 		var out []string
 		for i := range jobs {
 			j := &jobs[i]
-			out = append(out, j.ID.String()+"\t"+j.Method+" on "+ShortTarget(j.Target)+", "+JobProgress(j, "ok"))
+			progress := JobProgress(j, phrase.ForPeople)
+			out = append(out, j.ID.String()+"\t"+j.Method+" on "+ShortTarget(j.Target)+", "+progress)
 		}
 		return out, nil
 	})
 }
 
-// JobProgress returns the state with its counts: "open, 3 of 40, 1 failed". success is the word for the machines
-// on which a closed job succeeded.
-func JobProgress(i *client.JobInfo, success string) string {
+// JobProgress returns the state with its counts: "running, 3 of 40, 1 failed".
+func JobProgress(i *client.JobInfo, w phrase.Wording) string {
 	c := i.Counts
-	words := []string{document.JobState(i)}
+	words := []string{w.State(document.JobState(i))}
 	if document.JobState(i) == "open" && time.Now().Before(i.Starts) {
 		words = append(words, "waits until "+phrase.LocalStamp(i.Starts))
 	} else if i.Open() {
 		words = append(words, fmt.Sprintf("%d of %d", c.Done(), c.Targeted))
 	} else {
-		words = append(words, fmt.Sprintf("%d %s", c.Answered, success))
+		words = append(words, fmt.Sprintf("%d %s", c.Answered, w.State("answered")))
 	}
 	for _, k := range []struct {
 		n    int
 		word string
 	}{{c.Failed, "failed"}, {c.Unreachable, "unreachable"}, {c.Skipped, "skipped"}, {i.Late, "late"}} {
 		if k.n > 0 {
-			words = append(words, fmt.Sprintf("%d %s", k.n, k.word))
+			words = append(words, fmt.Sprintf("%d %s", k.n, w.State(k.word)))
 		}
 	}
 	return strings.Join(words, ", ")

@@ -138,6 +138,9 @@ func (a *App) Painter() ui.Painter {
 	return ui.Painter(a.OutTerm && a.Output == OutText && a.Getenv("NO_COLOR") == "" && a.Getenv("TERM") != "dumb")
 }
 
+// Wording returns the words for states on standard output, which a program may read unless it is a terminal.
+func (a *App) Wording() phrase.Wording { return phrase.Wording(a.OutTerm && a.Output == OutText) }
+
 // Bar returns a progress line, which is visible only with text output on a terminal.
 func (a *App) Bar() *ui.Progress {
 	if a.ErrTerm && a.Output == OutText {

@@ -141,7 +141,7 @@ func (v *installView) show(groups []string, groupErr error) error {
 	switch {
 	case v.a.Output == cli.OutText:
 		for _, g := range folded {
-			text := jobview.RenderGroup(g, installOutput, v.a.Painter())
+			text := jobview.RenderGroup(g, installOutput, v.a.Painter(), v.a.Wording())
 			err = errors.Join(err, v.a.Write([]byte(v.a.Refold(text, g.Names))))
 		}
 		if len(groups) > 0 {

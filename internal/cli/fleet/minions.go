@@ -20,6 +20,7 @@ import (
 	"dominion/internal/front/machinelist"
 	"dominion/internal/machine/label"
 	"dominion/internal/text/input"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 )
 
@@ -35,8 +36,12 @@ groups, labels and facts.
 
 With --delegate the list includes the machines below sub-overlords, and the
 column VIA names the sub-overlord of each. If a sub-overlord does not answer,
-its machines are taken from the map and shown as unreachable. If only that
+its machines are taken from the map and shown as unknown. If only that
 sub-overlord knows whether TARGET includes them, the exit status is 3.
+
+A terminal shows the states online, offline, unknown and cloned. In a pipe and
+in JSON, the first three are connected, lost and unreachable. --state accepts
+both. "--state offline" includes unknown machines, and "--state lost" does not.
 
 --fields and --sort take name, state, since, last_seen, version, address, note,
 dial_address, fingerprint, cert_expires, facts_at, overlord, groups, via,
@@ -84,8 +89,12 @@ dominion call '*' facts.all -o csv
 	})
 	v.register(a, cmd)
 	cmd.Flags().Var(stateFlag{a, &v}, "state",
-		"only machines in this `STATE`: connected, offline, lost, unreachable or cloned; any other value is read as "+
+		"only machines in this `STATE`: online, offline, unknown or cloned; any other value is read as "+
 			"the overlord's state directory, as in other commands")
+	states := cobra.FixedCompletions(strings.Fields("online offline unknown cloned"), cobra.ShellCompDirectiveDefault)
+	if err := cmd.RegisterFlagCompletionFunc("state", states); err != nil {
+		panic(err) // a bug: the flag does not exist
+	}
 	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd(), a.minionsRenameCmd())
 	return cmd
 }
@@ -253,14 +262,15 @@ func (stateFlag) Type() string { return "string" }
 // Set implements pflag.Value.
 func (f stateFlag) Set(text string) error {
 	_, err := os.Stat(filepath.Join(text, "overlord.sock"))
+	states := strings.Fields("online unknown cloned connected lost unreachable")
 	switch word := strings.ToLower(text); {
 	case err != nil && (word == "away" || word == "offline"):
 		f.v.away = true
-	case err != nil && slices.Contains([]string{"connected", "lost", "unreachable", "cloned"}, word):
-		f.v.state = word
+	case err != nil && slices.Contains(states, word):
+		f.v.state = phrase.ForPeople.MachineState(word)
 	default:
 		if _, err := os.Stat(text); err != nil && !strings.Contains(text, "/") {
-			return errors.New("give connected, offline, lost, unreachable or cloned, or the overlord's state directory")
+			return errors.New("specify online, offline, unknown or cloned, or the overlord's state directory")
 		}
 		f.a.State = text
 	}
@@ -268,7 +278,7 @@ func (f stateFlag) Set(text string) error {
 }
 
 func (v *minionsView) hides(d machinelist.Machine) bool {
-	return v.away && d.Connected || v.state != "" && d.State() != v.state
+	return v.away && d.Connected || v.state != "" && phrase.ForPeople.MachineState(d.State()) != v.state
 }
 
 // needsGroups reports whether a field asks for the groups of machines.

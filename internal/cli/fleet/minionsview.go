@@ -45,7 +45,7 @@ func (v *minionsView) register(a *app, cmd *cobra.Command) {
 	v.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)
 	fl := cmd.Flags()
-	fl.BoolVar(&v.away, "offline", false, "only machines that are not connected")
+	fl.BoolVar(&v.away, "offline", false, "only machines that are not online")
 	cli.OldFlagName(cmd, "away", "offline")
 	fl.BoolVar(&v.details, "details", false, "also show groups, labels and facts; the same as machines show")
 	fl.BoolVar(&v.facts, "facts", false, "show all facts of each machine")
@@ -137,7 +137,8 @@ func (v *minionsView) show(a *app, docs []machinelist.Machine) error {
 			if len(d.Facts) == 0 {
 				g.Output = explainNoFacts(&d)
 			}
-			if err := a.Write([]byte(jobview.RenderGroup(g, jobview.FitTables(a.App, ui.ResultLines), a.Painter()))); err != nil {
+			text := jobview.RenderGroup(g, jobview.FitTables(a.App, ui.ResultLines), a.Painter(), a.Wording())
+			if err := a.Write([]byte(text)); err != nil {
 				return err
 			}
 		}
@@ -158,6 +159,9 @@ func (v *minionsView) show(a *app, docs []machinelist.Machine) error {
 		row := make([]string, len(columns))
 		for i, c := range columns {
 			row[i] = machinelist.Cell(c.Value(&d))
+			if c.Name == "state" {
+				row[i] = a.Wording().MachineState(row[i])
+			}
 			if n, err := strconv.ParseUint(row[i], 10, 64); err == nil && a.OutTerm && strings.HasSuffix(c.Name, "_bytes") {
 				row[i] = ui.ShortSize(n)
 			}

@@ -195,7 +195,8 @@ func (v *pingView) end(name string, c call.Counts) error {
 		byVia := func(x, y pingWay) int { return cmp.Compare(x.via, y.via) }
 		for _, way := range slices.SortedFunc(maps.Keys(v.alive), byVia) {
 			m := v.alive[way]
-			if err := v.a.Text("%s", v.a.Refold(pingLine(m.names, m.took, way), m.names)); err != nil {
+			line := pingLine(m.names, m.took, way, v.a.Wording())
+			if err := v.a.Text("%s", v.a.Refold(line, m.names)); err != nil {
 				return err
 			}
 		}
@@ -206,8 +207,8 @@ func (v *pingView) end(name string, c call.Counts) error {
 	return jobview.ExplainIncomplete(c, v.folder.Groups())
 }
 
-// pingLine returns "web[01-12] (12): alive, 0.2 to 1.4 ms, median 0.3 ms".
-func pingLine(names []string, took []time.Duration, way pingWay) string {
+// pingLine returns "web[01-12] (12): online, 0.2 to 1.4 ms, median 0.3 ms".
+func pingLine(names []string, took []time.Duration, way pingWay, w phrase.Wording) string {
 	slices.Sort(took)
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.3g", float64(d.Microseconds())/1000) }
 	who, times := names[0], ms(took[0])+" ms"
@@ -217,9 +218,10 @@ func pingLine(names []string, took []time.Duration, way pingWay) string {
 	}
 	switch via := ui.EscapeLine(way.via); {
 	case way.unmeasured:
-		return fmt.Sprintf("%s: connected via %s, but not pinged: an overlord on the way is too old\n", who, via)
+		return fmt.Sprintf("%s: %s via %s, but not pinged: an overlord on the way is too old\n",
+			who, w.State("connected"), via)
 	case via != "":
-		return fmt.Sprintf("%s: alive via %s, %s\n", who, via, times)
+		return fmt.Sprintf("%s: %s via %s, %s\n", who, w.State("alive"), via, times)
 	}
-	return fmt.Sprintf("%s: alive, %s\n", who, times)
+	return fmt.Sprintf("%s: %s, %s\n", who, w.State("alive"), times)
 }

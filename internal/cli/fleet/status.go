@@ -43,7 +43,7 @@ ENDING marks certificates that expire soon and should already have been renewed.
 
 The exit status is 3 if the store cannot be written, the audit log is damaged,
 the policy file was rejected, a restore is unfinished, or at least half of the
-connected machines refuse every order. "dominion machines" shows why a machine
+online machines refuse every order. "dominion machines" shows why a machine
 refuses orders. With --strict, the exit status is 3 for any problem.
 
 With --delegate, the lines about machines and agents include the machines below
@@ -102,7 +102,7 @@ func (a *app) showStatus(ctx context.Context, cmd *cobra.Command, conn *client.C
 	if a.Output != cli.OutText {
 		err = a.Document(d)
 	} else {
-		err = a.Write([]byte(a.FormatAdvice(statusTable(d))))
+		err = a.Write([]byte(a.FormatAdvice(statusTable(d, a.Wording()))))
 	}
 	if closing != "" {
 		a.Note("%s: %s", cmd.CommandPath(), closing)
@@ -113,19 +113,19 @@ func (a *app) showStatus(ctx context.Context, cmd *cobra.Command, conn *client.C
 	return err
 }
 
-func statusTable(d document.Status) ui.Table {
+func statusTable(d document.Status, w phrase.Wording) ui.Table {
 	n := func(v uint64) string { return strconv.FormatUint(v, 10) }
 	t := ui.Table{
 		{"overlord", d.Name},
 		{"version", d.Version},
-		{"minions", n(d.Connected) + " connected of " + n(d.Minions)},
+		{"minions", n(d.Connected) + " " + w.State("connected") + " of " + n(d.Minions)},
 		{"pending", n(d.Pending) + " requests for certificates" + d.PendingAtSites.Describe()},
 		{"jobs", n(d.RunningJobs) + " running"},
 		{"audit log", d.LogID + ", " + n(d.LogSize) + " records"},
 		{"revocations", "list " + n(d.Revocations)},
 		{"pin", d.Pin},
 	}
-	t = slices.Insert(t, 3, append(ui.OverlordRows(d.Tree), versionRows(d.Versions)...)...)
+	t = slices.Insert(t, 3, append(ui.OverlordRows(d.Tree, w), versionRows(d.Versions)...)...)
 	if d.Started != nil {
 		t = append(t, []string{"started", phrase.Stamp(d.Started.UnixMilli())})
 	}
@@ -152,7 +152,11 @@ func statusTable(d document.Status) ui.Table {
 	if e := d.NextEnd; e != nil && e.Ends != nil {
 		t = append(t, []string{"certificates", "the first to end: " + e.Subject + ", on " + e.Ends.UTC().Format(time.DateOnly)})
 	}
-	return slices.Concat(t, ui.NoticeRows(d, false), ui.StatusProblems(d))
+	problems := ui.StatusProblems(d)
+	for _, row := range problems {
+		row[0] = w.State(row[0])
+	}
+	return slices.Concat(t, ui.NoticeRows(d, false), problems)
 }
 
 // addMachines adds the agents' versions, the gaps of the map, and the machines further down. It returns the line that

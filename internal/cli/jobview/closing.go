@@ -31,5 +31,5 @@ func (v *View) ShowClosing(ctx context.Context, job *client.Job, starts time.Tim
 			"before %s"
 		v.Tell(text, phrase.LocalStamp(starts))
 	}
-	return v.App.Text("closed; %s\n", phrase.Counts(job.Counts()))
+	return v.App.Text("closed; %s\n", v.App.Wording().Counts(job.Counts()))
 }

@@ -9,6 +9,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/phrase"
 )
 
 // WantRecent sets the view of an existing job up for the output of commands that still run. It reports whether
@@ -48,9 +49,9 @@ func (v *View) takeRecent(e *client.Recent) error {
 }
 
 // renderRecent returns the output as text, in the layout of a result.
-func renderRecent(d *document.Recent, machine string, p ui.Painter) string {
+func renderRecent(d *document.Recent, machine string, p ui.Painter, w phrase.Wording) string {
 	var b strings.Builder
-	b.WriteString(p.Paint(ui.Bold, machine+":") + " awaited: its output so far\n")
+	b.WriteString(p.Paint(ui.Bold, machine+":") + " " + w.State("awaited") + ": its output so far\n")
 	add := func(prefix, text string, offset uint64) {
 		if offset > 0 {
 			fmt.Fprintf(&b, "    %s(%d earlier bytes are not shown)\n", prefix, offset)

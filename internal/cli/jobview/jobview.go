@@ -330,7 +330,7 @@ func (v *View) show(groups []*client.Group) error {
 	}
 	text := "late results, after the job had stopped waiting:\n"
 	for _, g := range late.Groups() {
-		text += RenderGroup(g, v.Body, v.App.Painter())
+		text += RenderGroup(g, v.Body, v.App.Painter(), v.App.Wording())
 	}
 	return v.App.Write([]byte(text))
 }
@@ -346,7 +346,8 @@ func (v *View) open(job *client.Job) error {
 			if doc.Recent == nil {
 				continue
 			}
-			if err := v.App.Write([]byte(renderRecent(doc.Recent, n, v.App.Painter()))); err != nil {
+			text := renderRecent(doc.Recent, n, v.App.Painter(), v.App.Wording())
+			if err := v.App.Write([]byte(text)); err != nil {
 				return err
 			}
 		case cli.OutJSON:
@@ -363,7 +364,8 @@ func (v *View) open(job *client.Job) error {
 		}
 		v.Tell("%v", err)
 	}
-	return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("the job is open, %d of %s awaited: %s; follow it with: dominion job watch %s",
+	const text = "the job is still running, and is waiting for %d of %s: %s; follow it with: dominion job watch %s"
+	return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf(text,
 		len(awaited), phrase.Plural(job.Targeted(), "machine"), phrase.ReadableNames(awaited), job.ID))
 }
 

@@ -53,7 +53,7 @@ func describeOffline(list []document.Offline) string {
 	if time.Until(until) > 12*time.Hour {
 		layout = time.DateTime
 	}
-	return "; " + ui.Shorten(phrase.ReadableNames(machines), 20) + " offline, awaited until " + until.Format(layout)
+	return "; " + ui.Shorten(phrase.ReadableNames(machines), 20) + " offline, pending until " + until.Format(layout)
 }
 
 // keepWarning folds equal warnings, even if the outputs differ.

@@ -22,7 +22,7 @@ const groupIndent = "    "
 //	    stderr: no such file
 //
 // The text is escaped and ends with a line end.
-func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter) string {
+func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter, w phrase.Wording) string {
 	var b strings.Builder
 	head := target.Fold(g.Names)
 	if len(g.Names) > 1 {
@@ -32,7 +32,11 @@ func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter) stri
 	lines := ui.PaintDiff(body(g.Output), p)
 	switch {
 	case g.Status != call.Answered:
-		reason := ui.TextLines(g.Status.String() + ": " + phrase.Reason(g.Code, g.Detail))
+		status, text := w.Result(g.Status, g.Code, g.Detail)
+		if status != "offline" { // That reason begins with its status.
+			text = status + ": " + text
+		}
+		reason := ui.TextLines(text)
 		b.WriteString(" " + p.Paint(ui.Red, reason[0]))
 		lines = append(reason[1:], lines...)
 	case len(lines) == 1:

@@ -18,6 +18,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/phrase"
 )
 
 func golden(t *testing.T, name, got string) {
@@ -52,7 +53,7 @@ func TestRenderResults(t *testing.T) {
 		{Names: []string{"db1"}, Status: call.DidFail, Code: call.Failed, Detail: "no\nsuch\x1b[0m", Output: []byte(`{"partial":1}`), Cut: 7},
 		{Names: []string{"db1"}, Status: call.DidFail, Code: call.Denied, Detail: "policy"},
 	} {
-		b.WriteString(RenderGroup(g, ui.ResultLines, false))
+		b.WriteString(RenderGroup(g, ui.ResultLines, false, phrase.ForScripts))
 	}
 	golden(t, "results", b.String())
 }
@@ -67,7 +68,7 @@ func TestRenderRuns(t *testing.T) {
 		{Names: []string{"web1"}, Status: call.DidFail, Code: call.Failed, Detail: "exit 3", Output: []byte(`{"exit":3,"stdout":"out\n","stderr":"err"}`)},
 		{Names: []string{"web1"}, Status: call.Answered, Output: []byte(`{"exit":"x"}`)},
 	} {
-		b.WriteString(RenderGroup(g, ui.RunLines, false))
+		b.WriteString(RenderGroup(g, ui.RunLines, false, phrase.ForScripts))
 	}
 	golden(t, "runs", b.String())
 }
@@ -96,6 +97,12 @@ func TestIncomplete(t *testing.T) {
 		{"three kinds", call.Counts{Targeted: 3, Failed: 1, Unreachable: 1, Skipped: 1}, []*client.Group{
 			group(call.DidFail, call.Failed, "no", "a"), group(call.Unreachable, call.NoSession, "", "b"), group(call.Skipped, call.Cancelled, "", "c"),
 		}, "1 failed, 1 unreachable and 1 skipped of 3 machines: a: no; b: no session; c: cancelled"},
+		{"offline, behind a silent site, and perhaps ran", call.Counts{Targeted: 4, Unreachable: 4}, []*client.Group{
+			group(call.Unreachable, call.NoSession, "away since 04:19 UTC (agent stopped)", "a", "b"),
+			group(call.Unreachable, call.NoSession, "unreachable behind dc1: away since 04:19 UTC", "c"),
+			group(call.Unreachable, call.SessionLost, "the connection ended: EOF", "d"),
+		}, "2 offline and 2 unreachable of 4 machines: a,b: offline since 04:19 UTC (agent stopped); " +
+			"c: no session: unreachable behind dc1: away since 04:19 UTC; d: session lost: the connection ended: EOF"},
 		{"one of one", call.Counts{Targeted: 1, Failed: 1}, []*client.Group{group(call.DidFail, call.Failed, "no", "a")}, "1 of 1 machine failed: a: no"},
 		{"many", call.Counts{Targeted: 25, Failed: 25}, many, "and 5 more reasons"},
 	} {
@@ -191,7 +198,7 @@ func FuzzResults(f *testing.F) {
 		for _, body := range []func([]byte) []string{ui.ResultLines, ui.RunLines} {
 			for _, s := range []call.Status{call.Answered, call.DidFail} {
 				g := &client.Group{Names: []string{"web1"}, Status: s, Code: call.Failed, Detail: detail, Output: output}
-				for _, r := range RenderGroup(g, body, false) {
+				for _, r := range RenderGroup(g, body, false, phrase.ForPeople) {
 					if !ui.IsVisible(r) && r != '\n' && r != '\t' {
 						t.Fatalf("%q lets %U through", output, r)
 					}

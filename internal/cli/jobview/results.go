@@ -23,11 +23,16 @@ func ExplainIncomplete(c call.Counts, groups []*client.Group) error {
 	}
 	var reasons []string
 	long := false // Some reason has several lines.
+	offline := 0
 	for _, g := range groups {
 		if g.Status == call.Answered {
 			continue
 		}
-		lines := ui.TextLines(phrase.Reason(g.Code, g.Detail))
+		if phrase.IsOffline(g.Code, g.Detail) {
+			offline += len(g.Names)
+		}
+		_, reason := phrase.ForPeople.Result(g.Status, g.Code, g.Detail)
+		lines := ui.TextLines(reason)
 		if len(lines) > 1 && len(g.Output) > 0 { // The whole reason stands above the group's output.
 			lines = []string{lines[0] + " …"}
 		}
@@ -41,27 +46,26 @@ func ExplainIncomplete(c call.Counts, groups []*client.Group) error {
 	if len(reasons) > 3 || long {
 		joint, sep = "\n  ", "\n  "
 	}
-	return cli.ExitWith(cli.ExitIncomplete, missingWords(c)+":"+joint+strings.Join(reasons, sep))
+	return cli.ExitWith(cli.ExitIncomplete, missingWords(c, offline)+":"+joint+strings.Join(reasons, sep))
 }
 
-// missingWords returns "2 of 40 machines failed", or "1 failed and 1 unreachable of 5 machines".
-func missingWords(c call.Counts) string {
+// missingWords returns "2 of 40 machines failed", or "1 failed and 1 offline of 5 machines".
+func missingWords(c call.Counts, offline int) string {
 	var kinds []string
 	one := ""
 	for _, k := range []struct {
 		n    int
 		word string
-	}{{c.Failed, "failed"}, {c.Unreachable, "unreachable"}, {c.Skipped, "skipped"}} {
+	}{{c.Failed, "failed"}, {offline, "offline"}, {c.Unreachable - offline, "unreachable"}, {c.Skipped, "skipped"}} {
 		if k.n > 0 {
 			kinds = append(kinds, fmt.Sprintf("%d %s", k.n, k.word))
 			one = fmt.Sprintf("%d of %s %s", k.n, phrase.Plural(c.Targeted, "machine"), k.word)
 		}
 	}
-	switch len(kinds) {
-	case 1:
+	last := len(kinds) - 1
+	if last == 0 {
 		return one
-	case 2:
-		return fmt.Sprintf("%s and %s of %s", kinds[0], kinds[1], phrase.Plural(c.Targeted, "machine"))
 	}
-	return fmt.Sprintf("%s, %s and %s of %s", kinds[0], kinds[1], kinds[2], phrase.Plural(c.Targeted, "machine"))
+	others := strings.Join(kinds[:last], ", ")
+	return fmt.Sprintf("%s and %s of %s", others, kinds[last], phrase.Plural(c.Targeted, "machine"))
 }

@@ -159,7 +159,7 @@ func (v *View) answer(ctx context.Context, job *client.Job, stage int) error {
 const maxStagesShown = 50
 
 // StageRows returns a row for each stage of a job, for people.
-func StageRows(r *client.Rollout) (rows [][]string) {
+func StageRows(r *client.Rollout, w phrase.Wording) (rows [][]string) {
 	rows = append(rows, []string{"stages", r.Rules + ": " + admin.DescribeStage(&r.Now)})
 	for i, s := range r.Stages {
 		if i == maxStagesShown {
@@ -170,11 +170,11 @@ func StageRows(r *client.Rollout) (rows [][]string) {
 			text = s.Key + ": " + text
 		}
 		if i < r.Now.Stage {
-			text += fmt.Sprintf(", %d answered", s.Answered)
+			text += fmt.Sprintf(", %d %s", s.Answered, w.State("answered"))
 		}
 		for _, k := range []struct{ names, what string }{{s.Failed, "failed"}, {s.Unreachable, "unreachable"}, {s.Skipped, "skipped"}} {
 			if k.names != "" {
-				text += ", " + k.what + ": " + k.names
+				text += ", " + w.State(k.what) + ": " + k.names
 			}
 		}
 		rows = append(rows, []string{fmt.Sprintf("stage %d", i+1), text})

@@ -132,7 +132,8 @@ func (v *View) folded(all []*client.Group) error {
 		if largest >= 0 && i > 0 {
 			shows = func(output []byte) []string { return differing(base, body(output), p) }
 		}
-		if err := v.App.Write([]byte(v.App.Refold(RenderGroup(g, shows, p), g.Names))); err != nil {
+		text := v.App.Refold(RenderGroup(g, shows, p, v.App.Wording()), g.Names)
+		if err := v.App.Write([]byte(text)); err != nil {
 			return err
 		}
 	}

@@ -83,16 +83,16 @@ Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
 }
 
 // eventCells returns the event as a table row.
-func eventCells(d document.Event) []string {
+func eventCells(d document.Event, w phrase.Wording) []string {
 	where := cmp.Or(cli.ShortTarget(d.Machines), d.Machine)
 	if d.Way != "" {
 		where = d.Way + "/" + where
 	}
-	text := d.Text
+	name, text := w.Event(d.Name, d.Text)
 	if told := strings.Contains(text, d.Value) || strings.Contains(text, " % full") && strings.HasPrefix(d.Value, "disk["); !told {
 		text += " (" + d.Value + ")"
 	}
-	return []string{phrase.StampOf(d.Time), d.Level.String(), where, d.Name, text}
+	return []string{phrase.StampOf(d.Time), d.Level.String(), where, name, text}
 }
 
 // events lists the events. With --follow it goes on, and reconnects if the overlord goes away.
@@ -176,7 +176,7 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 
 // formatCells returns an event's row. Its last cell may suggest a command.
 func (v *eventView) formatCells(d document.Event) []string {
-	cells := eventCells(d)
+	cells := eventCells(d, v.a.Wording())
 	cells[len(cells)-1] = v.a.AddressHints(cells[len(cells)-1])
 	return cells
 }

@@ -353,7 +353,7 @@ func TestProgressWhileAway(t *testing.T) {
 		return errors.Join(send(takenOver()), send(answeredBy("web2")), send(closedWith(2)))
 	}
 	code, shown := f.typed(t, "", "call", "web*", "fake.look")
-	if want := "trying again …\r\n\r\x1b[K1/2: 1 ok, 1 awaited: web2"; code != cli.ExitOK || !strings.Contains(shown, want) {
+	if want := "trying again …\r\n\r\x1b[K1/2: 1 ok, 1 pending: web2"; code != cli.ExitOK || !strings.Contains(shown, want) {
 		t.Errorf("exit code %d, the terminal shows %q; want %q", code, shown, want)
 	}
 }
@@ -462,7 +462,7 @@ func TestInterruptedWatch(t *testing.T) {
 
 func TestAwaitedMachinesAreReadable(t *testing.T) {
 	f := newFake(t, strings.Fields("b1 b2 b3 b4 b5 b6 b7 b8")...)
-	if _, shown := f.typed(t, "", "call", "b*", "fake.look"); !strings.Contains(shown, "8 awaited: b[1-8]") {
+	if _, shown := f.typed(t, "", "call", "b*", "fake.look"); !strings.Contains(shown, "8 pending: b[1-8]") {
 		t.Errorf("the terminal shows %q", shown)
 	}
 }

@@ -27,11 +27,12 @@ const recentJobs = 1000 // jobs per page of a list
 func (a *app) jobCmd() *cobra.Command {
 	return cli.ParentCommand("job", "List, follow and cancel jobs",
 		`A job is an order being carried out. The job continues when your command exits,
-and after a restart of the overlord. A job is "open" until it has finished, and
-"closed" afterwards.
+and after a restart of the overlord. A job is "running" until it has finished,
+and then "done", "failed" or "cancelled". In a pipe and in JSON, a running job
+is "open", and a failed one is "incomplete".
 
 As ID, give the job's full id, or at least its first 6 or last 6 characters.`,
-		`  # List the jobs that are still open
+		`  # List the jobs that are still running
   dominion job list --open
   # Follow a job
   dominion job watch 0c52a1
@@ -56,7 +57,8 @@ that included those machines, however the order's own target was written. A
 group in TARGET means the machines that are in the group now.
 
 If TARGET is the name of one machine, the last column shows the outcome on that
-machine: ok, failed, unreachable, skipped, pending or unknown.
+machine: ok, failed, no response, skipped, pending or unknown. In a pipe, "no
+response" is "unreachable".
 
 --grep has to read every record that passes the other filters, so combine it
 with them if the log is large.`,
@@ -66,7 +68,7 @@ with them if the log is large.`,
   dominion job list web7 --hide-ok-runs
   # Find out who restarted it
   dominion job list web7 --grep 'reboot|shutdown'
-  # List the jobs that are still open
+  # List the jobs that are still running
   dominion job list --open
   # Export all jobs of one operator
   dominion job list --operator alice --limit 0 -o jsonl`,
@@ -90,7 +92,8 @@ with them if the log is large.`,
 		return a.printJobs(jobs, err == nil)
 	})
 	fl := cmd.Flags()
-	fl.BoolVar(&f.Open, "open", false, "only jobs that have not finished")
+	fl.BoolVar(&f.Open, "open", false, "only jobs that are still running; also --running")
+	cli.OldFlagName(cmd, "running", "open")
 	fl.BoolVar(&hideOKRuns, "hide-ok-runs", false,
 		"leave out scheduled runs that succeeded; if TARGET is one machine, those that succeeded on it")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
@@ -103,15 +106,11 @@ with them if the log is large.`,
 
 // printJobs prints a list of jobs. The list of one machine has a column for the outcome.
 func (a *app) printJobs(jobs []client.JobInfo, isOneMachine bool) error {
-	success := "answered" // Scripts search for this word.
-	if a.OutTerm {
-		success = "ok"
-	}
 	rows := make([]document.JobSummary, len(jobs))
 	lines := make(map[string]string, len(jobs))
 	for i := range jobs {
 		rows[i] = document.JobSummaryOf(&jobs[i])
-		lines[rows[i].Job] = cli.JobProgress(&jobs[i], success)
+		lines[rows[i].Job] = cli.JobProgress(&jobs[i], a.Wording())
 	}
 
 	head := []string{"JOB", "TIME", "OPERATOR", "METHOD", "TARGET", "STATE", "ARGUMENTS"}
@@ -121,7 +120,7 @@ func (a *app) printJobs(jobs []client.JobInfo, isOneMachine bool) error {
 	return cli.List(a.App, "jobs", rows, head, func(r document.JobSummary) []string {
 		return []string{
 			r.Job, phrase.StampOf(r.Created), r.Operator, r.Method, cli.ShortTarget(r.Target), lines[r.Job],
-			ui.Commented(r.Arguments(), r.Comment), r.Outcome,
+			ui.Commented(r.Arguments(), r.Comment), a.Wording().State(r.Outcome),
 		}[:len(head)]
 	})
 }
@@ -184,7 +183,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 			t = append(t, []string{name, value})
 		}
 	}
-	add("state", cli.JobProgress(i, "answered"))
+	add("state", cli.JobProgress(i, a.Wording()))
 	add("reason", d.Reason)
 	add("method", d.Method)
 	add("arguments", d.Arguments())
@@ -200,7 +199,8 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	add("unknown", phrase.CountedNames(d.Unknown))
 	add("waiting for", d.Waiting)
 	for _, offline := range d.Offline {
-		add("offline", phrase.CountedNames(offline.Machines)+": awaited until "+phrase.StampOf(&offline.Until))
+		until := a.Wording().State("awaited") + " until " + phrase.StampOf(&offline.Until)
+		add("offline", phrase.CountedNames(offline.Machines)+": "+until)
 	}
 	for _, text := range slices.Sorted(maps.Keys(d.WaitsFor)) {
 		add("turn", phrase.CountedNames(d.WaitsFor[text])+": waits for "+text)
@@ -224,7 +224,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 		add("timeout", i.Timeout.String())
 	}
 	if i.Rollout != nil {
-		t = append(t, jobview.StageRows(i.Rollout)...)
+		t = append(t, jobview.StageRows(i.Rollout, a.Wording())...)
 	}
 	if i.Dropped {
 		add("outputs", "removed to free space, or by audit redact")

@@ -35,9 +35,9 @@ func (a *app) jobResultsCmd() *cobra.Command {
 		Use: "results ID", Short: "Show the stored results of a job",
 		Long: `Results shows the results that the overlord has stored so far, in the same
 formats as "dominion call". If the job is still running, machines without a
-result have the status "awaited", and the exit status is 3. For a command that
-is still running, its most recent output is shown; in JSON it is under the key
-"recent".`,
+result are pending ("awaited" in JSON), and the exit status is 3. For a command
+that is still running, its most recent output is shown; in JSON it is under the
+key "recent".`,
 		Example: `  # Show the results
   dominion job results 0c52a1
   # Print one JSON line for each machine

@@ -89,7 +89,7 @@ func (a *app) listSchedules(rows []document.Schedule) error {
 	return cli.List(a.App, "schedules", rows, head, func(d document.Schedule) []string {
 		var last, mode string
 		if len(d.Runs) > 0 {
-			last = phrase.StampOf(d.Runs[0].Slot) + ": " + d.DescribeRun(d.Runs[0])
+			last = phrase.StampOf(d.Runs[0].Slot) + ": " + d.DescribeRun(d.Runs[0], a.Wording())
 		}
 		if d.DryRun {
 			mode = "drift only"
@@ -216,7 +216,7 @@ func (a *app) showSchedule(s client.Schedule) error {
 		add(true, fmt.Sprint("step ", i+1), line)
 	}
 	for i, r := range d.Runs {
-		outcome := strings.TrimSuffix(d.DescribeRun(r)+"; job "+ui.ShortJobID(r.Job), "; job ")
+		outcome := strings.TrimSuffix(d.DescribeRun(r, a.Wording())+"; job "+ui.ShortJobID(r.Job), "; job ")
 		add(true, "run", phrase.LocalStamp(s.Runs[i].Slot)+": "+outcome)
 	}
 	return a.Write([]byte(a.FormatPairs(t)))

@@ -59,8 +59,9 @@ func describeAnswers(job call.JobID, method string, groups []client.Group, usual
 	}
 	for _, g := range groups {
 		folded := target.Fold(g.Names)
+		status, reason := phrase.ForPeople.Result(g.Status, g.Code, g.Detail)
 		a := answer{
-			Status: g.Status.String(), Reason: ui.Shorten(phrase.Reason(g.Code, g.Detail), 500), First: g.Names[0],
+			Status: status, Reason: ui.Shorten(reason, 500), First: g.Names[0],
 			Names: ui.Shorten(target.Readable(folded), 300), Count: len(g.Names), Cut: g.Cut,
 			Output:  link("/jobs/"+job.String()+"/output", "machine", g.Names[0]),
 			Warning: ui.Shorten(phrase.Warning(g.Code, g.Detail), 500),

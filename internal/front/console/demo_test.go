@@ -35,7 +35,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		t.Errorf("the browser got %q, with the modes %q", words, modes)
 	}
 	b.do(chromedp.Navigate("file://" + dir + "/page.html"))
-	b.await("main", "@berlin", "@tokyo", "1 away", "the demo's rule", "a rollout in three stages", "three steps as")
+	b.await("main", "@berlin", "@tokyo", "1 offline", "the demo's rule", "a rollout in three stages", "three steps as")
 	b.await("#problems", "tokyo-app04 since", "Show all")
 	if os.Getenv("UPDATE_MANUAL") != "" {
 		b.do(chromedp.EmulateViewport(1280, 900))
@@ -58,17 +58,17 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	steps := strings.TrimSpace(runProgram(t, state, "steps", dir+"/steps.yaml", "web*", "--async", "-q"))
 	for _, p := range [][]string{
 		{"steps", "/jobs/" + steps, "1. command.run uname", "running", "not run", "skipped"},
-		{"machines", "/machines", "26 machines", "tokyo-app04", "away"},
+		{"machines", "/machines", "26 machines", "tokyo-app04", "offline"},
 		{"machine", "/machines/web01", "kernel", "rack", "0 to 100.0%", "the demo's rule", "command.run"},
 		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app01", "highest"},
-		{"order", "/order?target=@tokyo", "It reaches 4 machines", "Not connected now: tokyo-app04", "--delegate"},
-		{"jobs", "/jobs", "test.fail", "incomplete"},
+		{"order", "/order?target=@tokyo", "It reaches 4 machines", "Currently offline: tokyo-app04", "--delegate"},
+		{"jobs", "/jobs", "test.fail", "failed"},
 		{"job", job, "all 3 stages are over", "9 machines", "Linux"},
 		{"output", job + "/output?machine=web02", "Linux"},
 		{"events", "/events", "the demo's rule"},
 		{"inventory", "/inventory?target=web*&section=users", "root", "web["},
 		{"changes", "/changes", "Outside Dominion"},
-		{"map", "/map", "berlin", "1 away"},
+		{"map", "/map", "berlin", "1 offline"},
 		{"audit", "/audit", "command.run"},
 		{"record", "/audit/3", "followed these hashes"},
 		{"schedule", "/schedules/look", "every 10s", "3 ok"},

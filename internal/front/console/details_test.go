@@ -31,7 +31,7 @@ func TestAllRowsAreListedOnlyForASortThatNeedsThem(t *testing.T) {
 		}
 	}
 
-	v.await("/", "3 of 3 connected")
+	v.await("/", "3 of 3 online")
 	v.await("/machines/m01", "kernel")
 	if page := v.await("/machines", "rack=c"); !strings.Contains(page, "127.0.0.1:") {
 		t.Errorf("the rows have no addresses:\n%s", page)

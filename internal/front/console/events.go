@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
+	"dominion/internal/text/phrase"
 )
 
 const eventsPerPage = 50
@@ -27,6 +28,12 @@ func listEvents(ctx context.Context, conn *client.Conn, ask *apipb.EventsRequest
 	}
 	slices.Reverse(events)
 	return events, stream.Err()
+}
+
+// describeEvent returns an event with the name and the text that pages show.
+func describeEvent(e document.Event) document.Event {
+	e.Name, e.Text = phrase.ForPeople.Event(e.Name, e.Text)
+	return e
 }
 
 type eventsPage struct {

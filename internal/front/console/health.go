@@ -104,11 +104,11 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	}
 	var offline error
 	if !m.Connected {
-		offline = errors.New("the machine is " + stateOf(m))
+		offline = errors.New("the machine's state is " + stateOf(m))
 	}
 	hiddenFacts, hiddenJobs := h.findHidden()
 
-	if state := stateOf(m); state != "connected" {
+	if state := stateOf(m); state != "online" {
 		add("agent", "Agent", newCheck(levelCritical, state, checkLine{Text: m.Problem}))
 	} else if m.Problem != "" {
 		add("agent", "Agent", newCheck(levelCritical, "refuses orders", checkLine{Text: m.Problem}))
@@ -167,6 +167,7 @@ func checkEvents(machine string, p *pulse) check {
 		if e.Level == event.Critical {
 			level = levelCritical
 		}
+		e = describeEvent(e)
 		text := strings.TrimSuffix(e.Text+" · "+e.Value, " · ")
 		lines = append(lines, checkLine{Name: e.Name, Link: "/events", Text: text, Time: e.Since})
 	}
@@ -270,7 +271,7 @@ func checkMaintenance(m machinelist.Machine, p *pulse) check {
 func (h *healthReader) checkJobs() check {
 	jobs, doubt := h.jobs.load()
 	if len(jobs) == maxQueued {
-		doubt = errors.New("it has too many open jobs")
+		doubt = errors.New("it has too many running jobs")
 	}
 
 	var lines []checkLine

@@ -82,11 +82,11 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 		},
 		"offline": {
 			func(s *healthScene) { s.machine.Connected = false },
-			"agent away, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
+			"agent offline, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
 		},
 		"below a silent site": {
 			func(s *healthScene) { s.machine.Connected, s.machine.Unreachable = false, true },
-			"agent unreachable, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
+			"agent unknown, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
 		},
 		"it refuses orders": {func(s *healthScene) { s.machine.Problem = "its disk is full" }, "agent refuses orders"},
 		"a released overlord": {func(s *healthScene) {

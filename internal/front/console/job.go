@@ -33,9 +33,9 @@ type jobsPage struct {
 
 func (c *Console) showJobs(ctx context.Context, r *request) (view, error) {
 	search, flags, err := readSearchForm(r.query)
-	f := client.JobFilter{Limit: jobsPerPage, Open: r.query.Has("open"), Search: search}
+	f := client.JobFilter{Limit: jobsPerPage, Open: r.query.Has("running") || r.query.Has("open"), Search: search}
 	if f.Open {
-		flags = append(flags, "--open")
+		flags = append(flags, "--running")
 	}
 	f.Before, _ = call.ParseJobID(r.query.Get("page")) // Anything else is the first page.
 	d := jobsPage{Query: r.query, Command: c.commandLine(append([]string{"job", "list"}, flags...)...)}
@@ -54,6 +54,8 @@ func (c *Console) showJobs(ctx context.Context, r *request) (view, error) {
 	return view{template: "jobs", title: "Jobs", section: "jobs", data: d, every: pulseEvery}, err
 }
 
+func describeJobState(j client.JobInfo) string { return phrase.ForPeople.State(document.JobState(&j)) }
+
 // describeCounts returns the counts of a job, such as "1 ok, 2 failed".
 func describeCounts(j client.JobInfo) string {
 	c := j.Counts
@@ -61,7 +63,7 @@ func describeCounts(j client.JobInfo) string {
 	var parts []string
 	for i, n := range []int{c.Answered, c.Failed, c.Unreachable, c.Skipped, c.Targeted - c.Done(), j.Late} {
 		if n > 0 {
-			parts = append(parts, phrase.Number(n)+" "+words[i])
+			parts = append(parts, phrase.Number(n)+" "+phrase.ForPeople.State(words[i]))
 		}
 	}
 	return strings.Join(parts, ", ")
@@ -103,7 +105,7 @@ func (c *Console) showJob(ctx context.Context, r *request) (view, error) {
 	if err != nil {
 		return v, err
 	}
-	d := &jobPage{Info: info, Query: r.query, State: document.JobState(&info)}
+	d := &jobPage{Info: info, Query: r.query, State: describeJobState(info)}
 	d.Awaited = info.Counts.Targeted - info.Counts.Done()
 	d.describeStages()
 	shown := 0
@@ -144,7 +146,9 @@ func (d *jobPage) chooseAnswers(groups []client.Group) {
 		groups[i].Names = slices.DeleteFunc(groups[i].Names, func(name string) bool { return !strings.Contains(name, part) })
 	}
 	groups = slices.DeleteFunc(groups, func(g client.Group) bool {
-		return len(g.Names) == 0 || status != "" && status != g.Status.String()
+		shown, _ := phrase.ForPeople.Result(g.Status, g.Code, g.Detail)
+		isWanted := status == "" || status == g.Status.String() || status == phrase.ForPeople.State(shown)
+		return len(g.Names) == 0 || !isWanted
 	})
 	groups, d.Pager = cutPage(d.Query, groups, answersPerPage)
 	d.Answers = describeAnswers(d.Info.ID, d.Info.Method, groups, usual)
@@ -158,7 +162,7 @@ func (d *jobPage) describeStages() {
 	}
 	now := ro.Now
 	d.Progress, d.NextStage = phrase.Stage(&now, ""), now.Stage+1
-	if d.State == "open" {
+	if d.State == "running" {
 		d.CanResume = now.Step == rollout.Ask || now.PausedBy != ""
 		d.CanPause = !d.CanResume && now.Step != rollout.Stopped && now.Stage < now.Stages
 	} else if now.Step != rollout.Stopped && now.Step != rollout.Done {
@@ -211,12 +215,13 @@ func (c *Console) showOutput(ctx context.Context, r *request) (view, error) {
 		}
 		if g, ok := e.(*client.Group); ok && slices.Contains(g.Names, name) {
 			g = cmp.Or(late[name], g)
+			status, reason := phrase.ForPeople.Result(g.Status, g.Code, g.Detail)
 			v.data = map[string]any{"Info": info, "Answer": answer{
-				First: name, Status: g.Status.String(), Reason: phrase.Reason(g.Code, g.Detail), Cut: g.Cut,
+				First: name, Status: status, Reason: reason, Cut: g.Cut,
 				Lines: markLines(ui.LinesOf(info.Method)(g.Output), false),
 			}}
 			return v, nil
 		}
 	}
-	return v, call.Errorf(call.NotFound, "the job has no result of %q", name)
+	return v, call.Errorf(call.NotFound, "the job has no result for %q", name)
 }

@@ -127,7 +127,7 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 		names, err = c.resolveInTree(ctx, l, d)
 	}
 	var found []machinelist.Machine
-	state, via, at := d.Query.Get("state"), d.Query.Get("via"), 0
+	state, via, at := phrase.ForPeople.MachineState(d.Query.Get("state")), d.Query.Get("via"), 0
 	for _, m := range l.Machines {
 		var named bool
 		at, named = target.Seek(names, m.Name, at)
@@ -218,7 +218,10 @@ func (d *machinesPage) commandWords(fields []machinelist.Field, tree bool) []str
 	if !d.Query.Has("column") {
 		names = nil
 	}
-	state := strings.Replace(d.Query.Get("state"), "away", "lost", 1)
+	state := phrase.ForPeople.MachineState(d.Query.Get("state"))
+	if tree && state == "offline" {
+		state = "lost" // The command's offline includes unknown machines.
+	}
 	words = appendFlags(words, "--where", d.Where, "--state", state, "--sort", d.Query.Get("sort"),
 		"--fields", strings.Join(names, ","))
 	if tree {

@@ -104,8 +104,9 @@ func TestPagesStaySmallWithAHundredThousandMachines(t *testing.T) {
 		show page
 		want string
 	}{
-		"/": {c.showOverview, "500 unreachable"}, "/machines?page=2002": {c.showMachines, "m099999"},
-		"/machines?q=m07&state=away": {c.showMachines, "9 of 100,100 machines"}, "/map": {c.showMap, "✕ silent"},
+		"/": {c.showOverview, "500 unknown"}, "/machines?page=2002": {c.showMachines, "m099999"},
+		"/machines?q=m07&state=offline": {c.showMachines, "9 of 100,100 machines"},
+		"/machines?q=m07&state=away":    {c.showMachines, "9 of 100,100 machines"}, "/map": {c.showMap, "✕ silent"},
 		"/map?at=dc077": {c.showMap, "List 1,000 machines"},
 	} {
 		if text := showWith(t, c, test.show, address, tree); len(text) > 290_000 || !strings.Contains(text, test.want) {

@@ -24,7 +24,7 @@ func TestFleetConsoleOfAReleasedOverlord(t *testing.T) {
 			mapText, proofText = "has no sub-overlord", "followed these hashes"
 		}
 		for path, text := range map[string]string{
-			"/": "1 of 1 connected", "/machines": "m1", "/machines/m1": "kernel", job: "ok: true", "/jobs": "test.ping",
+			"/": "1 of 1 online", "/machines": "m1", "/machines/m1": "kernel", job: "ok: true", "/jobs": "test.ping",
 			"/events": "No event", "/map": mapText, "/audit": "enrolled", "/audit/1": proofText,
 			"/joining": "No request",
 		} {

@@ -8,6 +8,7 @@ import (
 
 	"dominion/internal/front/document"
 	"dominion/internal/front/machinelist"
+	"dominion/internal/text/phrase"
 	"dominion/target"
 )
 
@@ -21,7 +22,7 @@ const (
 )
 
 // squareStates are the states that a square shows, the gravest first.
-var squareStates = [...]string{"away", "unreachable", "event", "connected"}
+var squareStates = [...]string{"offline", "unknown", "event", "online"}
 
 // block is a set of machines, drawn as one square for each.
 type block struct {
@@ -43,12 +44,7 @@ type square struct {
 type squareRun struct{ State, Path string }
 
 // stateOf returns a machine's state in the words of the pages.
-func stateOf(m machinelist.Machine) string {
-	if state := m.State(); state != "lost" {
-		return state
-	}
-	return "away"
-}
+func stateOf(m machinelist.Machine) string { return phrase.ForPeople.MachineState(m.State()) }
 
 // machinesWithEvents returns the set of machines that events are about.
 func machinesWithEvents(events []document.Event) map[string]bool {
@@ -63,12 +59,12 @@ func machinesWithEvents(events []document.Event) map[string]bool {
 }
 
 func (b *block) add(m *machinelist.Machine, hasEvent bool) {
-	state, count := "connected", &b.Connected
+	state, count := "online", &b.Connected
 	switch {
 	case m.Unreachable:
-		state, count = "unreachable", &b.Unreachable
+		state, count = "unknown", &b.Unreachable
 	case !m.Connected:
-		state, count = "away", &b.Away
+		state, count = "offline", &b.Away
 	case hasEvent || m.Cloned:
 		state, count = "event", &b.Events
 	}
@@ -99,7 +95,7 @@ func drawBlocks(blocks []block) {
 			b.Width, b.Height = columns*squarePitch, (b.All+columns-1)/columns*squarePitch
 			names := b.names[at]
 			linked := min(len(names), links)
-			if state == "connected" && all > maxLinkedSquares {
+			if state == "online" && all > maxLinkedSquares {
 				linked = 0
 			}
 			for _, name := range names[:linked] {

@@ -156,7 +156,7 @@ func playRerun(s story) {
 	s.await("#preview", "In 4 stages", "--batch 1")
 	s.press("#send")
 	s.answer("y")
-	s.await("main", "incomplete", "stopped in stage 2 of 4", "Skipped 2")
+	s.await("main", "failed", "stopped in stage 2 of 4", "Skipped 2")
 	s.await(".answer:first-child", "failed\nm2")
 	s.checkLooks("stopped")
 	s.press("#only-failed")
@@ -231,7 +231,7 @@ func playJoining(s story) {
 	s.await("#result", "curl", "Keep it secret")
 	s.checkLooks("install-line")
 	s.open("/machines?q=new")
-	s.await("#machines", "new1", "connected")
+	s.await("#machines", "new1", "online")
 
 	s.awaitThat("the site's method is offered", func() bool {
 		s.open("/order?target=new1&method=site.paint")
@@ -343,25 +343,25 @@ func playSilentBranch(s story) {
 		return err == nil && len(file.Titles) == 3 && s.text("#wide title") == strings.Join(file.Titles, "\n")
 	})
 	evaluate[bool](s.tab, `location.href = document.querySelector("#wide a:has(.box.cut)").getAttribute("href"), true`)
-	s.await("#own", "Directly below dc2", "m3 unreachable")
+	s.await("#own", "Directly below dc2", "m3 unknown")
 	s.press("#own li a")
-	s.await("main", "m3", "unreachable", "does not answer")
+	s.await("main", "m3", "state is unknown", "does not answer")
 	s.tree.Node("dc2").Up()
-	s.await("main .heading", "connected")
+	s.await("main .heading", "online")
 }
 
 func playOutage(s story) {
 	s.open("/machines")
 	s.await("main", "m1")
 	s.tree.Top.Kill()
-	s.await("#notice", "The overlord is away")
+	s.await("#notice", "The overlord has not responded")
 	s.await("main", "m1")
 	s.checkLooks("away")
 	s.open("/order?target=dc1")
 	s.await("main", "Not available")
 	s.tree.Top.Up()
 	s.await("#preview", "It reaches 1 machine")
-	s.awaitGone("#notice", "away")
+	s.awaitGone("#notice", "not responded")
 	s.console.cmd.Process.Signal(os.Interrupt)
 	s.await("#ended", "The console does not answer")
 }

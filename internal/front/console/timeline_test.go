@@ -109,7 +109,7 @@ func TestTimelineFoldsOnlySuccessfulRuns(t *testing.T) {
 		[2]string{"ok", "1 ok, 1 failed · alice · old command"})
 	v.wantJobRows("/machines/m02",
 		[2]string{"ok", ">501 successful scheduled runs"}, [2]string{"failed", "old command"})
-	v.wantJobRows("/jobs?q=old", [2]string{"incomplete", "1 ok, 1 failed"})
+	v.wantJobRows("/jobs?q=old", [2]string{"failed", "1 ok, 1 failed"})
 	if strings.Contains(v.readUpdate("m01"), "--hide-ok-runs") {
 		t.Error("the timeline has all jobs, but refers to older ones")
 	}

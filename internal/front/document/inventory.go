@@ -112,7 +112,7 @@ func (g InventoryGaps) Describe() (lines []string) {
 		lines = append(lines, "no answer from "+phrase.FoldedNames(g.Silent)+": machines may be missing")
 	}
 	if machines, times := splitTimes(g.Stale); len(times) > 0 {
-		lines = append(lines, fmt.Sprintf("away or silent: %s; the oldest answer is from %s",
+		lines = append(lines, fmt.Sprintf("offline or not responding: %s; the oldest answer is from %s",
 			phrase.FoldedNames(machines), phrase.StampOf(&times[0])))
 	}
 	if machines, times := splitTimes(g.Recent); len(times) > 0 {

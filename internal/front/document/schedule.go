@@ -180,11 +180,11 @@ func (d Schedule) DescribeDifferences() (texts []string) {
 }
 
 // DescribeRun returns a text such as "3 ok, 1 missed; 2 would change".
-func (d Schedule) DescribeRun(r ScheduleRun) string {
+func (d Schedule) DescribeRun(r ScheduleRun, w phrase.Wording) string {
 	var parts []string
 	for i, n := range []int{r.OK, r.Failed, r.Missed, r.Skipped, r.Awaited} {
 		if n > 0 {
-			parts = append(parts, fmt.Sprint(n, " ", []string{"ok", "failed", "missed", "skipped", "awaited"}[i]))
+			parts = append(parts, fmt.Sprint(n, " ", []string{"ok", "failed", "missed", "skipped", w.State("awaited")}[i]))
 		}
 	}
 	text := strings.Join(parts, ", ")

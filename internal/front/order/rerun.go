@@ -38,7 +38,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, err
 	}
 	if info.Open() {
-		return Outcome{}, fmt.Errorf("job %s is open and may still be answered; wait for its end with: "+
+		return Outcome{}, fmt.Errorf("job %s is still running; wait for its end with: "+
 			"dominion job watch %[1]s, or end it with: dominion job cancel %[1]s", info.ID)
 	}
 	if info.Counts.Answered == info.Counts.Targeted {

@@ -86,11 +86,11 @@ func (b *branch) describeTrouble() string {
 	case b.isSilent():
 		return "✕ silent"
 	case b.cutOff:
-		return "unreachable"
+		return "unknown"
 	case b.silent > 0:
 		return "✕ " + phrase.Number(b.silent) + " silent"
 	case b.away > 0:
-		return phrase.Number(b.away) + " away"
+		return phrase.Number(b.away) + " offline"
 	}
 	return ""
 }
@@ -167,7 +167,7 @@ func (d *drawing) placeCard(b *branch, at string, x, y int) {
 		X: x, Y: y, Name: ui.Shorten(name, 22), Count: phrase.Count(b.all, "machine"), Trouble: b.describeTrouble(),
 		Silent: b.isSilent(),
 	}
-	c.Title = fmt.Sprintf("%s: %s, %d away, %d unreachable", name, c.Count, b.away, b.unreachable)
+	c.Title = fmt.Sprintf("%s: %s, %d offline, %d unknown", name, c.Count, b.away, b.unreachable)
 	if c.Silent {
 		c.Title += "; silent: " + ui.Shorten(ui.EscapeLine(b.Problem), 200)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/phrase"
 )
 
 // Progress shows a job's progress on one line of a terminal. Without a terminal it does nothing. It is
@@ -105,7 +106,7 @@ func (p *Progress) Clear() {
 	}
 }
 
-// progressLine returns "12/40: 11 ok, 1 failed, 28 awaited: web[13-40]" in at most width characters.
+// progressLine returns "12/40: 11 ok, 1 failed, 28 pending: web[13-40]" in at most width characters.
 func progressLine(c call.Counts, waiting string, width int) string {
 	var b strings.Builder
 	if c.Targeted > 0 { // a ping learns the number only at its end
@@ -117,7 +118,7 @@ func progressLine(c call.Counts, waiting string, width int) string {
 		word string
 	}{{c.Failed, "failed"}, {c.Unreachable, "unreachable"}, {c.Skipped, "skipped"}, {c.Targeted - c.Done(), "awaited"}} {
 		if k.n > 0 {
-			fmt.Fprintf(&b, ", %d %s", k.n, k.word)
+			fmt.Fprintf(&b, ", %d %s", k.n, phrase.ForPeople.State(k.word))
 		}
 	}
 	if waiting != "" {

@@ -65,7 +65,7 @@ func NoticeRows(d document.Status, problems bool) (t Table) {
 }
 
 // OverlordRows returns a row for each sub-overlord that answered. d may be nil.
-func OverlordRows(d *document.Tree) (t Table) {
+func OverlordRows(d *document.Tree, w phrase.Wording) (t Table) {
 	if d == nil {
 		return nil
 	}
@@ -73,7 +73,7 @@ func OverlordRows(d *document.Tree) (t Table) {
 		if o.Problem != "" {
 			continue
 		}
-		text := fmt.Sprintf("%s: %d connected of %d", o.Path, o.Connected, o.Minions)
+		text := fmt.Sprintf("%s: %d %s of %d", o.Path, o.Connected, w.State("connected"), o.Minions)
 		if o.Brief {
 			text += "; their versions and refusals are unknown"
 		}

@@ -66,7 +66,7 @@ func checkAllAreCounted(t *testing.T, tr *fleettest.Tree, each int) {
 	for _, want := range []string{
 		fmt.Sprintf("%s (%d): alive via dc1", names(0), each),
 		fmt.Sprintf("%s (%d): alive via dc3", names(2), each),
-		fmt.Sprintf("%d of %d machines unreachable", each+1, 3*each+3),
+		fmt.Sprintf("1 offline and %d unreachable of %d machines", each, 3*each+3),
 		names(1) + ": no session: sub-overlord dc2 does not answer",
 		fmt.Sprintf("%d connected of %d", 2*each+2, 3*each+3),
 		fmt.Sprintf("%d machines via dc2: sub-overlord dc2 does not answer", each),

@@ -42,7 +42,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 			m02.Host.Cut(memnet.Reset), low.Host.CutLink(s.Host.Host, memnet.Reset), low3.Host.Cut(memnet.Reset),
 		}
 		s.bubble.Pass(29 * time.Minute)
-		s.root.ends(3, "job results "+whole).tells("3 of 3 machines awaited")
+		s.root.ends(3, "job results "+whole).tells("waiting for 3 of 3 machines")
 		for _, job := range []string{whole, direct, below, lost, away, ofBob, queued} {
 			s.root.try("job watch", job).exits(3).tells("session lost")
 		}
@@ -113,7 +113,7 @@ func TestUnreachableMachinesAreNamed(t *testing.T) {
 		lines := s.root.start("call * test.ping --timeout 5s -o jsonl")
 
 		text.exits(3).within(limit).prints("m[01-03] (3): ok: true\n").
-			tells("2 of 5 machines unreachable", "m04: no answer within 5s", "m05: no session: away since")
+			tells("1 offline and 1 unreachable of 5 machines", "m04: no answer within 5s", "m05: offline since")
 		a := doc.exits(3).within(limit).account(all...)
 		if a.Counts.Answered != 3 || a.Counts.Unreachable != 2 {
 			t.Errorf("counts %+v; want 3 answered and 2 unreachable", a.Counts)

@@ -70,7 +70,7 @@ func testMachineAway(t *testing.T) {
 	s.up()
 
 	s.root.run("minions").exits(0).prints("lab1", "lab2", "lab3", "its certificate expired on")
-	s.root.run("ping", "*").exits(3).tells("3 of 3 machines unreachable", "its certificate expired on")
+	s.root.run("ping", "*").exits(3).tells("3 of 3 machines offline", "its certificate expired on")
 	s.root.run("call", "lab3", "test.ping").exits(3).tells("its certificate expired on")
 
 	s.minion("lab1", "--token-file", file)

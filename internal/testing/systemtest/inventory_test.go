@@ -51,7 +51,7 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			s.await(1)
 			s.root.do("inventory m01 files --as-of", before).prints("7692c3ad3540")
 			s.root.ends(3, "inventory * files -o csv").prints("3fc4ccfe7458", "m02,,,,").
-				tells("unknown: m02: the agent is too old", "away or silent: m01")
+				tells("unknown: m02: the agent is too old", "offline or not responding: m01")
 			s.root.ends(3, "inventory m01 ports").tells("inventory_skip")
 			s.root.ends(3, "inventory m01 security").tells("inventory_skip")
 

@@ -86,7 +86,7 @@ func TestFleetLastSeen(t *testing.T) {
 	s.seenBetween("m02", from, time.Now())
 	s.root.do("minions --away").prints("m01", "m02").lacks("m03")
 	s.root.do("minions --state connected --state " + s.state).prints("m03").lacks("m01")
-	s.root.run("minions", "--state", "gone").exits(2).tells("connected, offline, lost, unreachable or cloned")
+	s.root.run("minions", "--state", "gone").exits(2).tells("online, offline, unknown or cloned")
 	s.root.run("minions", "--where", `state == "lost"`).exits(2).tells("--offline")
 
 	from = time.Now()
@@ -97,7 +97,7 @@ func TestFleetLastSeen(t *testing.T) {
 	s.await(1)
 	s.seenBetween("m01", seen, seen)
 	s.seenBetween("m03", from, to)
-	s.root.run("run", "m01,m02", "--", "true").exits(3).tells("away since ", seen.UTC().Format("15:04 UTC")+" (agent stopped)", "(connection lost)")
+	s.root.run("run", "m01,m02", "--", "true").exits(3).tells("offline since ", seen.UTC().Format("15:04 UTC")+" (agent stopped)", "(connection lost)")
 
 	// While it has sessions, the overlord notes now and then that it lives.
 	from = time.Now()

@@ -107,14 +107,14 @@ func TestFleetJobNamesItsOfflineMachines(t *testing.T) {
 
 	for i, dying := range []*daemon{direct, below, low.overlord} {
 		dying.kill()
-		terminal.shows([]string{"m01", "low-1,m01", "low-[1,2],m01"}[i] + " offline, awaited until ")
+		terminal.shows([]string{"m01", "low-1,m01", "low-[1,2],m01"}[i] + " offline, pending until ")
 		s.root.do("job show "+job).prints("offline", ": awaited until 2")
 	}
 	s.root.do("job show -o jsonl "+job).prints(`"offline":[{"machines":"`, `"awaited_until":"2`)
 
 	get, stop := s.root.openConsole(t)
 	defer stop()
-	if page := get("/jobs/" + job); !strings.Contains(page, "offline, awaited until <time") {
+	if page := get("/jobs/" + job); !strings.Contains(page, "offline, pending until <time") {
 		t.Errorf("the console names no offline machine: %s", page)
 	}
 }

@@ -142,14 +142,15 @@ func showStoppedBranch(top, dc1 *site) {
 		"rack1-2 unreachable dc1/rack1", "--away")
 	top.wantTree("rack1-1 unreachable dc1/rack1", "*1-1", "--state", "unreachable", "--exclude", "dc*").
 		prints("sub-overlord dc1 does not answer")
-	top.root.run("ping", "*").exits(3).tells("5 of 9 machines unreachable", "sub-overlord dc1 does not answer")
+	top.root.run("ping", "*").exits(3).
+		tells("1 offline and 4 unreachable of 9 machines", "sub-overlord dc1 does not answer")
 	top.root.run("minions", "@web").exits(3).tells("dc1 did not say whether the target includes")
 	top.root.do("status -o jsonl").prints(`"minions":9,"connected":4,`, `"away":1,`, `"unreachable":4`)
 
 	old := top.mapText()
 	top.root.do("map build")
 	top.root.do("minions").prints("rack1-2") // The build has lost them, but a silent site is no empty one.
-	top.root.run("ping", "*").exits(3).tells("5 of 9 machines unreachable")
+	top.root.run("ping", "*").exits(3).tells("1 offline and 4 unreachable of 9 machines")
 
 	top.write("overlord/map", old)
 	top.root.do("cert revoke --role overlord dc1")

@@ -47,8 +47,11 @@ func failuresText(now *rollout.Progress) string {
 	return fmt.Sprintf("%d failed, %d tolerated", now.Failures, now.Tolerated)
 }
 
+// Counts returns the counts as text, in the words of JSON.
+func Counts(c call.Counts) string { return ForScripts.Counts(c) }
+
 // Counts returns the counts as text.
-func Counts(c call.Counts) string {
-	return fmt.Sprintf("%d targeted: %d answered, %d failed, %d unreachable, %d skipped",
-		c.Targeted, c.Answered, c.Failed, c.Unreachable, c.Skipped)
+func (w Wording) Counts(c call.Counts) string {
+	return fmt.Sprintf("%d targeted: %d %s, %d failed, %d %s, %d skipped",
+		c.Targeted, c.Answered, w.State("answered"), c.Failed, c.Unreachable, w.State("unreachable"), c.Skipped)
 }
