@@ -135,7 +135,7 @@ func (c *Console) confirm(ctx context.Context, q Question) error {
 	case c.opt.Confirm == nil:
 		return nil
 	case !c.question.CompareAndSwap(nil, &q):
-		return errors.New("another action waits for your answer in the terminal; nothing was sent")
+		return errors.New("another action is waiting for your answer in the terminal; nothing was sent")
 	}
 	defer c.question.Store(nil)
 	return c.opt.Confirm(ctx, q)

@@ -80,7 +80,7 @@ type recordRow struct {
 func newRecordRow(d document.Record) recordRow {
 	row := recordRow{Record: d, Text: ui.Shorten(strings.Join(ui.RecordWords(d), " "), 300)}
 	if d.Removed > 0 {
-		row.Text = "The content of " + phrase.Count(int(d.Removed), "record") + " was removed, as a later record says."
+		row.Text = "The content of " + phrase.Count(int(d.Removed), "record") + " was redacted; see the later record."
 	}
 	if _, err := call.ParseJobID(d.Subject); err == nil {
 		row.Job, row.Subject = d.Subject, ui.ShortJobID(d.Subject)
@@ -179,7 +179,7 @@ type verification struct {
 func (c *Console) startVerification(context.Context, *request) (outcome, error) {
 	old := c.verification.Load()
 	if old != nil && !old.Done || !c.verification.CompareAndSwap(old, &verification{}) {
-		return outcome{}, errors.New("a verification runs already")
+		return outcome{}, errors.New("a verification is already running")
 	}
 	c.spawn(func(ctx context.Context) {
 		doc, _, err := order.VerifyLog(ctx, c.conn, c.opt.Checkpoints, func(checked, total uint64) {

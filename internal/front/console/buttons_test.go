@@ -316,7 +316,7 @@ func TestEveryButtonHasASituation(t *testing.T) {
 		t.Errorf("listSituations lacks the route %s", route)
 	}
 
-	onlyNavigate := []string{"Close", "Go back", "Confirm", "Give an order", "Metrics", "Preview"}
+	onlyNavigate := []string{"Close", "Go back", "Confirm", "New order", "Metrics", "Preview"}
 	button := regexp.MustCompile(`(?s)<button\b(.*?)>([^<>]*)</button>`)
 	counts := make(map[string]int)
 	pages, _ := fs.Glob(files, "pages/*.html")

@@ -61,7 +61,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		{"machines", "/machines", "26 machines", "tokyo-app04", "offline"},
 		{"machine", "/machines/web01", "kernel", "rack", "0 to 100.0%", "the demo's rule", "command.run"},
 		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app01", "highest"},
-		{"order", "/order?target=@tokyo", "It reaches 4 machines", "Currently offline: tokyo-app04", "--delegate"},
+		{"order", "/order?target=@tokyo", "Targets 4 machines", "Currently offline: tokyo-app04", "--delegate"},
 		{"jobs", "/jobs", "test.fail", "failed"},
 		{"job", job, "all 3 stages are over", "9 machines", "Linux"},
 		{"output", job + "/output?machine=web02", "Linux"},
@@ -70,10 +70,10 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 		{"changes", "/changes", "Outside Dominion"},
 		{"map", "/map", "berlin", "1 offline"},
 		{"audit", "/audit", "command.run"},
-		{"record", "/audit/3", "followed these hashes"},
+		{"record", "/audit/3", "These hashes link"},
 		{"schedule", "/schedules/look", "every 10s", "3 ok"},
 		{"schedules", "/schedules", "look", "heartbeat", "active"},
-		{"joining", "/joining", "No request waits", "n0000"},
+		{"joining", "/joining", "No pending requests", "n0000"},
 		{"error", "/machines/nosuch", "no machine is named"},
 	} {
 		if p[0] == "record" { // Earlier, its runs could push the expected orders off the first pages.

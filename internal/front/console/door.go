@@ -89,7 +89,7 @@ func (d *door) guard(next http.Handler) http.Handler {
 		case !d.hasCookie(r):
 			http.Error(w, "This browser has no access. "+newLinkHint, http.StatusForbidden)
 		case !comesFromOwnPage(r):
-			http.Error(w, "Other pages have no access.", http.StatusForbidden)
+			http.Error(w, "Other websites have no access to the console.", http.StatusForbidden)
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -102,7 +102,7 @@ const newLinkHint = "For a new link, press Enter in the terminal of the console.
 // along a redirect that began at another site.
 func (d *door) enter(w http.ResponseWriter, r *http.Request) {
 	if !d.spendKey(r.URL.Query().Get("key")) && !d.hasCookie(r) {
-		http.Error(w, "This link was used already. "+newLinkHint, http.StatusForbidden)
+		http.Error(w, "This link has already been used. "+newLinkHint, http.StatusForbidden)
 		return
 	}
 	http.SetCookie(w, &http.Cookie{ //nolint:gosec // Loopback has no TLS, so the cookie cannot demand it.

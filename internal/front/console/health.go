@@ -88,12 +88,12 @@ func (h health) Summary() string {
 	}
 
 	if len(wrong) > 0 {
-		sentences = append(sentences, "Needs a look: "+strings.Join(wrong, ", ")+".")
+		sentences = append(sentences, "Needs attention: "+strings.Join(wrong, ", ")+".")
 	}
 	if len(unknown) > 0 {
-		sentences = append(sentences, "Not known: "+strings.Join(unknown, ", ")+".")
+		sentences = append(sentences, "Unknown: "+strings.Join(unknown, ", ")+".")
 	}
-	return cmp.Or(strings.Join(sentences, " "), "Nothing is wrong.")
+	return cmp.Or(strings.Join(sentences, " "), "No problems found.")
 }
 
 // judge returns the health of the reader's machine by the replies so far.
@@ -123,7 +123,7 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	add("reboot", "Reboot", h.checkReboot(offline))
 	add("maintenance", "Maintenance", checkMaintenance(m, p).withDoubt(cmp.Or(offline, findEventDoubt(p), hiddenFacts)))
 	if m.Via != "" && hiddenJobs == nil {
-		hiddenJobs = errors.New("orders that were given at its own overlord are listed only there")
+		hiddenJobs = errors.New("jobs started at its sub-overlord are listed only there")
 	}
 	add("queued", "Queued work", h.checkJobs().withDoubt(hiddenJobs))
 	return all
@@ -137,10 +137,10 @@ func (h *healthReader) findHidden() (facts, jobs error) {
 	}
 
 	if !rights.GetFacts() {
-		facts = errors.New("you lack the right read: facts on this machine")
+		facts = errors.New("you need the right \"read: facts\" on this machine")
 	}
 	if !rights.GetJobs() {
-		jobs = errors.New("you lack the right read: jobs on this machine")
+		jobs = errors.New("you need the right \"read: jobs\" on this machine")
 	}
 	return facts, jobs
 }
@@ -205,7 +205,7 @@ func (h *healthReader) checkServices() check {
 	return newCheck(levelOK, "none failed")
 }
 
-var byLastScan = checkLine{Text: "at its last scan, which can be some minutes old"}
+var byLastScan = checkLine{Text: "as of the last scan, which may be a few minutes old"}
 
 // findInventoryDoubt says why a section may not be the present state of a machine.
 func findInventoryDoubt(doc document.Inventory, machine string) error {
@@ -263,9 +263,9 @@ func checkMaintenance(m machinelist.Machine, p *pulse) check {
 	}
 
 	if len(lines) == 0 {
-		return newCheck(levelOK, "none now")
+		return newCheck(levelOK, "none")
 	}
-	return newCheck(levelWarning, "in force", lines...)
+	return newCheck(levelWarning, "active", lines...)
 }
 
 func (h *healthReader) checkJobs() check {
@@ -331,7 +331,7 @@ func (h *healthReader) listSchedules() (list []machineSchedule, doubt error) {
 
 	rights, err := h.rights.load()
 	if err == nil && !rights.GetAllJobs() {
-		err = call.Errorf(call.Denied, "you see a schedule only with the right read: jobs on all its machines")
+		err = call.Errorf(call.Denied, "to see a schedule, you need the right \"read: jobs\" on all its machines")
 	}
 	return list, cmp.Or(doubt, err)
 }

@@ -15,7 +15,7 @@ func TestFleetHealthAtAReleasedOverlordIsUnknown(t *testing.T) {
 		tree := fleettest.NewTree(t, fleettest.TreeConfig{
 			Binary: program.Release(t, commit), Machines: 1, Config: "hooks: {dir: " + t.TempDir() + "}",
 		})
-		const why = " unknown the overlord's program is too old"
+		const why = " unknown the overlord's version is too old"
 		startConsole(t, Options{Conn: tree.Top.Conn}).awaitUpdate("m1", "Events"+why, "Services"+why, "architecture")
 	})
 }

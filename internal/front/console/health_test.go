@@ -142,10 +142,10 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 			func(s *healthScene) { setReply(&s.reboot, document.Inventory{Items: items}, nil) },
 			"reboot required",
 		},
-		"maintenance": {func(s *healthScene) { s.machine.Maintenance = &document.Maintenance{} }, "maintenance in force"},
+		"maintenance": {func(s *healthScene) { s.machine.Maintenance = &document.Maintenance{} }, "maintenance active"},
 		"a maintenance on the machine": {func(s *healthScene) {
 			s.pulse.events = []document.Event{{Machine: "m1", Name: rules.OwnPrefix + "maintenance"}}
-		}, "events 1 open, maintenance in force"},
+		}, "events 1 open, maintenance active"},
 		"below a site": {func(s *healthScene) { s.machine.Via = "site1" }, "queued unknown"},
 		"a timed job has dropped it": {func(s *healthScene) {
 			setReply(&s.jobs, []client.JobInfo{{Starts: time.Now().Add(time.Hour), Outcome: "failed"}}, nil)
@@ -170,7 +170,7 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 			t.Errorf("%s: the health has %q; want %q", name, got, test.want)
 		}
 		wantsFine := test.want == "" || test.want == "queued 1 job"
-		if isFine := health.Summary() == "Nothing is wrong."; isFine != wantsFine {
+		if isFine := health.Summary() == "No problems found."; isFine != wantsFine {
 			t.Errorf("%s: the summary is %q", name, health.Summary())
 		}
 	}
@@ -182,7 +182,7 @@ func TestFactsAppearOnceInTheirGroups(t *testing.T) {
 	for facts, want := range map[string]string{
 		`{"hostname": "m1", "os": "debian", "agent_version": "0.5.0", "memory_bytes": 2147483648, "memory_gb": 2,
 			"addresses": ["192.0.2.1"], "interfaces": [{"name": "eth0", "addresses": ["192.0.2.1/24"]}],
-			"site": {"tier": "gold"}}`: "System: os Hardware: memory Network: interfaces Your own facts: site",
+			"site": {"tier": "gold"}}`: "System: os Hardware: memory Network: interfaces Custom facts: site",
 		`{"hostname": "other", "addresses": ["192.0.2.1"]}`: "System: hostname Network: addresses",
 	} {
 		m.Facts = []byte(strings.Join(strings.Fields(facts), "")) // An agent sends no spaces.
@@ -323,7 +323,7 @@ func TestSlowMachineDelaysOnlyItsServices(t *testing.T) {
 	if n := probes.Load(); n != 0 {
 		t.Errorf("loading the page has made %d probes", n)
 	}
-	v.awaitUpdate("m01", "Events none open", "Services checking…", "Queued work none", "It has no schedule.")
+	v.awaitUpdate("m01", "Events none open", "Services checking…", "Queued work none", "No schedules.")
 	close(release)
 	v.awaitUpdate("m01", "Services unknown it does not run systemd")
 }
@@ -373,7 +373,7 @@ func TestMachinePageShowsOnlyWhatTheOperatorMayRead(t *testing.T) {
 	}
 
 	noFacts := []string{"Events unknown", "Services unknown", "Security updates unknown", "Reboot unknown you lack"}
-	noJobs := []string{"Queued work unknown you lack", "Schedules Not known: you see"}
+	noJobs := []string{"Queued work unknown you need", "Schedules Could not be loaded: to see"}
 	for name, test := range map[string]struct{ shown, hidden []string }{
 		"ann": {slices.Concat(ofFacts, noJobs), append(ofJobs, "facts.all")},
 		"bob": {slices.Concat(ofJobs, noFacts), ofFacts},

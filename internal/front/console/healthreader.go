@@ -58,7 +58,7 @@ func (p *polled[T]) bind(ask func(context.Context) (T, error)) func(context.Cont
 	return func(ctx context.Context) {
 		value, err := ask(ctx)
 		if errkind.Is(err, errkind.NoService) {
-			err = call.Errorf(call.Unavailable, "the overlord's program is too old")
+			err = call.Errorf(call.Unavailable, "the overlord's version is too old")
 		}
 		p.newest.Store(&reply[T]{value: value, err: err})
 	}

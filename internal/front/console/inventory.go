@@ -46,7 +46,7 @@ func (c *Console) showInventory(ctx context.Context, r *request) (view, error) {
 	}
 	ask, words, err := d.readForm(l.Tree != nil)
 	if d.Command = c.commandLine(words...); err != nil {
-		d.Problem = "Give the day as 2027-01-05."
+		d.Problem = "Enter a date such as 2027-01-05."
 		return v, nil //nolint:nilerr // The page shows it.
 	}
 	send := c.conn.Inventory.Inventory
@@ -104,7 +104,7 @@ func (d *inventoryPage) takeResponse(r *apipb.InventoryResponse) {
 	if d.History {
 		doc := document.ChangesOf(r)
 		if d.Gaps = doc.Describe(); doc.More {
-			d.Gaps = append(d.Gaps, "older changes are left out")
+			d.Gaps = append(d.Gaps, "older changes are not shown")
 		}
 		slices.Reverse(doc.Changes)
 		d.Changes, d.Pager = cutPage(d.Query, doc.Changes, itemsPerPage)

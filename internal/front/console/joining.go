@@ -103,7 +103,7 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 func readRequester(form url.Values) (name, fingerprint string, err error) {
 	name, fingerprint = form.Get("name"), form.Get("fingerprint")
 	if name == "" || fingerprint == "" {
-		return "", "", call.Errorf(call.Invalid, "give a name and a fingerprint")
+		return "", "", call.Errorf(call.Invalid, "a name and a fingerprint are required")
 	}
 	if role := form.Get("role"); role != string(pki.Minion) {
 		name = role + "/" + name
@@ -119,7 +119,7 @@ func (c *Console) signRequest(ctx context.Context, r *request) (outcome, error) 
 	ask := &apipb.SignCertRequest{Name: name, Fingerprint: fingerprint, Replace: r.PostForm.Has("replace")}
 	words, summary := []string{"cert", "sign", name, "--fingerprint", fingerprint}, "admit "+name
 	if ask.Replace {
-		words, summary = append(words, "--replace"), summary+", and revoke the certificate that has its name"
+		words, summary = append(words, "--replace"), summary+", and revoke the existing certificate with that name"
 	}
 	request := &apipb.PendingRequest{Name: r.PostForm.Get("name"), Role: r.PostForm.Get("role"), Fingerprint: fingerprint}
 	known, err := admin.FindKnownKeys(ctx, c.conn, request)
@@ -143,7 +143,7 @@ func (c *Console) rejectRequest(ctx context.Context, r *request) (outcome, error
 	}
 	q := Question{
 		Command: c.commandLine("cert", "reject", name, "--fingerprint", fingerprint),
-		Summary: "turn " + name + " away",
+		Summary: "reject the certificate request of " + name,
 	}
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
@@ -159,7 +159,7 @@ func (c *Console) approveNode(ctx context.Context, r *request) (outcome, error) 
 	}
 	q := Question{
 		Command: c.commandLine("node", "approve", name),
-		Summary: "let the node " + name + " be provisioned",
+		Summary: "approve provisioning of the node " + name,
 		IsFinal: true,
 	}
 	if err := c.confirm(ctx, q); err != nil {
@@ -180,10 +180,10 @@ func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, err
 	uses, usesErr := input.Whole(r.PostForm.Get("uses"))
 	life, lifeErr := input.Duration(r.PostForm.Get("ttl"))
 	if name == "" || usesErr != nil || lifeErr != nil || uses < 1 || life < time.Second {
-		return outcome{}, call.Errorf(call.Invalid, "give names, a number of machines, and a duration such as 24h")
+		return outcome{}, call.Errorf(call.Invalid, "enter names, a number of machines, and a duration such as 24h")
 	}
 	terms := fmt.Sprintf("%s named %s, within %s", phrase.Count(int(uses), "machine"), name, phrase.Duration(life))
-	q := Question{Summary: "make a token for " + terms, Command: c.commandLine(
+	q := Question{Summary: "create a token for " + terms, Command: c.commandLine(
 		"token", "create", "--install", "--name", name, "--uses", fmt.Sprint(uses), "--ttl", phrase.Duration(life),
 	)}
 	if err := c.confirm(ctx, q); err != nil {
@@ -194,7 +194,7 @@ func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, err
 	if err != nil {
 		return outcome{}, err
 	}
-	lines := "Paste this line on each machine. It is shown only now.\n" +
+	lines := "Run this command on each machine. It will not be shown again.\n" +
 		admin.DescribeInstallLine(token.Info, token.Where)
 	shown := result{Lines: strings.Split(lines, "\n"), Secret: token.Invitation.Line(), Command: q.Command}
 	return outcome{result: shown}, nil

@@ -109,7 +109,7 @@ func groupFacts(m machinelist.Machine) (groups []factGroup) {
 		return nil
 	}
 
-	groups = []factGroup{{Title: "System"}, {Title: "Hardware"}, {Title: "Network"}, {Title: "Your own facts"}}
+	groups = []factGroup{{Title: "System"}, {Title: "Hardware"}, {Title: "Network"}, {Title: "Custom facts"}}
 	for _, field := range facts.Schema() {
 		name := strings.TrimSuffix(field.Name, "_bytes")
 		f, group := newFact(name, field.Type, values[name]), &groups[0]

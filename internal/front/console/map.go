@@ -48,7 +48,7 @@ func (c *Console) showMap(ctx context.Context, r *request) (view, error) {
 	for name := range strings.FieldsFuncSeq(at, func(r rune) bool { return r == '/' }) {
 		i := slices.IndexFunc(node.Below, func(n delegation.Node) bool { return n.Name == name })
 		if i < 0 {
-			return v, call.Errorf(call.NotFound, "there is no overlord %q", at)
+			return v, call.Errorf(call.NotFound, "overlord %q not found", at)
 		}
 		d.Above = append(d.Above, crumb{node.Name, link("/map", "at", walked)})
 		cutOff, node, walked = cutOff || node.Life == delegation.Silent, &node.Below[i], path.Join(walked, name)

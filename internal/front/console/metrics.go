@@ -64,7 +64,7 @@ type timedReading struct {
 
 func (c *Console) showMetrics(ctx context.Context, r *request) (view, error) {
 	expr := cmp.Or(readPicked(r.query.Values), "*")
-	v := view{template: "metrics", title: "Metrics of " + ui.Shorten(expr, 60), section: "machines", every: pulseEvery}
+	v := view{template: "metrics", title: "Metrics for " + ui.Shorten(expr, 60), section: "machines", every: pulseEvery}
 	l, err := r.listMachines(ctx)
 	if err != nil {
 		return v, err

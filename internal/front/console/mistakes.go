@@ -15,7 +15,7 @@ func (d *draft) collectMistakes(ctx context.Context) context.Context {
 	return mistake.WithCollector(ctx, &mistake.Collector{
 		Warn:       func(text string) { d.Mistakes.Tell("%s", text) },
 		Note:       func(text string) { d.Notes.Tell("%s", text) },
-		HowToForce: `tick "I mean it"`,
+		HowToForce: `tick "Send anyway"`,
 	})
 }
 

@@ -31,7 +31,7 @@ func TestJobPageShowsWaitsAndWarnings(t *testing.T) {
 
 	v := startConsole(t, Options{Conn: f.Conn})
 	page, _ := v.post("/order", "target=m*&method=command.shell&arg.script=true&seen=3&do=send")
-	v.await(page, "m[02-03]: waits for job 7 of <ann> xxx")
+	v.await(page, "m[02-03]: waiting for job 7 of <ann> xxx")
 	v.await(page, "Warning: it did <not> wait")
 
 	info, err := f.Conn.FindJob(t.Context(), strings.TrimPrefix(page, "/jobs/"))

@@ -112,7 +112,7 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	})
 	at := slices.IndexFunc(d.Methods, func(s module.Schema) bool { return s.Name == method })
 	if at < 0 {
-		d.Problem = fmt.Sprintf("there is no method %q; choose one", method)
+		d.Problem = fmt.Sprintf("unknown method %q; choose one from the list", method)
 		return d, nil
 	}
 	d.Schema, d.HasDryRun = d.Methods[at], order.HasDryRun(d.Methods[at])
@@ -169,12 +169,12 @@ func versionsOf(all client.Catalogue, s module.Schema) (versions []module.Schema
 // resolveDraft finds the machines that the order would reach.
 func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft) error {
 	if d.request.Target == "" {
-		return errors.New("say which machines: a name, web*, db[1,2] or @group")
+		return errors.New("enter a target: a name, web*, db[1,2] or @group")
 	}
 	s := order.Sender{Conn: c.conn, Face: &d.Notes}
 	found, err := s.Resolve(ctx, &d.request)
 	if d.ByMap && call.CodeOf(err) == call.NotFound && !strings.Contains(d.request.Target, "@") {
-		return fmt.Errorf("%w. Build the map on the page Map, or choose \"Only direct machines\"", err)
+		return fmt.Errorf("%w. Build the map on the Map page, or choose \"Only this overlord's machines\"", err)
 	} else if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 	case d.Problem != "":
 		return out, errors.New(d.Problem)
 	case form.Get("seen") != strconv.Itoa(d.Count):
-		return out, fmt.Errorf("the order now reaches %s; check them, and try again", phrase.Count(d.Count, "machine"))
+		return out, fmt.Errorf("the order now targets %s; check them, and try again", phrase.Count(d.Count, "machine"))
 	case do == "dry-run":
 		shown, err := c.runDry(ctx, r)
 		out.regions += shown
@@ -230,7 +230,7 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 	case d.NeedsForce && !d.IsForced():
 		return out, d.refusal
 	case d.Guarded && strings.TrimSpace(form.Get("count")) != strconv.Itoa(d.Count):
-		return out, fmt.Errorf("the order reaches %s; type that number to confirm it", phrase.Count(d.Count, "machine"))
+		return out, fmt.Errorf("the order targets %s; type that number to confirm", phrase.Count(d.Count, "machine"))
 	}
 	job, err := c.sendDraft(ctx, d)
 	if waiting, ok := errors.AsType[*client.WaitingError](err); ok {

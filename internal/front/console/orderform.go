@@ -55,9 +55,9 @@ func newFormField(f module.Field, form url.Values) formField {
 	most, _ := strconv.Atoi(f.Max) // Without a limit a text is taken for a short one.
 	switch {
 	case f.Type == "map[string]string":
-		c.Control, c.Hint = "textarea", "one KEY=VALUE on each line"
+		c.Control, c.Hint = "textarea", "one KEY=VALUE per line"
 	case takesLines(f):
-		c.Control, c.Hint = "textarea", "one on each line"
+		c.Control, c.Hint = "textarea", "one per line"
 		if len(f.Enum) > 0 {
 			c.Hint += ": " + strings.Join(f.Enum, ", ")
 		}
@@ -153,7 +153,7 @@ func readOptions(form url.Values, dryRun bool) (o client.Options, flags []string
 	}
 	if get("timeout") != "" {
 		if o.Timeout, err = input.Duration(get("timeout")); err != nil || o.Timeout < 0 {
-			return o, flags, call.Errorf(call.Invalid, "timeout %q: give a duration such as 10m, or 0", get("timeout"))
+			return o, flags, call.Errorf(call.Invalid, "timeout %q: enter a duration such as 10m, or 0", get("timeout"))
 		}
 		o.Timeout = cmp.Or(o.Timeout, -1)
 	}
@@ -162,7 +162,7 @@ func readOptions(form url.Values, dryRun bool) (o client.Options, flags []string
 	}
 	if flags = appendFlags(flags, "--wait-for", get("wait-for")); get("wait-for") != "" {
 		if o.Wait, err = input.Duration(get("wait-for")); err != nil {
-			return o, flags, call.Errorf(call.Invalid, "wait for %q: give a duration such as 24h", get("wait-for"))
+			return o, flags, call.Errorf(call.Invalid, "wait for %q: enter a duration such as 24h", get("wait-for"))
 		}
 	}
 	if o.Rollout, err = readStages(form); err == nil && o.Rollout.On() {

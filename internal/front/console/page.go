@@ -108,7 +108,7 @@ func describeError(err error) string {
 func isOutage(err error) bool { return call.CodeOf(err) == call.Unavailable || client.IsBroken(err) }
 
 func showNotFound(context.Context, *request) (view, error) {
-	return view{}, call.Errorf(call.NotFound, "the console has no such page")
+	return view{}, call.Errorf(call.NotFound, "page not found")
 }
 
 // showFrame is the page whose updates a still page follows: it has only the notice and the counts.

@@ -186,5 +186,5 @@ func TestMachinePageMarksItAndShowsItsChanges(t *testing.T) {
 		t.Errorf("a second maintenance says %q; want it to name the first", text)
 	}
 	v.post("/maintenance/end", "target=m01")
-	v.await("/machines/m01", "Begin maintenance")
+	v.await("/machines/m01", "Start maintenance")
 }

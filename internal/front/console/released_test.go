@@ -21,12 +21,12 @@ func TestFleetConsoleOfAReleasedOverlord(t *testing.T) {
 		}
 		mapText, proofText := "too old", "too old"
 		if slices.Contains(program.ReleasesSince(t, program.Release030), commit) {
-			mapText, proofText = "has no sub-overlord", "followed these hashes"
+			mapText, proofText = "has no sub-overlord", "These hashes link"
 		}
 		for path, text := range map[string]string{
 			"/": "1 of 1 online", "/machines": "m1", "/machines/m1": "kernel", job: "ok: true", "/jobs": "test.ping",
-			"/events": "No event", "/map": mapText, "/audit": "enrolled", "/audit/1": proofText,
-			"/joining": "No request",
+			"/events": "No open events", "/map": mapText, "/audit": "enrolled", "/audit/1": proofText,
+			"/joining": "No pending requests",
 		} {
 			v.await(path, text)
 		}

@@ -38,7 +38,7 @@ func (c *Console) approveRequest(ctx context.Context, r *request) (outcome, erro
 	if err != nil {
 		return outcome{}, err
 	} else if review.Digest != r.PathValue("digest") {
-		return outcome{}, call.Errorf(call.Invalid, "give the request's full digest")
+		return outcome{}, call.Errorf(call.Invalid, "the request's full digest is required")
 	}
 	var rows []string
 	for _, row := range review.Rows {

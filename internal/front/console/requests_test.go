@@ -48,6 +48,6 @@ func TestFleetBrowserApprovesWhatItShows(t *testing.T) {
 	b.checkLooks("request")
 	b.press("#answer .primary")
 	b.press("#ask .danger")
-	b.await("main", "See its job")
+	b.await("main", "View the job")
 	f.Until("the order has run", func() bool { text, _ := os.ReadFile(file); return string(text) == "<b>one</b>\ntwo" })
 }

@@ -99,16 +99,16 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		lacking, known = c.sent.fillIn(info.ID, form)
 	}
 	if len(leftOut) > 0 {
-		told.Tell("The target leaves out %s, where that job may have run before the overlord was restored. "+
+		told.Tell("The target excludes %s, where that job may have run before the overlord was restored. "+
 			"Check there, and add a machine to the target only if the job may run again.", phrase.FoldedNames(leftOut))
 	}
 	switch {
 	case len(names)+len(leftOut) == 0:
-		told.Tell("Every machine has answered that job.")
+		told.Tell("That job succeeded on every machine.")
 	case len(lacking) > 0:
 		told.Tell("The console does not store secrets. Fill in again: %s.", strings.Join(lacking, ", "))
 	case !known && !earlier.IsComplete:
-		told.Tell("That job does not tell all its arguments, such as a user, nor whether it was a dry run. "+
+		told.Tell("That job does not record all its arguments, such as the user, or whether it was a dry run. "+
 			"Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
 	case !known && len(earlier.Arguments) > 0:
 		told.Tell("A job does not store its arguments. Fill them in as in the earlier order: %s", info.Line)
@@ -133,7 +133,7 @@ func (c *Console) checkRerun(ctx context.Context, d *draft, args []byte) error {
 		return err
 	}
 	if err := order.CheckRepeats(&info, d.Schema, args, true); err != nil {
-		return fmt.Errorf("%w; fill that in, or tick \"Send these arguments even if the job had more\"", err)
+		return fmt.Errorf("%w; fill that in, or tick \"Send only these arguments\"", err)
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (j *jobResults) take(e client.Event) {
 			j.kept[digest], j.bytes = true, j.bytes+len(g.Output)
 		}
 		if !j.kept[digest] && len(g.Output) > 0 {
-			g.Output = fmt.Appendf(nil, `"The job has too much output for one page; open this one (%x)."`, digest[:4])
+			g.Output = fmt.Appendf(nil, `"The job has too much output for one page; use Full output (%x)."`, digest[:4])
 		}
 		j.folder.Add(&g)
 		for _, name := range g.Names {

@@ -40,7 +40,7 @@ func (s *shared[T]) look(c *Console, key string, fresh T) (T, error) {
 		delete(s.running, key) // Its time has just run out.
 	}
 	if len(s.running) == maxShared {
-		return fresh, call.Errorf(call.Busy, "the console follows %d pages of this kind already; wait a moment", maxShared)
+		return fresh, call.Errorf(call.Busy, "%d pages of this kind are already open; try again in a moment", maxShared)
 	}
 	if s.running == nil {
 		s.running = make(map[string]*running[T])

@@ -102,14 +102,14 @@ func listMachineSituations() []situation {
 	return []situation{{
 		name: "begin a maintenance during steps", prepare: func(tr *trial) { tr.beginSteps("[true]") },
 		command: "maintenance set m01 --for 1h --reason disk",
-		page:    "/machines/m01", route: "/maintenance", button: "Begin maintenance",
+		page:    "/machines/m01", route: "/maintenance", button: "Start maintenance",
 		fields: map[string]string{"for": "1h", "reason": "disk"}, asks: true,
 		says: "only those with always follow", state: "maintenance list", want: "m01 .* root +disk",
 	}, {
 		name: "shorten a maintenance despite strict_orders", meanwhile: runLines(first),
 		configure: func(_ *testing.T, cfg *settings.Config) { cfg.StrictOrders = true },
 		command:   "maintenance set m01 --for 1h --reason fan",
-		page:      "/machines/m01", route: "/maintenance", button: "Begin maintenance",
+		page:      "/machines/m01", route: "/maintenance", button: "Start maintenance",
 		fields: map[string]string{"for": "1h", "reason": "fan"}, asks: true,
 		fails: true, says: "this shortens(?s:.*)strict_orders refuses", state: "maintenance list", want: "root +disk",
 	}, {
@@ -181,7 +181,7 @@ func listJoiningSituations() []situation {
 		says: "^approved n0000$", state: "audit list --action node.approve", want: "n0000",
 	}, {
 		name: "make an install line", command: "token create --install",
-		page: "/joining", route: "/joining/line", button: "Make the install line",
+		page: "/joining", route: "/joining/line", button: "Create install command",
 		shows: "Keep it secret: it adds 100 machines named '*'", says: "curl", state: "token list", want: "100",
 	}}
 }

@@ -60,7 +60,7 @@ func (c *Console) pauseJob(ctx context.Context, r *request) (outcome, error) {
 func (c *Console) resumeJob(ctx context.Context, r *request) (outcome, error) {
 	stage, err := strconv.Atoi(r.PostForm.Get("stage"))
 	if err != nil || stage < 1 {
-		return outcome{}, call.Errorf(call.Invalid, "give the number of the next stage")
+		return outcome{}, call.Errorf(call.Invalid, "the number of the next stage is required")
 	}
 
 	id, q := c.askAboutJob(ctx, r, "resume", "--stage", strconv.Itoa(stage))

@@ -57,7 +57,7 @@ func newStepTable(groups []client.Group, progress map[string][]byte) (t stepTabl
 		for line := range bytes.Lines(text) {
 			if index, count, line := steps.LastHeading(line); count > 0 {
 				t.nameStep(index, count, line)
-				cells = slices.Concat(slices.Repeat([]string{"over"}, index), []string{"running"},
+				cells = slices.Concat(slices.Repeat([]string{"ended"}, index), []string{"running"},
 					slices.Repeat([]string{"waiting"}, count-index-1))
 			}
 		}

@@ -99,13 +99,13 @@ func playKeys(s story) {
 	s.typeKeys(`/name == "m4"`)
 	s.await("main", "1 of 6 machines", "--where")
 	s.typeKeys(kb.Escape + "jx")
-	s.await("main", "2 picked")
+	s.await("main", "2 selected")
 	s.do(chromedp.Reload())
-	s.await("main", "2 picked: m1, m4")
+	s.await("main", "2 selected: m1, m4")
 	s.typeKeys("n")
-	s.await("#preview", "It reaches 2 machines", "m[1,4]")
+	s.await("#preview", "Targets 2 machines", "m[1,4]")
 	s.choose("[name=method]", "test.ping")
-	s.await("#preview", "only reads")
+	s.await("#preview", "read-only")
 	s.press("#send") // A method that only looks needs no key in the terminal.
 	s.await("main", "done", "m[1,4]", "ok: true")
 	send(s.tab, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kolkata"})
@@ -113,7 +113,7 @@ func playKeys(s story) {
 	utc, _ := time.Parse(time.RFC3339, evaluate[string](s.tab, `document.querySelector("time").dateTime`))
 	s.await("main time", utc.Add(330*time.Minute).Format(":04"))
 	s.typeKeys("?")
-	s.await("dialog[open]", "Pick the row's machine")
+	s.await("dialog[open]", "Select the machine in this row")
 	s.checkAccess("the list of keys")
 }
 
@@ -166,11 +166,11 @@ func playRerun(s story) {
 	}
 	os.Remove(broken)
 	s.press("#rerun")
-	s.await("#preview", "It reaches 3 machines", "seq 6", "--batch 1")
+	s.await("#preview", "Targets 3 machines", "seq 6", "--batch 1")
 	shown := s.text("#preview .command code")
 	s.press("#send")
 	s.answer("y")
-	s.await("main", "done", "all 3 stages are over", "It differs from the most frequent answer")
+	s.await("main", "done", "all 3 stages are over", "Differences from the most common result")
 	s.await(".added", "+m3", "+m4")
 	s.checkLooks("differences")
 	cmd := exec.Command("sh", "-c", shown+" --dry-run")
@@ -216,7 +216,7 @@ func playJoining(s story) {
 	os.WriteFile(dir+"/modules/site", []byte(script), 0o755)
 	os.WriteFile(dir+"/minion.yaml", []byte("modules_dir: "+dir+"/modules\n"), 0o644)
 	s.open("/joining")
-	s.await("main", "No request waits")
+	s.await("main", "No pending requests")
 	agent := startProgram(s.t, nil, "minion", "--state", dir+"/state", "--name", "new1", "--config", dir+"/minion.yaml",
 		"--overlord", s.tree.Top.Address, "--pin", s.tree.Pin)
 	s.await("#requests", "new1")
@@ -241,7 +241,7 @@ func playJoining(s story) {
 	s.choose(`[name="arg.colour"]`, "red")
 	s.await("#preview", "colour=red")
 	s.press("#send")
-	s.answer("y") // A site's method says itself that it only reads.
+	s.answer("y") // A site's method says itself that it read-only.
 	s.await("main", "said: red")
 
 	s.open("/events")
@@ -250,7 +250,7 @@ func playJoining(s story) {
 	s.await("main", "warning", "new1", hostileShown)
 	s.checkText()
 	s.run("rule", "remove", "@new", "always")
-	s.await("main", "No event is open")
+	s.await("main", "No open events")
 
 	s.open("/jobs")
 	output := strings.TrimSpace(s.run("run", "new1", "--async", "--comment", hostile, "--", "cat", dir+"/text"))
@@ -278,7 +278,7 @@ func playAudit(s story) {
 	s.press(".heading button")
 	s.await("#verification", "records verified; checkpoint of log")
 	s.press("#records tbody a")
-	s.await("main", "ticket 4711", "followed these hashes")
+	s.await("main", "ticket 4711", "These hashes link")
 	root := s.text("main .form dd:last-child")
 	out := s.run("audit", "show", strings.TrimPrefix(s.text("h1"), "Record "), "--proof")
 	if len(root) != 64 || !strings.Contains(out, "signature and proof hold") {
@@ -360,8 +360,8 @@ func playOutage(s story) {
 	s.open("/order?target=dc1")
 	s.await("main", "Not available")
 	s.tree.Top.Up()
-	s.await("#preview", "It reaches 1 machine")
+	s.await("#preview", "Targets 1 machine")
 	s.awaitGone("#notice", "not responded")
 	s.console.cmd.Process.Signal(os.Interrupt)
-	s.await("#ended", "The console does not answer")
+	s.await("#ended", "The console is not responding")
 }

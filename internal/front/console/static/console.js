@@ -20,7 +20,7 @@ function byID(id) {
 
 /** @param {boolean} ended */
 function showEnd(ended) {
-  byID("ended").textContent = ended ? "The console does not answer. If it has ended, start it again: dominion console" : "";
+  byID("ended").textContent = ended ? "The console is not responding. If it has stopped, start it again: dominion console" : "";
 }
 
 // A hidden tab follows nothing: a browser has only six connections for all tabs, and the console may end when idle.
@@ -162,7 +162,7 @@ function showPicks() {
   document.body.classList.toggle("has-picks", picked.size > 0);
   const count = document.getElementById("picked-count");
   const names = [...picked].slice(0, 5).join(", ") + (picked.size > 5 ? ", …" : "");
-  const text = picked.size > 0 ? `${picked.size} picked: ${names}` : "None picked: the buttons apply to all that fit.";
+  const text = picked.size > 0 ? `${picked.size} selected: ${names}` : "Nothing selected: actions apply to all matching machines.";
   if (count && count.textContent !== text) count.textContent = text;
 }
 
