@@ -32,6 +32,7 @@ var mayMatchErrorTexts = map[string]string{
 
 	"internal/deploy/install/ssh/invoker.go": "it only shortens a message",
 	"internal/text/phrase/phrase.go":         "it only avoids a repeated word",
+	"internal/text/phrase/states.go":         "it only chooses the words for people, and else shows the text as it is",
 	"internal/text/private/private.go":       "it only removes secrets from a message",
 
 	"audit/record.go":                              "no error, but the stored form of an audit record",
