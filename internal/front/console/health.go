@@ -88,12 +88,12 @@ func (h health) Summary() string {
 	}
 
 	if len(wrong) > 0 {
-		sentences = append(sentences, "Needs a look: "+strings.Join(wrong, ", ")+".")
+		sentences = append(sentences, "Needs attention: "+strings.Join(wrong, ", ")+".")
 	}
 	if len(unknown) > 0 {
-		sentences = append(sentences, "Not known: "+strings.Join(unknown, ", ")+".")
+		sentences = append(sentences, "Unknown: "+strings.Join(unknown, ", ")+".")
 	}
-	return cmp.Or(strings.Join(sentences, " "), "Nothing is wrong.")
+	return cmp.Or(strings.Join(sentences, " "), "No problems found.")
 }
 
 // judge returns the health of the reader's machine by the replies so far.
@@ -104,11 +104,11 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	}
 	var offline error
 	if !m.Connected {
-		offline = errors.New("the machine is " + stateOf(m))
+		offline = errors.New("the machine's state is " + stateOf(m))
 	}
 	hiddenFacts, hiddenJobs := h.findHidden()
 
-	if state := stateOf(m); state != "connected" {
+	if state := stateOf(m); state != "online" {
 		add("agent", "Agent", newCheck(levelCritical, state, checkLine{Text: m.Problem}))
 	} else if m.Problem != "" {
 		add("agent", "Agent", newCheck(levelCritical, "refuses orders", checkLine{Text: m.Problem}))
@@ -123,7 +123,7 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	add("reboot", "Reboot", h.checkReboot(offline))
 	add("maintenance", "Maintenance", checkMaintenance(m, p).withDoubt(cmp.Or(offline, findEventDoubt(p), hiddenFacts)))
 	if m.Via != "" && hiddenJobs == nil {
-		hiddenJobs = errors.New("orders that were given at its own overlord are listed only there")
+		hiddenJobs = errors.New("jobs started at its sub-overlord are listed only there")
 	}
 	add("queued", "Queued work", h.checkJobs().withDoubt(hiddenJobs))
 	return all
@@ -137,10 +137,10 @@ func (h *healthReader) findHidden() (facts, jobs error) {
 	}
 
 	if !rights.GetFacts() {
-		facts = errors.New("you lack the right read: facts on this machine")
+		facts = errors.New("you need the right \"read: facts\" on this machine")
 	}
 	if !rights.GetJobs() {
-		jobs = errors.New("you lack the right read: jobs on this machine")
+		jobs = errors.New("you need the right \"read: jobs\" on this machine")
 	}
 	return facts, jobs
 }
@@ -167,6 +167,7 @@ func checkEvents(machine string, p *pulse) check {
 		if e.Level == event.Critical {
 			level = levelCritical
 		}
+		e = describeEvent(e)
 		text := strings.TrimSuffix(e.Text+" · "+e.Value, " · ")
 		lines = append(lines, checkLine{Name: e.Name, Link: "/events", Text: text, Time: e.Since})
 	}
@@ -204,7 +205,7 @@ func (h *healthReader) checkServices() check {
 	return newCheck(levelOK, "none failed")
 }
 
-var byLastScan = checkLine{Text: "at its last scan, which can be some minutes old"}
+var byLastScan = checkLine{Text: "as of the last scan, which may be a few minutes old"}
 
 // findInventoryDoubt says why a section may not be the present state of a machine.
 func findInventoryDoubt(doc document.Inventory, machine string) error {
@@ -262,15 +263,15 @@ func checkMaintenance(m machinelist.Machine, p *pulse) check {
 	}
 
 	if len(lines) == 0 {
-		return newCheck(levelOK, "none now")
+		return newCheck(levelOK, "none")
 	}
-	return newCheck(levelWarning, "in force", lines...)
+	return newCheck(levelWarning, "active", lines...)
 }
 
 func (h *healthReader) checkJobs() check {
 	jobs, doubt := h.jobs.load()
 	if len(jobs) == maxQueued {
-		doubt = errors.New("it has too many open jobs")
+		doubt = errors.New("it has too many running jobs")
 	}
 
 	var lines []checkLine
@@ -330,7 +331,7 @@ func (h *healthReader) listSchedules() (list []machineSchedule, doubt error) {
 
 	rights, err := h.rights.load()
 	if err == nil && !rights.GetAllJobs() {
-		err = call.Errorf(call.Denied, "you see a schedule only with the right read: jobs on all its machines")
+		err = call.Errorf(call.Denied, "to see a schedule, you need the right \"read: jobs\" on all its machines")
 	}
 	return list, cmp.Or(doubt, err)
 }
