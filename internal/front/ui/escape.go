@@ -19,6 +19,11 @@ func EscapeLine(s string) string { return string(AppendEscaped(nil, []byte(s), "
 // AppendEscaped appends b to dst, escaped; the bytes in keep stay as they are.
 func AppendEscaped(dst, b []byte, keep string) []byte {
 	for len(b) > 0 {
+		if n := countPlain(b); n > 0 {
+			dst = append(dst, b[:n]...)
+			b = b[n:]
+			continue
+		}
 		r, n := utf8.DecodeRune(b)
 		switch {
 		case r == utf8.RuneError && n == 1:
@@ -45,6 +50,14 @@ func AppendEscaped(dst, b []byte, keep string) []byte {
 	return dst
 }
 
+// countPlain returns how many bytes of printable ASCII b begins with.
+func countPlain(b []byte) (n int) {
+	for n < len(b) && b[n] >= ' ' && b[n] <= '~' {
+		n++
+	}
+	return n
+}
+
 // IsVisible reports whether r is a letter, mark, digit, punctuation, symbol or space. None of these moves,
 // hides or reorders text on a terminal.
 func IsVisible(r rune) bool { return unicode.IsPrint(r) || unicode.Is(unicode.Zs, r) }
@@ -61,6 +74,11 @@ func appendHex(dst []byte, r rune, digits int) []byte {
 func EscapeJSON(b []byte) []byte {
 	dst := make([]byte, 0, len(b))
 	for len(b) > 0 {
+		if n := countPlain(b); n > 0 {
+			dst = append(dst, b[:n]...)
+			b = b[n:]
+			continue
+		}
 		r, n := utf8.DecodeRune(b)
 		switch {
 		case r == utf8.RuneError && n == 1:

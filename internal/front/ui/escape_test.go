@@ -36,6 +36,18 @@ func TestEscape(t *testing.T) {
 	}
 }
 
+func TestPlainRunHasExactlyTheVisibleASCII(t *testing.T) {
+	for c := range 256 {
+		want := 1
+		if c < utf8.RuneSelf && IsVisible(rune(c)) {
+			want = 3
+		}
+		if got := countPlain([]byte{'a', byte(c), 'z'}); got != want {
+			t.Errorf("countPlain with the byte %#x in the middle = %d; want %d", c, got, want)
+		}
+	}
+}
+
 func FuzzEscape(f *testing.F) {
 	f.Add([]byte("a\x1b[31m\xff\u202e\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
