@@ -87,7 +87,12 @@ func (c *Catalogue) Modules(name string) (*apipb.ModulesResponse, error) {
 	wanted := func(method string) bool {
 		return name == "" || method == name || strings.HasPrefix(method, name+".")
 	}
-	schemas := slices.DeleteFunc(c.Table.Schemas(), func(s module.Schema) bool { return !wanted(s.Name) })
+	var schemas []module.Schema
+	if m, ok := c.Table.Lookup(name); ok { // Every order asks for one method, and Schemas clones them all.
+		schemas = append(schemas, m.Schema())
+	} else {
+		schemas = slices.DeleteFunc(c.Table.Schemas(), func(s module.Schema) bool { return !wanted(s.Name) })
+	}
 	out := &apipb.ModulesResponse{}
 	now := c.offered()
 	all := now.methods

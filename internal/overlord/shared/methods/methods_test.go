@@ -117,3 +117,17 @@ func TestModulesListsOnlyWhatIsNamed(t *testing.T) {
 	_, err = c.Modules("rai")
 	wantCode(t, "a part of a name", err, call.NotFound)
 }
+
+func TestOneMethodIsDescribedWithoutCloningTheOthers(t *testing.T) {
+	c := newCatalogue(t)
+	got, err := c.Modules("test.ping")
+	must(t, err)
+	if !strings.HasPrefix(string(got.Modules), `[{"name":"test.ping"`) {
+		t.Errorf("Modules(test.ping) = %s", got.Modules)
+	}
+	one := testing.AllocsPerRun(5, func() { _, _ = c.Modules("test.ping") })
+	all := testing.AllocsPerRun(5, func() { c.Table.Schemas() })
+	if one > all/2 {
+		t.Errorf("one method takes %.0f allocations, and cloning all takes %.0f", one, all)
+	}
+}
