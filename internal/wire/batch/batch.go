@@ -48,3 +48,20 @@ func (c *Conn) WriteAll(above *tls.Conn, parts ...[]byte) (err error) {
 	}
 	return err
 }
+
+// Write writes p to conn, with WriteAll if that is a TLS connection over a Conn. After an error, a part of p may have
+// been sent.
+func Write(conn net.Conn, p []byte) (int, error) {
+	above, ok := conn.(*tls.Conn)
+	if !ok {
+		return conn.Write(p)
+	}
+	below, ok := above.NetConn().(*Conn)
+	if !ok {
+		return conn.Write(p)
+	}
+	if err := below.WriteAll(above, p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}

@@ -1,17 +1,11 @@
 package session
 
 import (
-	"bufio"
 	"crypto/tls"
 	"net"
 	"slices"
 	"sync"
-
-	"dominion/internal/wire/batch"
 )
-
-// A session that has a Duplex reads and writes many TLS records with one system call. Other sessions have
-// no buffers for that.
 
 // Below returns the TCP connection below a TLS connection from Listener.HTTP.
 func Below(conn *tls.Conn) net.Conn {
@@ -21,17 +15,8 @@ func Below(conn *tls.Conn) net.Conn {
 	return conn.NetConn()
 }
 
-// readAhead reads through a buffer while the session has a Duplex, and drops the buffer afterwards.
-func (w *wire) readAhead(p []byte) (int, error) {
-	switch wanted := w.duplexes.Load() > 0; {
-	case wanted && w.ahead == nil:
-		w.ahead = bufio.NewReaderSize(batch.Direct(w.Conn), batch.Size)
-	case !wanted && (w.ahead == nil || w.ahead.Buffered() == 0):
-		w.ahead = nil
-		return w.Conn.Read(p)
-	}
-	return w.ahead.Read(p)
-}
+// batchChunk is the payload of a DATA frame in a batch. With the header it fills exactly two TLS records.
+const batchChunk = 2*dataChunk + HeaderSize
 
 var heldPool = sync.Pool{New: func() any { return new([]byte) }}
 
@@ -45,7 +30,7 @@ func (s *Session) writeData(id uint64, p []byte) error {
 	defer heldPool.Put(held)
 	s.wire.hold(held)
 	defer s.wire.release()
-	for part := range slices.Chunk(p, dataChunk) {
+	for part := range slices.Chunk(p, batchChunk) {
 		if err := s.write(TypeData, id, part); err != nil {
 			return err
 		}

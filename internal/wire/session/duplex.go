@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"dominion/call"
-	"dominion/internal/wire/batch"
 )
 
 // MethodAttach asks a machine, or the sub-overlord on the way to it, for the two streams that carry a
@@ -136,7 +135,7 @@ func (s *Session) openedDown(st *Stream) {
 func (d *Duplex) Read(p []byte) (int, error) { return d.in.Read(p) }
 
 // Write implements io.Writer.
-func (d *Duplex) Write(p []byte) (int, error) { return d.out.write(p, batch.Size) }
+func (d *Duplex) Write(p []byte) (int, error) { return d.out.Write(p) }
 
 // Done is closed when either side has closed the pair, or the session has ended.
 func (d *Duplex) Done() <-chan struct{} { return d.in.done }

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/limit"
 	"dominion/internal/sys/retry"
+	"dominion/internal/wire/batch"
 	"dominion/internal/wire/dial"
 )
 
@@ -153,7 +154,7 @@ func (l *Listener) maxPending() int {
 }
 
 func (l *Listener) handshake(ctx context.Context, h *handshake) {
-	w := &wire{Conn: h.conn, handshake: h}
+	w := &wire{Conn: h.conn, ahead: batch.Ahead{Conn: h.conn}, handshake: h}
 	err := l.readProxyHeader(w)
 	if err == nil {
 		err = h.awaitHello()

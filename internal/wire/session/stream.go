@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
+	"dominion/internal/wire/batch"
 	"dominion/internal/wire/compress"
 )
 
@@ -336,6 +337,24 @@ func (st *Stream) Read(p []byte) (int, error) {
 	return 0, nil
 }
 
+// AwaitData waits until an incoming stream has data, and returns how many bytes. It returns zero once the stream has
+// ended and is drained. A reader that calls it needs no buffer while it waits.
+func (st *Stream) AwaitData() int {
+	for {
+		st.mu.Lock()
+		n := 0
+		for _, c := range st.chunks {
+			n += c.end - c.start
+		}
+		hasEnded := st.err != nil
+		st.mu.Unlock()
+		if n > 0 || hasEnded {
+			return n
+		}
+		<-st.wake
+	}
+}
+
 // take moves buffered data to p. The caller holds st.mu.
 func (st *Stream) take(p []byte) int {
 	n, empty := 0, 0
@@ -372,16 +391,13 @@ func (st *Stream) release(held int) {
 // Write implements io.Writer. It sends p as credit arrives, and waits while the socket is full. The error
 // is a *StreamError if the peer closed the stream, the cause of Open's context, ErrStreamClosed, or a
 // *call.Error if the session ended.
-func (st *Stream) Write(p []byte) (int, error) { return st.write(p, dataChunk) }
-
-// write is Write with at most piece bytes for each system call.
-func (st *Stream) write(p []byte, piece int) (int, error) {
+func (st *Stream) Write(p []byte) (int, error) {
 	if !st.sender {
 		return 0, errors.New("write to a stream that the peer opened")
 	}
 	written := 0
 	for written < len(p) {
-		size, send := piece, st.sendData
+		size, send := batch.Size, st.sendData
 		if st.shouldPack() {
 			size, send = MaxData, st.sendPacked
 		}
@@ -422,27 +438,37 @@ func (st *Stream) spend(n int) (int, error) {
 }
 
 func (st *Stream) sendData(p []byte) error {
-	if err := st.awaitTurn(); err != nil {
-		return err
-	}
-	defer st.s.wire.giveRoom()
-	if !st.s.isPaced() {
-		return st.s.writeData(st.id, p)
-	}
-
 	for len(p) > 0 {
-		room, err := st.awaitRoom()
+		n, err := st.sendBatch(p)
 		if err != nil {
 			return err
 		}
-		n := min(len(p), max(room, dataChunk))
-		if err := st.s.writeData(st.id, p[:n]); err != nil {
-			return err
-		}
-		st.s.noteSent(n, n)
 		p = p[n:]
 	}
 	return nil
+}
+
+// sendBatch waits for the stream's turn, and sends as much of p as the queue and the link have room for.
+func (st *Stream) sendBatch(p []byte) (int, error) {
+	if err := st.awaitTurn(); err != nil {
+		return 0, err
+	}
+	defer st.s.wire.giveRoom()
+	n := min(len(p), max(st.s.wire.measureRoom(), dataChunk))
+	if !st.s.isPaced() {
+		return n, st.s.writeData(st.id, p[:n])
+	}
+
+	room, err := st.awaitRoom()
+	if err != nil {
+		return 0, err
+	}
+	n = min(n, max(room, dataChunk))
+	if err := st.s.writeData(st.id, p[:n]); err != nil {
+		return 0, err
+	}
+	st.s.noteSent(n, n)
+	return n, nil
 }
 
 // awaitTurn takes the wire's token for DATA, unless the stream ends first.

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bufio"
 	"errors"
 	"net"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"dominion/internal/sys/linux"
+	"dominion/internal/wire/batch"
 )
 
 // Errors that end a session because the peer does not read.
@@ -39,7 +39,7 @@ type wire struct {
 
 	received atomic.Uint32 // received counts the bytes that Read has returned, and wraps around.
 	duplexes atomic.Int32  // open on this session
-	ahead    *bufio.Reader // see readAhead; belongs to the reader
+	ahead    batch.Ahead   // ahead reads from Conn, and belongs to the reader.
 
 	mu       sync.Mutex // guards the fields below
 	live     bool       // queue was called
@@ -64,7 +64,9 @@ type wire struct {
 
 // Wrap prepares a connection for TLS and New. dialled is true if this side opened it. Dial and Listener
 // wrap their own connections.
-func Wrap(c net.Conn, dialled bool) net.Conn { return &wire{Conn: c, dialled: dialled} }
+func Wrap(c net.Conn, dialled bool) net.Conn {
+	return &wire{Conn: c, ahead: batch.Ahead{Conn: c}, dialled: dialled}
+}
 
 // queue makes Write non-blocking. No write may be in progress.
 func (w *wire) queue(limit int, stall time.Duration, stats *Stats) {
@@ -81,7 +83,7 @@ func (w *wire) queue(limit int, stall time.Duration, stats *Stats) {
 	}
 	w.raw = raw
 	w.try = func(fd uintptr) bool {
-		if w.duplexes.Load() > 0 { // see batch.Direct
+		if len(w.tryBytes) > dataChunk || w.duplexes.Load() > 0 { // see batch.Direct
 			w.tryN, w.tryErr = linux.WriteNow(fd, w.tryBytes)
 			return true
 		}
@@ -105,10 +107,10 @@ func (w *wire) readNext(p []byte) (int, error) {
 	if w.handshake != nil {
 		return w.handshake.read(p)
 	}
-	if w.ahead != nil || w.duplexes.Load() > 0 {
-		return w.readAhead(p)
+	if w.duplexes.Load() > 0 {
+		w.ahead.Expect()
 	}
-	return w.Conn.Read(p)
+	return w.ahead.Read(p)
 }
 
 // Write implements net.Conn. It keeps no reference to p.
@@ -226,7 +228,7 @@ func (w *wire) drainPiece(p []byte) (int, error) {
 }
 
 // tokens returns the channel that holds the right to write DATA. The holder returns the token with
-// giveRoom, so that all streams together queue at most softQueue plus one chunk or batch.
+// giveRoom, so that all streams together queue at most softQueue plus one chunk.
 func (w *wire) tokens() chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -235,6 +237,13 @@ func (w *wire) tokens() chan struct{} {
 		w.room <- struct{}{}
 	}
 	return w.room
+}
+
+// measureRoom returns how many bytes may be added before the queue is longer than softQueue.
+func (w *wire) measureRoom() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return softQueue - w.waiting
 }
 
 func (w *wire) giveRoom() {
