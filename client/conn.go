@@ -28,6 +28,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/sshagent"
 	"dominion/internal/wire/answer"
+	records "dominion/internal/wire/batch"
 	"dominion/internal/wire/dial"
 	"dominion/internal/wire/hosturl"
 	"dominion/module"
@@ -250,18 +251,23 @@ func openContext(oc *Context) (*Conn, error) {
 		SessionTicketsDisabled: true,
 	}
 	d := dial.Dialer{Proxy: oc.proxy}
-	tr := d.Transport(cfg, "h2", "http/1.1")
+	forAnswers, forUploads := d, d
+	forAnswers.Wrap = func(tcp net.Conn) net.Conn { return &records.Ahead{Conn: tcp} }
+	forUploads.Wrap = func(tcp net.Conn) net.Conn { return &records.Conn{Conn: tcp} }
+	tr := forAnswers.Transport(cfg, "h2", "http/1.1")
 	tr.DisableCompression = true
 	// The connections of a stopped process stay open, so only a ping detects it.
-	tr.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingWait}
+	tr.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingWait, MaxReadFrameSize: maxFrame}
 	addresses := oc.Addresses()
 	first, _, several := strings.Cut(addresses, ",")
 	active := func() string { return first }
 	if several {
-		h := newHosts(d, addresses, cfg)
+		h := newHosts(forAnswers, addresses, cfg)
 		tr.DialTLSContext, active = h.dial, func() string { return h.addrs[h.good.Load()] }
 	}
-	uploads := newUploads(func(ctx context.Context) (net.Conn, error) { return d.HTTP(ctx, active(), cfg, "http/1.1") })
+	uploads := newUploads(func(ctx context.Context) (net.Conn, error) {
+		return forUploads.HTTP(ctx, active(), cfg, "http/1.1")
+	})
 	alert := func(ctx context.Context) error { return readAlert(ctx, d, active(), cfg) }
 	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: addresses, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
@@ -274,6 +280,9 @@ func openContext(oc *Context) (*Conn, error) {
 		c.dialHTTP1 = func(ctx context.Context) (io.ReadWriteCloser, error) { return dialLink(ctx, d, active(), cfg) }
 	}), nil
 }
+
+// maxFrame is the largest HTTP/2 frame that the overlord may send. It holds a whole event of live output.
+const maxFrame = 512 << 10
 
 // readAlert connects and sends nothing, so that the server's TLS alert about our certificate is not lost.
 // In HTTP/2 the server speaks first. It returns nil if the server accepts us, or is slow.

@@ -82,7 +82,10 @@ func (s *sender) sendDeferred(ctx context.Context, path string, f *outgoing, che
 	return nil
 }
 
-const checkedPiece = 256 << 10
+const (
+	checkedPiece = 256 << 10
+	piecesAhead  = 4 // are read before they are hashed
+)
 
 // checkedFile returns only the bytes that were hashed, or blob.ErrChanged. Each hop would keep other bytes under the
 // file's digest, and they would spoil the next copy that resumes there.
@@ -96,18 +99,39 @@ type checkedFile struct {
 	offset int64      // The piece begins there.
 }
 
-// hash returns the digest of the file's bytes, and notes the CRC of each piece.
-func (c *checkedFile) hash(ctx context.Context, from io.Reader) (d blob.Digest, _ error) {
-	sum, piece := sha256.New(), make([]byte, checkedPiece)
-	for rest := c.size; rest > 0 && ctx.Err() == nil; rest -= checkedPiece {
-		piece = piece[:min(checkedPiece, rest)]
-		if _, err := io.ReadFull(from, piece); err != nil {
-			return d, explainEarlyEnd(err)
-		}
-		sum.Write(piece)
-		c.sums = append(c.sums, crc32.ChecksumIEEE(piece))
+// hash returns the digest of the file's bytes, and notes the CRC of each piece. Nothing else can begin before it ends,
+// so one goroutine reads the next pieces while another hashes.
+func (c *checkedFile) hash(ctx context.Context, from io.Reader) (blob.Digest, error) {
+	sum := sha256.New()
+	read, free := make(chan []byte, piecesAhead), make(chan []byte, piecesAhead)
+	for range piecesAhead {
+		free <- nil
 	}
-	return blob.Digest(sum.Sum(nil)), context.Cause(ctx)
+	var hasher sync.WaitGroup
+	hasher.Go(func() {
+		for piece := range read {
+			sum.Write(piece)
+			free <- piece
+		}
+	})
+
+	err := c.readPieces(ctx, from, free, read)
+	close(read)
+	hasher.Wait()
+	return blob.Digest(sum.Sum(nil)), err
+}
+
+// readPieces reads the file into buffers from free, and passes them to read.
+func (c *checkedFile) readPieces(ctx context.Context, from io.Reader, free <-chan []byte, read chan<- []byte) error {
+	for rest := c.size; rest > 0 && ctx.Err() == nil; rest -= checkedPiece {
+		piece := slices.Grow((<-free)[:0], checkedPiece)[:min(checkedPiece, rest)]
+		if _, err := io.ReadFull(from, piece); err != nil {
+			return explainEarlyEnd(err)
+		}
+		c.sums = append(c.sums, crc32.ChecksumIEEE(piece))
+		read <- piece
+	}
+	return context.Cause(ctx)
 }
 
 // explainEarlyEnd returns blob.ErrChanged for a file that has become shorter.

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	records "dominion/internal/wire/batch"
 	"dominion/internal/wire/pace"
 )
 
@@ -125,6 +126,9 @@ type watchedConn struct {
 	net.Conn
 	onClose atomic.Pointer[context.CancelFunc]
 }
+
+// Write implements net.Conn. It sends all TLS records of p with one system call.
+func (c *watchedConn) Write(p []byte) (int, error) { return records.Write(c.Conn, p) }
 
 // Close implements net.Conn.
 func (c *watchedConn) Close() error {

@@ -16,6 +16,7 @@ import (
 
 	"dominion/blob"
 	"dominion/internal/modules/copy"
+	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 )
 
@@ -286,6 +287,7 @@ func (r *receiver) write(b []byte) error {
 	if err != nil {
 		return err
 	}
+	fileop.WriteBehind(r.file, r.at, r.at+int64(len(b)))
 	r.sum.Write(b)
 	r.at += int64(len(b))
 	return nil

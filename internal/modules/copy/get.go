@@ -129,7 +129,7 @@ func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
 	if env.Stdout == nil {
 		return GetOut{}, call.Errorf(call.Invalid, "files are sent as live output, and nobody is reading it; use dominion fetch")
 	}
-	g := &getter{ctx: ctx, to: bufio.NewWriterSize(env.Stdout, 32<<10), buf: make([]byte, 64<<10)}
+	g := &getter{ctx: ctx, to: bufio.NewWriterSize(env.Stdout, 32<<10), buf: make([]byte, 128<<10)}
 	if err := g.readArguments(in, env.Machine); err != nil {
 		return GetOut{}, err
 	}

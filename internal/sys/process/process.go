@@ -189,6 +189,9 @@ func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) (atEOF bo
 				live = nil // the reader is gone; the program continues
 			}
 		}
+		if n == chunk && len(buf) == chunk { // The program writes much.
+			buf = make([]byte, pipeSize)
+		}
 		if draining {
 			left -= n
 		}
