@@ -34,6 +34,9 @@ import (
 const (
 	maxResult   = 1 << 20 // bytes of one result; a longer one becomes an error result for its machine
 	outputChunk = 32 << 10
+
+	largeOutputChunk = 256 << 10 // replaces outputChunk for at most fewStreams
+	fewStreams       = 32
 )
 
 // Running is an open job. It is the wire of its job.Run and the session.Waiter of its calls.
@@ -192,8 +195,11 @@ func (r *Running) opened(s *session.Session, st *session.Stream) {
 // forward passes live output to the watcher at the watcher's pace, or drops it if the watcher has left.
 // A silent watcher counts as having left; see liveWatcher.
 func (r *Running) forward(machine string, st *session.Stream) {
+	r.jm.forwarding.Add(1)
+	defer r.jm.forwarding.Add(-1)
 	for {
-		buf := make([]byte, outputChunk)
+		waiting := st.AwaitData()
+		buf := make([]byte, max(min(waiting, r.jm.limitOutputEvent()), 1)) // An empty Read would not report the end.
 		n, err := st.Read(buf)
 		if n > 0 {
 			r.pass(&apipb.Output{Machine: machine, Stream: st.Name(), Data: buf[:n]})
@@ -205,6 +211,15 @@ func (r *Running) forward(machine string, st *session.Stream) {
 			return
 		}
 	}
+}
+
+// limitOutputEvent returns how many bytes of live output the next event may have. Large events save processor time, but
+// each stream holds a few of them while its watcher is slow, and a parent refuses them.
+func (jm *Manager) limitOutputEvent() int {
+	if jm.Parent != nil || jm.forwarding.Load() > fewStreams {
+		return outputChunk
+	}
+	return largeOutputChunk
 }
 
 func (r *Running) pass(out *apipb.Output) {

@@ -46,8 +46,10 @@ type Manager struct {
 
 	storedWaited map[string]string // storedWaited is what the task storeWaited, its only user, wrote last.
 
-	watchers sync.Map            // the *liveWatcher of each job that has one, by its id
-	fetching *semaphore.Weighted // pages of recent output
+	watchers sync.Map // the *liveWatcher of each job that has one, by its id
+
+	forwarding atomic.Int32        // forwarding counts the streams of live output from this overlord's own machines.
+	fetching   *semaphore.Weighted // pages of recent output
 
 	held      sync.Map // held has the *Running of each job that HoldOpen kept out of Table, or nil, by its id.
 	strays    *semaphore.Weighted

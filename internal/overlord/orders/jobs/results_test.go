@@ -5,12 +5,15 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
@@ -112,6 +115,38 @@ func TestMachineMayOpenEachStreamOnceWhileItsAnswerIsAwaited(t *testing.T) {
 			t.Errorf("%d partial outputs are held; want only that of the machine that is still there", n)
 		}
 	})
+}
+
+func TestOutputEventsAreLargeOnlyForFewStreamsAtTheTop(t *testing.T) {
+	onRig(t, func(t *testing.T, g *rig) {
+		m1, live := g.connect("m1"), make(chan *apipb.Output)
+		g.startLive(order{to: "m1", stream: true}, live)
+		st := m1.send("stdout", "")
+		measureLargest := func() (largest int) {
+			const size = 2 << 20
+			go func() { _, _ = st.Write(make([]byte, size)) }()
+			for got := 0; got < size; {
+				synctest.Wait() // The watcher is slower than the machine.
+				n := len((<-live).Data)
+				got += n
+				largest = max(largest, n)
+			}
+			return largest
+		}
+
+		if got := measureLargest(); got <= outputChunk || got > largeOutputChunk {
+			t.Errorf("alone, a stream has events of up to %d bytes", got)
+		}
+		g.forwarding.Add(fewStreams)
+		if got := measureLargest(); got != outputChunk {
+			t.Errorf("among many, a stream has events of up to %d bytes; want %d", got, outputChunk)
+		}
+	})
+
+	sub := &Manager{Core: &core.Core{Parent: new(core.Parent)}}
+	if got := sub.limitOutputEvent(); got != outputChunk {
+		t.Errorf("a sub-overlord makes events of %d bytes, and a parent takes only %d", got, outputChunk)
+	}
 }
 
 func TestCallIsNotSentOnASessionThatCannotBeUsed(t *testing.T) {
