@@ -4,6 +4,9 @@ package systemtest_test
 
 import (
 	"fmt"
+	"os"
+	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,10 +26,11 @@ type peers struct {
 	sh       *user // sh is the operator's shell.
 }
 
-func startPeers(t *testing.T, machines int) peers {
+func startPeers(t *testing.T, machines int, env ...string) peers {
 	t.Helper()
 	needPrograms(t, "clush", "rsync", "scp")
-	s := startSite(t, program.Today(t), 0)
+	s := newSite(t, program.Today(t), env...)
+	s.up("--autosign", "m*")
 	if machines > 1 { // They share one host, where each would ask apt for the same updates.
 		s.config = s.write("minion.yaml", "inventory_skip: [updates]")
 	}
@@ -127,11 +131,59 @@ func makeFileLine(name string, size int64) string {
 
 func compareWithScp(t *testing.T, size int64) {
 	size = budget.Size(size, 1e6)
-	took := startPeers(t, 1).compare(comparison{
-		rounds: 3, prepare: makeFileLine("large", size), check: "cmp large TO && rm TO",
-		ways: []string{"dominion copy large m01:TO", "scp -F warm large m01:TO"},
-	})
-	budget.Peers.Compare(t, "`copy` of a new file of "+budget.FormatBytes(size), took[0], "`scp`", took[1], 2)
+	work := "`copy` of a new file of " + budget.FormatBytes(size)
+	compare := func(t *testing.T, work string, goal float64, env ...string) {
+		took := startPeers(t, 1, env...).compare(comparison{
+			rounds: 3, prepare: makeFileLine("large", size), check: "cmp large TO && rm TO",
+			ways: []string{"dominion copy large m01:TO", "scp -F warm large m01:TO"},
+		})
+		budget.Peers.Compare(t, work, took[0], "`scp`", took[1], goal)
+	}
+
+	const goalWithSHA, goalWithoutSHA = 1.3, 2.3
+	processor, err := os.ReadFile("/proc/cpuinfo")
+	noError(t, err)
+	if !regexp.MustCompile(`\b(sha_ni|sha2)\b`).Match(processor) {
+		compare(t, work, goalWithoutSHA)
+		return
+	}
+	compare(t, work, goalWithSHA)
+	off := "GODEBUG=cpu.sha=off"
+	if runtime.GOARCH == "arm64" {
+		off = "GODEBUG=cpu.sha2=off"
+	}
+	compare(t, "the same without SHA instructions", goalWithoutSHA, off)
+}
+
+// The processor time is that of the command, the overlord and the agent together.
+func TestBenchLargeOutput(t *testing.T) {
+	size := budget.Size[int64](200e6, 1e6)
+	var ways []func(line, check string) time.Duration
+	for _, binary := range []string{program.Today(t), program.Baseline(t, program.Release050)} {
+		s := startSite(t, binary, 0)
+		agent := s.minion("m01")
+		s.await(1)
+		alice := s.login("alice")
+		alice.do("call m01 agent.inventory")
+		sh := alice.shell()
+		sh.run("-c", fmt.Sprintf("head -c %d /dev/urandom >from", size)).exits(0)
+		ways = append(ways, func(line, check string) time.Duration {
+			before := cpu(t, s.overlord, agent)
+			command := sh.run("-c", "exec "+binary+" "+line).exits(0).cmd.ProcessState
+			daemons := cpu(t, s.overlord, agent) - before
+			sh.run("-c", check+" && rm -r to").exits(0)
+			return command.UserTime() + command.SystemTime() + daemons
+		})
+	}
+
+	for _, c := range []struct{ name, line, check string }{
+		{"fetch", "fetch m01:$PWD/from to", checkFetch},
+		{"run --raw", "run m01 --raw -- cat $PWD/from >to", "cmp from to"},
+	} {
+		used := budget.Alternate(5, len(ways), func(way int) time.Duration { return ways[way](c.line, c.check) })
+		work := fmt.Sprintf("CPU of all processes in `%s` of %s", c.name, budget.FormatBytes(size))
+		budget.Itself.Compare(t, work, used[0], "version 0.5.0", used[1], 0.7)
+	}
 }
 
 func TestBenchBesideRsync(t *testing.T) { compareWithRsync(t, 5000) }

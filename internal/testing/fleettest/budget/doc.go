@@ -42,6 +42,10 @@
 //   - bytes from a site for status and one row: TestFleetSiteSendsCountsInPlaceOfRows
 //   - round trips to PostgreSQL in an import: TestFleetImportOfGroupsTakesFewRoundTripsToPostgres
 //   - round trips of a long stream: TestWindowGrowsWithTheLinkAndServesTheNextStream
+//   - reads and writes for each MiB of a stream: TestLongStreamTakesFewSystemCalls
+//   - writes of an upload: TestWriteSendsManyRecordsAtOnce
+//   - bytes that a waiting connection buffers: TestAheadHasABufferOnlyForUnreadBytes
+//   - bytes in an event of live output: TestOutputEventsAreLargeOnlyForFewStreamsAtTheTop
 //   - the delay of a ping beside streams: TestCallsDoNotQueueBehindStreams
 //   - bytes of a log on a slow link: TestOnlySlowLinksAndSomeStreamsAreCompressed
 //   - bytes of a copy over each hop: TestFleetOnlyChangedFilesOfATreeTravel
