@@ -69,7 +69,8 @@
 //   - run on 200: the monitor thread of Go's runtime takes a sixth of the agents' CPU, and starting echo a tenth
 //   - run on 500, without inventory: agents take 60 %, over half of it in the kernel; echo 23 %; the overlord 3 %
 //   - the inventory's scans: 21 % of an agent's CPU for an order; the kernel's list of sockets is over half of that
-//   - a large file: SHA-256 takes half of the CPU. The command must finish its hash before it can sign the order
+//   - a large file: SHA-256 takes half of the CPU. The command must finish its hash before it can sign the order.
+//     Overlord and agent each sync the file, so a disk that they share must take it twice. scp syncs nothing
 //   - new small files: the agent takes over half of the CPU, and half of that links and renames drafts. One core is
 //     idle
 //   - unchanged files: the command reads and hashes them, four at a time
