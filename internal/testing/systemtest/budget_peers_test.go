@@ -161,11 +161,10 @@ func TestBenchLargeOutput(t *testing.T) {
 	var ways []func(line, check string) time.Duration
 	for _, binary := range []string{program.Today(t), program.Baseline(t, program.Release050)} {
 		s := startSite(t, binary, 0)
+		s.config = s.write("minion.yaml", "inventory: off") // Its scans would count.
 		agent := s.minion("m01")
 		s.await(1)
-		alice := s.login("alice")
-		alice.do("call m01 agent.inventory")
-		sh := alice.shell()
+		sh := s.login("alice").shell()
 		sh.run("-c", fmt.Sprintf("head -c %d /dev/urandom >from", size)).exits(0)
 		ways = append(ways, func(line, check string) time.Duration {
 			before := cpu(t, s.overlord, agent)
