@@ -144,11 +144,32 @@ func (r *receiver) checkUnchanged() error {
 	if err := r.openRoot(); err != nil {
 		return err
 	}
-	for name, before := range r.local.stamps {
+	byFolder := make(map[string][]string)
+	for name := range r.local.stamps {
 		r.hasExpanded = r.hasExpanded || !r.selection.IsLiteral(name)
-		if info, err := r.root.Lstat(r.name(name)); err != nil || stampOf(info) != before {
+		folder := path.Dir(r.name(name))
+		byFolder[folder] = append(byFolder[folder], name)
+	}
+	for folder, names := range byFolder {
+		if name := r.findChanged(folder, names); name != "" {
 			return fmt.Errorf("%s has changed here during the fetch", r.name(name))
 		}
 	}
 	return nil
+}
+
+// findChanged returns one of a folder's files whose stamp has changed, or "". It walks the folder's path only once.
+func (r *receiver) findChanged(folder string, names []string) string {
+	dir, err := r.root.OpenRoot(folder + "/.") // With "/." a FIFO cannot block us.
+	if err != nil {
+		return names[0]
+	}
+	defer dir.Close()
+	for _, name := range names {
+		info, err := dir.Lstat(path.Base(r.name(name)))
+		if err != nil || stampOf(info) != r.local.stamps[name] {
+			return name
+		}
+	}
+	return ""
 }

@@ -13,7 +13,7 @@ var errPartInUse = errors.New("another fetch is writing it")
 
 // lockPart opens a part. The lock lasts until the file is closed. A file system without locks gives no protection.
 func lockPart(dir *os.Root, name string, flag int) (*os.File, error) {
-	f, err := dir.OpenFile(name, flag, 0o600)
+	f, err := dir.OpenFile(name, flag|syscall.O_NONBLOCK, 0o600) // The flag saves package os four calls of fcntl.
 	if err != nil {
 		return nil, err
 	}

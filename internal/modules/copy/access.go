@@ -38,8 +38,8 @@ func accessOf(info fs.FileInfo) access {
 
 func (a access) fileMode() fs.FileMode {
 	mode := fs.FileMode(a.mode & 0o777)
-	for bit, m := range map[uint32]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky} {
-		if a.mode&bit != 0 {
+	for i, m := range [...]fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
+		if a.mode&(0o1000<<i) != 0 {
 			mode |= m
 		}
 	}

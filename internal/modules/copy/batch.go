@@ -3,6 +3,8 @@ package copy
 import (
 	"context"
 	"os"
+	"slices"
+	"sync"
 
 	"dominion/internal/modules/download"
 	"dominion/internal/sys/fileop"
@@ -13,6 +15,7 @@ const (
 	maxBatchOpen   = 512     // So many descriptors may be open for one batch.
 	parallelCopies = 32      // So many copies can run at once before their batches use up the agent's descriptors.
 	maxBatchBytes  = 4 << 20 // The files of a batch are in memory.
+	maxCommitting  = 2       // So many batches wait for the disk while the walk fills the next.
 )
 
 // batch collects the small files that must be written, so that they are synced together.
@@ -21,15 +24,18 @@ type batch struct {
 	files    []waitingFile
 	bytes    int64
 	left     []*level // The walk has left these directories. They get their times after the waiting files.
+
+	commit sync.WaitGroup
 }
 
 type waitingFile struct {
-	at *place.Place
+	at        *place.Place
+	isWritten bool
 	change
 }
 
 func newBatch() *batch {
-	return &batch{mostOpen: fileop.ShareOfOpenFiles(parallelCopies, maxBatchOpen)}
+	return &batch{mostOpen: fileop.ShareOfOpenFiles(parallelCopies*(maxCommitting+1), maxBatchOpen)}
 }
 
 // isFull counts a descriptor for each file, and two for each directory.
@@ -38,52 +44,74 @@ func (b *batch) isFull() bool {
 }
 
 func (b *batch) add(at *place.Place, c change) {
-	b.files, b.bytes = append(b.files, waitingFile{at, c}), b.bytes+c.entry.Size
+	b.files = append(b.files, waitingFile{at: at, change: c})
+	b.bytes += c.entry.Size
 }
 
-// writeBatch writes the waiting files. It returns only an error that ends the call.
-func (p *putter) writeBatch() error {
-	b := p.batch
-	if b == nil || len(b.files) == 0 {
+// writeBatch begins to write the waiting files, and finishes batches until at most so many are unfinished. It returns
+// only an error that ends the call.
+func (p *putter) writeBatch(unfinished int) error {
+	if p.batch == nil {
 		return nil
 	}
-	written, err := p.commitTogether()
-	for i := 0; i < len(b.files) && err == nil; i++ {
-		f := b.files[i]
-		if !written[i] {
-			err = p.write(f.at, f.change) // This way works on every file system, and explains its errors.
-		}
-		if err == nil {
-			p.recordWritten(f.change)
-		} else if !endsCall(p.ctx, err) {
-			p.failed.add(err)
-			err = nil
-		}
+	err := p.startCommit()
+	for err == nil && len(p.committing) > unfinished {
+		err = p.finishOldestBatch(nil)
 	}
-	for _, l := range b.left {
-		p.closeLevel(l, err == nil)
-	}
-	b.files, b.bytes, b.left = nil, 0, nil
 	return err
 }
 
-// commitTogether reports which of the waiting files it has put in place.
-func (p *putter) commitTogether() (written []bool, err error) {
+// startCommit writes the drafts of the waiting files, and puts them in place while the walk goes on.
+func (p *putter) startCommit() error {
+	b := p.batch
 	var drafts place.Batch
-	defer drafts.Discard()
-	var added []int
-	for i, f := range p.batch.files {
+	var added []*waitingFile
+	for i, f := range b.files {
 		if p.ctx.Err() != nil {
-			return nil, context.Cause(p.ctx)
+			drafts.Discard()
+			return context.Cause(p.ctx)
 		}
 		write := func(draft *os.File) error { return download.WriteAt(draft, f.verified, 0, f.entry.Sparse) }
 		if drafts.Add(f.at, p.draftAs(f.entry, p.wantedNow(f.at, f.change)), write) == nil {
-			added = append(added, i)
+			added = append(added, &b.files[i])
 		}
 	}
-	written = make([]bool, len(p.batch.files))
-	for i, err := range drafts.Commit() {
-		written[added[i]] = err == nil
+
+	b.commit.Go(func() {
+		for i, err := range drafts.Commit() {
+			added[i].isWritten = err == nil
+		}
+	})
+	p.committing = append(p.committing, b)
+	p.batch = &batch{mostOpen: b.mostOpen}
+	return nil
+}
+
+// finishOldestBatch records the files of a batch. It writes those that have failed singly, unless an error has ended
+// the call. It returns that error.
+func (p *putter) finishOldestBatch(ending error) error {
+	b := p.committing[0]
+	b.commit.Wait()
+	for _, f := range b.files {
+		if f.isWritten {
+			p.recordWritten(f.change)
+			continue
+		}
+		if ending != nil {
+			continue
+		}
+		switch err := p.write(f.at, f.change); { // This way works on every file system, and explains its errors.
+		case err == nil:
+			p.recordWritten(f.change)
+		case endsCall(p.ctx, err):
+			ending = err
+		default:
+			p.failed.add(err)
+		}
 	}
-	return written, nil
+	for _, l := range b.left {
+		p.closeLevel(l, ending == nil)
+	}
+	p.committing = slices.Delete(p.committing, 0, 1)
+	return ending
 }

@@ -187,6 +187,21 @@ func TestCancelledBatchLeavesNothingBehind(t *testing.T) {
 	}
 }
 
+func TestCancelledCopyCountsTheBatchesThatWereUnderWay(t *testing.T) {
+	s := newSmallTree(t, false)
+	ctx, cancel := context.WithCancel(t.Context())
+	s.onAsk = func() {
+		if s.requests == maxBatchOpen/2 { // By now at least one batch was full.
+			cancel()
+		}
+	}
+	out, err := s.copy(ctx, nil)
+	files, _ := filepath.Glob(s.in.Path + "/d*/a")
+	if want := int64(len(files) * len("d000")); !errors.Is(err, context.Canceled) || want == 0 || out.Bytes != want {
+		t.Errorf("%v, after %d bytes; want the bytes of the %d files that are in place", err, out.Bytes, len(files))
+	}
+}
+
 func TestModeThatChangesDuringTheDownloadIsKept(t *testing.T) {
 	for _, name := range []string{"d001/a", "large"} {
 		s := newSmallTree(t, true)

@@ -102,10 +102,13 @@ func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, e
 	if isSame, isKnown := p.ahead.recallComparison(e, info); isKnown {
 		return isSame, nil
 	}
-	return p.sameByContent(at, e)
+	return p.sameByContent(at, info, e)
 }
 
-func (p *putter) sameByContent(at *place.Place, e *blob.Entry) (bool, error) {
+func (p *putter) sameByContent(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, error) {
+	if content := at.ReadSmall(info, p.buf); content != nil {
+		return sha256.Sum256(content) == *e.Digest, nil
+	}
 	f, _, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return false, err
@@ -167,6 +170,9 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 
 // write rewrites a file.
 func (p *putter) write(at *place.Place, c change) error {
+	for _, b := range p.committing { // Until then, both versions of their files take room.
+		b.commit.Wait()
+	}
 	draft, err := p.writeDraft(at, c.entry, c.verified)
 	if err != nil {
 		return describeFailure("write", at.Path(), err)

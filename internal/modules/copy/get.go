@@ -190,7 +190,7 @@ func (g *getter) top(at *place.Place, name string, info fs.FileInfo) error {
 		return g.file(at, name)
 	}
 
-	dir, err := at.Directory()
+	dir, err := at.OpenFolder()
 	if err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func (g *getter) isUnchanged(path string, info fs.FileInfo) bool {
 }
 
 // dir sends a directory and its contents, in manifest order.
-func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) error {
+func (g *getter) dir(dir *place.Folder, path string, info fs.FileInfo, depth int) error {
 	if depth > maxDepth {
 		return call.Errorf(call.Failed, "%s: directories are nested more than %d deep", path, maxDepth)
 	}
@@ -222,7 +222,7 @@ func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) err
 			return err
 		}
 	}
-	names, err := list(dir)
+	names, err := list(dir.Root)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
@@ -244,11 +244,11 @@ func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) err
 	return nil
 }
 
-func (g *getter) one(dir *os.Root, name, path string, depth int) error {
+func (g *getter) one(dir *place.Folder, name, path string, depth int) error {
 	if g.ctx.Err() != nil {
 		return context.Cause(g.ctx)
 	}
-	at, err := place.In(dir, name)
+	at, err := dir.In(name)
 	if err != nil {
 		return err
 	}
@@ -263,7 +263,7 @@ func (g *getter) one(dir *os.Root, name, path string, depth int) error {
 	case !g.selects(path, info):
 		return nil
 	case info.IsDir():
-		sub, err := at.Directory()
+		sub, err := at.OpenFolder()
 		if err != nil {
 			return err
 		}

@@ -80,7 +80,7 @@ func (p *putter) differs(at *place.Place, e *blob.Entry) bool {
 		return true
 	}
 
-	isSame, err := p.sameByContent(at, e)
+	isSame, err := p.sameByContent(at, info, e)
 	if err == nil {
 		p.ahead.compared[e] = comparison{info, isSame}
 	}
@@ -101,7 +101,7 @@ type folderStack struct {
 
 type folder struct {
 	path string
-	root *os.Root // root is nil if the directory cannot be opened.
+	root *place.Folder // root is nil if the directory cannot be opened.
 }
 
 // findPlace returns the place of an entry's path, or nil if its directory cannot be opened.
@@ -113,11 +113,11 @@ func (s *folderStack) findPlace(name string) *place.Place {
 	if root == nil {
 		return nil
 	}
-	at, _ := place.In(root, path.Base(name)) // The walk reports the error.
+	at, _ := root.In(path.Base(name)) // The walk reports the error.
 	return at
 }
 
-func (s *folderStack) enter(dir string) *os.Root {
+func (s *folderStack) enter(dir string) *place.Folder {
 	n := len(s.open)
 	for n > 1 && s.open[n-1].path != dir && !strings.HasPrefix(dir, s.open[n-1].path+"/") {
 		n--
@@ -129,7 +129,7 @@ func (s *folderStack) enter(dir string) *os.Root {
 
 	entered := folder{path: dir}
 	if at := s.findPlace(dir); at != nil {
-		entered.root, _ = at.Directory() // The walk creates it, or reports the error.
+		entered.root, _ = at.OpenFolder() // The walk creates it, or reports the error.
 	}
 	s.open = append(s.open, entered)
 	return entered.root

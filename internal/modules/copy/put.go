@@ -32,6 +32,8 @@ type putter struct {
 	buf   []byte
 	batch *batch // It is nil if each file is written when the walk meets it.
 
+	committing []*batch // committing has the full batches that are not finished, the oldest first.
+
 	source *download.Source
 	ahead  lookahead
 
@@ -57,10 +59,10 @@ type putter struct {
 // level is a directory that the walk is in.
 type level struct {
 	entry   *blob.Entry
-	root    *os.Root // nil: it does not exist, and nothing is written
-	set     *access  // applied with the mtime after its last entry; nil: no change
-	pending *change  // recorded when set has been applied
-	failed  bool     // its entries are skipped
+	root    *place.Folder // nil: it does not exist, and nothing is written
+	set     *access       // applied with the mtime after its last entry; nil: no change
+	pending *change       // recorded when set has been applied
+	failed  bool          // its entries are skipped
 
 	inheritance place.Inheritance // inheritance is what the directory passes on.
 }
@@ -125,7 +127,7 @@ func (p *putter) put() (err error) {
 			p.walked++
 		}
 	}
-	if err := p.writeBatch(); err != nil {
+	if err := p.writeBatch(0); err != nil {
 		return err
 	}
 	p.leave(0)
@@ -153,7 +155,7 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 		}
 		p.leave(n)
 		if p.batch != nil && p.batch.isFull() {
-			if err := p.writeBatch(); err != nil {
+			if err := p.writeBatch(maxCommitting); err != nil {
 				return err
 			}
 		}
@@ -166,7 +168,7 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 			return p.missing(e)
 		}
 		var err error
-		if at, err = place.In(dir.root, path.Base(e.Path)); err != nil {
+		if at, err = dir.root.In(path.Base(e.Path)); err != nil {
 			return err
 		}
 	}
@@ -204,7 +206,7 @@ func (p *putter) missing(e *blob.Entry) error {
 // leave finishes the directories from stack[n] on, as soon as no file waits.
 func (p *putter) leave(n int) {
 	for _, l := range slices.Backward(p.stack[n:]) {
-		if p.batch != nil && len(p.batch.files) > 0 {
+		if p.batch != nil && len(p.batch.files)+len(p.committing) > 0 {
 			p.batch.left = append(p.batch.left, l)
 		} else {
 			p.closeLevel(l, true)
@@ -215,6 +217,9 @@ func (p *putter) leave(n int) {
 
 // closeAll closes the directories that an error has left open.
 func (p *putter) closeAll() {
+	for len(p.committing) > 0 {
+		_ = p.finishOldestBatch(context.Canceled) // The call has its error already.
+	}
 	if p.batch != nil {
 		p.stack = append(p.stack, p.batch.left...)
 	}
@@ -252,20 +257,20 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		return err
 	}
 	l := &level{entry: e, inheritance: p.inheritance()}
-	if l.root, err = at.Directory(); err != nil {
+	if l.root, err = at.OpenFolder(); err != nil {
 		if old == nil { // The next copy would keep the mode of an existing directory.
 			_ = at.Dir.Remove(at.Base)
 		}
 		return err
 	}
 	if old != nil {
-		if l.inheritance, err = place.ReadInheritance(l.root); err != nil {
+		if l.inheritance, err = place.ReadInheritance(l.root.Root); err != nil {
 			l.root.Close()
 			return fmt.Errorf("read the default ACL of %s: %w", p.pathOf(e), err)
 		}
 	}
 	if old != nil && !p.in.DryRun {
-		download.RemoveLeftovers(l.root)
+		download.RemoveLeftovers(l.root.Root)
 	}
 	if old != nil && e.Path == "." {
 		p.stack = append(p.stack, l)
@@ -322,8 +327,11 @@ func (p *putter) reportProgress(now bool) {
 	}
 	p.told = time.Now()
 	done := Progress{Have: p.have, Files: p.walked}
-	if b := p.batch; b != nil {
-		done.Have, done.Files = max(done.Have-b.bytes, 0), max(done.Files-len(b.files), 0)
+	for _, b := range slices.Concat(p.committing, []*batch{p.batch}) {
+		if b != nil {
+			done.Have = max(done.Have-b.bytes, 0)
+			done.Files = max(done.Files-len(b.files), 0)
+		}
 	}
 	if b, err := json.Marshal(done); err == nil {
 		_, _ = p.env.Stdout.Write(append(b, '\n')) // the reader may be gone

@@ -44,7 +44,7 @@ func (p *putter) checkRoom(top *place.Place, m *blob.Manifest) error {
 		size := e.Size
 		if e.Type == blob.Dir {
 			if dir := folders.enter(e.Path); dir != nil {
-				roomIn[e.Path] = disks.findRoom(dir)
+				roomIn[e.Path] = disks.findRoom(dir.Root)
 				continue
 			}
 			roomIn[e.Path] = r

@@ -58,14 +58,14 @@ func (v *visitor) visit(ctx context.Context, at *place.Place, name string) {
 		return
 	}
 
-	dir, err := at.Directory()
+	dir, err := at.OpenFolder()
 	if err != nil {
 		return
 	}
 	defer dir.Close()
-	names, _ := list(dir)
+	names, _ := list(dir.Root)
 	for _, base := range names {
-		if below, err := place.In(dir, base); err == nil && !strings.HasPrefix(base, place.DraftPrefix) {
+		if below, err := dir.In(base); err == nil && !strings.HasPrefix(base, place.DraftPrefix) {
 			v.visit(ctx, below, path.Join(name, base))
 		}
 	}
@@ -162,15 +162,19 @@ func (g *grouper) hashFile(ctx context.Context, at *place.Place, info fs.FileInf
 	if info.Size() == 0 {
 		return sum.Sum(nil)
 	}
+	if g.buf == nil {
+		g.buf = make([]byte, 64<<10)
+	}
+	if content := at.ReadSmall(info, g.buf); content != nil {
+		sum.Write(content)
+		return sum.Sum(nil)
+	}
 	f, opened, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return nil
 	}
 	defer f.Close()
 
-	if g.buf == nil {
-		g.buf = make([]byte, 64<<10)
-	}
 	const piece = 4 << 20 // A cancellation is noticed after so many bytes.
 	for left := info.Size(); left > 0; left -= piece {
 		want := min(left, piece)

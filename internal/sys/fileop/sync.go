@@ -36,6 +36,11 @@ func WriteBehind(f *os.File, from, to int64) {
 // SyncAll puts files and directories on the disk, and returns the error of each. It is many times faster than syncing
 // one after the other.
 func SyncAll(files []*os.File) []error {
+	return SyncAllOr(files, func(i int) error { return files[i].Sync() })
+}
+
+// SyncAllOr is like SyncAll, but calls syncOne for each file that needs a sync of its own. Several calls run at once.
+func SyncAllOr(files []*os.File, syncOne func(i int) error) []error {
 	errs, synced := make([]error, len(files)), make(map[uint64]bool)
 	var group errgroup.Group
 	group.SetLimit(parallelSyncs)
@@ -53,7 +58,7 @@ func SyncAll(files []*os.File) []error {
 			continue
 		}
 		group.Go(func() error {
-			if err := f.Sync(); !info.IsDir() || !errors.Is(err, syscall.EINVAL) { // Some file systems sync no directory.
+			if err := syncOne(i); !info.IsDir() || !errors.Is(err, syscall.EINVAL) { // Some file systems sync no directory.
 				errs[i] = err
 			}
 			return nil

@@ -19,22 +19,11 @@ import (
 // error, the caller writes that file in the usual way. The zero value is an empty batch.
 type Batch struct {
 	drafts []*Draft
-	dirs   map[*os.Root]*os.File
 }
 
-// Add writes the draft of a file. The place stays open until Commit or Discard.
+// Add writes the draft of a file. The place is in a Folder, which stays open until Commit or Discard.
 func (b *Batch) Add(p *Place, as As, write func(*os.File) error) error {
-	if b.dirs[p.Dir] == nil {
-		dir, err := p.Dir.Open(".")
-		if err != nil {
-			return err
-		}
-		if b.dirs == nil {
-			b.dirs = make(map[*os.Root]*os.File)
-		}
-		b.dirs[p.Dir] = dir
-	}
-	fd, err := linux.CreateUnnamed(int(b.dirs[p.Dir].Fd()))
+	fd, err := linux.CreateUnnamed(int(p.held.Fd()))
 	if err != nil {
 		return err
 	}
@@ -57,17 +46,21 @@ func (b *Batch) Commit() []error {
 	for i, d := range b.drafts {
 		files[i] = d.File
 	}
-	errs := fileop.SyncAll(files)
+	// A file that is synced alone gets its draft's name first, so that one sync covers its link count too.
+	errs := fileop.SyncAllOr(files, func(i int) error { return b.drafts[i].nameAndRename(false) })
+
+	var again []*os.File
+	dirs := make(map[*os.File]bool)
 	for i, d := range b.drafts {
-		if errs[i] == nil {
-			errs[i] = d.nameAndRename(b.dirs[d.place.Dir])
+		if errs[i] == nil && d.Name == "" { // Its whole file system was synced.
+			errs[i] = d.nameAndRename(true)
+			again = append(again, d.File) // Its link count has changed.
 		}
+		dirs[d.place.held] = true
 	}
-	// The files are synced again because their link counts have changed.
-	again := fileop.SyncAll(slices.AppendSeq(files, maps.Values(b.dirs)))
-	dirErr := cmp.Or(again[len(errs):]...)
+	err := cmp.Or(fileop.SyncAll(slices.AppendSeq(again, maps.Keys(dirs)))...)
 	for i := range errs {
-		errs[i] = cmp.Or(errs[i], again[i], dirErr)
+		errs[i] = cmp.Or(errs[i], err)
 	}
 	return errs
 }
@@ -77,28 +70,33 @@ func (b *Batch) Discard() {
 	for _, d := range b.drafts {
 		d.close()
 	}
-	for _, dir := range b.dirs {
-		dir.Close()
-	}
 	*b = Batch{}
 }
 
 // nameAndRename renames even where a link would do, because programs that watch a directory wait for a rename.
-func (d *Draft) nameAndRename(dir *os.File) error {
+// Unless the content is synced already, it syncs the draft between the two steps.
+func (d *Draft) nameAndRename(isSynced bool) error {
+	dir := int(d.place.held.Fd())
 	info, err := d.File.Stat()
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256([]byte(d.place.Base))
 	d.Name = fmt.Sprintf("%sbatch-%x.part", DraftPrefix, sum[:8])
-	err = linux.LinkUnnamed(d.File, int(dir.Fd()), d.Name)
+	err = linux.LinkUnnamed(d.File, dir, d.Name)
 	if errors.Is(err, fs.ErrExist) && d.place.Dir.Remove(d.Name) == nil { // A killed process has left it.
-		err = linux.LinkUnnamed(d.File, int(dir.Fd()), d.Name)
+		err = linux.LinkUnnamed(d.File, dir, d.Name)
 	}
 	if err != nil {
 		return err
 	}
-	if linux.RenameNew(int(dir.Fd()), d.Name, d.place.Base) != nil { // A new file needs no look at its destination.
+	if !isSynced {
+		err = d.File.Sync()
+		if !d.at(d.Name, info) { // Another copy has taken the draft for a leftover.
+			return errChanged
+		}
+	}
+	if err == nil && linux.RenameNew(dir, d.Name, d.place.Base) != nil { // A new file needs no look at its destination.
 		err = d.rename(false)
 	}
 	if err != nil {

@@ -74,6 +74,9 @@ func (p *Place) File(flag int) (*os.File, fs.FileInfo, error) {
 // dirfd calls do with the directory's descriptor. The methods of os.Root would follow a link that stays
 // within the directory, and we must follow none.
 func (p *Place) dirfd(do func(fd int) error) error {
+	if p.held != nil {
+		return do(int(p.held.Fd()))
+	}
 	d, err := p.Dir.Open(".")
 	if err != nil {
 		return err

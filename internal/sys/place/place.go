@@ -36,7 +36,8 @@ type Place struct {
 	Trusted bool
 
 	path  string
-	owned bool // Dir is closed by Close
+	owned bool     // Dir is closed by Close
+	held  *os.File // held is Dir as a file, if the place is in a Folder.
 }
 
 // Open walks to the parent directory of an absolute path. It does not examine the last component, which
