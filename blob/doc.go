@@ -34,7 +34,7 @@ var ErrDigest = errors.New("not a digest")
 // ParseDigest parses "sha256:" and 64 lower-case hexadecimal digits. Errors wrap ErrDigest.
 func ParseDigest(text string) (d Digest, err error) {
 	digits, ok := strings.CutPrefix(text, digestPrefix)
-	if !ok || len(digits) != hex.EncodedLen(len(d)) || strings.ToLower(digits) != digits {
+	if !ok || len(digits) != hex.EncodedLen(len(d)) || strings.ContainsAny(digits, "ABCDEF") {
 		return d, fmt.Errorf("%w: %.80q; expected sha256: and %d hexadecimal digits", ErrDigest, text, hex.EncodedLen(len(d)))
 	}
 	if _, err := hex.Decode(d[:], []byte(digits)); err != nil {

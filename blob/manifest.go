@@ -168,7 +168,8 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 	if h.Version < 1 || h.Version > 2 || h.Entries < 1 || h.Entries > MaxEntries || h.Bytes < 0 {
 		return nil, fmt.Errorf("%w: version %d, %d entries", ErrManifest, h.Version, h.Entries)
 	}
-	m, c := &Manifest{}, checker{}
+	m := &Manifest{Entries: make([]Entry, 0, h.Entries)}
+	var c checker
 	for range h.Entries {
 		e, err := readEntry(in)
 		if err != nil {

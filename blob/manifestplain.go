@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"encoding/hex"
 	"strconv"
 	"strings"
 )
@@ -20,7 +21,7 @@ func appendPlain(b []byte, e *Entry) ([]byte, bool) {
 	b = strconv.AppendInt(append(b, `","type":"file","mode":`...), int64(e.Mode), 10)
 	b = strconv.AppendInt(append(b, `,"mtime_ns":`...), e.Mtime, 10)
 	b = strconv.AppendInt(append(b, `,"size":`...), e.Size, 10)
-	b = append(append(b, `,"digest":"`...), e.Digest.String()...)
+	b = hex.AppendEncode(append(b, `,"digest":"`+digestPrefix...), e.Digest[:])
 	return append(b, "\"}\n"...), true
 }
 

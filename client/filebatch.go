@@ -126,8 +126,8 @@ func (b *batch) encode() io.Reader {
 	var parts net.Buffers
 	for _, f := range b.files {
 		content, isOutline := f.data, slices.ContainsFunc(f.members, isPresent)
-		if isOutline {
-			content = encodePack(f.members)
+		if f.members != nil {
+			content = f.encodePack(isOutline)
 		}
 		header := bundle.Header{Digest: f.digest, Size: int64(len(content)), IsOutline: isOutline}
 		parts = append(parts, header.Append(nil), content)

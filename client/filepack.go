@@ -6,7 +6,10 @@ import (
 	"io"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
 	"dominion/blob"
+	"dominion/internal/sys/fileop"
 )
 
 const (
@@ -39,21 +42,19 @@ func (f localFile) readWhole(ctx context.Context) (*wholeFile, error) {
 }
 
 // readAhead reads the small files among the entries from first on, several at a time. It leaves out a file that gives
-// an error: the caller reads that one again, and reports errors in the manifest's order.
+// an error or has changed since the walk: the caller reads that one again, and reports errors in order.
 func (s *sender) readAhead(ctx context.Context, first int) (files [filesAhead]*wholeFile) {
 	var readers sync.WaitGroup
 	for reader := range readersAhead {
 		readers.Go(func() {
 			for i := first + reader; i < min(first+filesAhead, len(s.paths)); i += readersAhead {
-				// A file of /proc has no size, and may give its bytes only once.
-				if e := &s.m.Entries[i]; e.Size == 0 || e.Size > largestAhead {
+				e := &s.m.Entries[i]
+				if e.Type != blob.File || e.Size > largestAhead {
 					continue
 				}
-				if f, err := openLocalFile(s.paths[i]); err == nil {
-					if f.Size() <= largestAhead {
-						files[i-first], _ = f.readWhole(ctx)
-					}
-					f.Close()
+				data := fileop.ReadSmall(unix.AT_FDCWD, s.paths[i], e.Size, e.Mtime, make([]byte, e.Size+1))
+				if data != nil {
+					files[i-first] = &wholeFile{data: data, digest: sha256.Sum256(data), mtime: e.Mtime}
 				}
 			}
 		})
@@ -78,7 +79,8 @@ func (s *sender) addWhole(f *wholeFile, e *blob.Entry) {
 
 // closePack adds the current pack to the batch, or its files if they are too few.
 func (s *sender) closePack() {
-	digest, members := s.packer.Take().Digest, s.pack
+	taken := s.packer.Take()
+	members := s.pack
 	s.pack = nil
 	if len(members) < blob.MinPack {
 		for _, f := range members {
@@ -87,8 +89,7 @@ func (s *sender) closePack() {
 		return
 	}
 
-	pack := newOutgoing(digest, encodePack(members))
-	pack.members = members
+	pack := &outgoing{digest: taken.Digest, size: taken.Size, number: taken.Digest.UploadNumber(), members: members}
 	s.all += pack.size // The sizes in the pack count too.
 	for _, f := range members {
 		s.all -= f.size
@@ -96,13 +97,14 @@ func (s *sender) closePack() {
 	s.addToBatch(pack)
 }
 
-// encodePack returns the bytes of a pack, or its outline if the overlord has some of the files.
-func encodePack(members []*outgoing) (pack []byte) {
-	for _, f := range members {
-		if f.isPresent {
-			pack = append(blob.AppendPacked(pack, nil), f.digest[:]...)
+// encodePack returns the bytes of a pack, or its outline, which has digests for the files that the overlord has.
+func (f *outgoing) encodePack(isOutline bool) []byte {
+	pack := make([]byte, 0, f.size)
+	for _, member := range f.members {
+		if isOutline && member.isPresent {
+			pack = append(blob.AppendPacked(pack, nil), member.digest[:]...)
 		} else {
-			pack = blob.AppendPacked(pack, f.data)
+			pack = blob.AppendPacked(pack, member.data)
 		}
 	}
 	return pack

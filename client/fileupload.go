@@ -26,7 +26,7 @@ type outgoing struct {
 	isPresent bool   // isPresent reports whether the overlord has answered that it has the file.
 	wasAsked  bool   // wasAsked saves the next trySingle its question.
 
-	members []*outgoing // members are the files of a pack.
+	members []*outgoing // members are the files of a pack, which has no content or data until it is sent.
 	data    []byte      // data is the content, unless the file is too large for a batch.
 }
 
@@ -130,7 +130,11 @@ func (s *sender) finishUpload(ctx context.Context, f *outgoing) error {
 }
 
 func (s *sender) sendRest(ctx context.Context, f *outgoing) error {
-	rest := s.countFrom(f.arrived, io.NewSectionReader(f.content, f.arrived, f.size-f.arrived))
+	content := f.content
+	if f.members != nil {
+		content = bytes.NewReader(f.encodePack(false))
+	}
+	rest := s.countFrom(f.arrived, io.NewSectionReader(content, f.arrived, f.size-f.arrived))
 	route, body := "uploads", io.Reader(rest)
 	if s.takesBlocks && !s.c.Local() {
 		route, body = "blocks", s.shrink(rest)
