@@ -3,7 +3,11 @@
 package systemtest_test
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -149,7 +153,7 @@ func compareWithRsync(t *testing.T, files int) {
 		},
 	})
 	work := "`copy` of " + budget.FormatCount(files) + " new files of 600 bytes"
-	budget.Peers.Compare(t, work, took[0], "`rsync -a`", took[1], 1.5)
+	budget.Peers.Compare(t, work, took[0], "`rsync -a`", took[1], 1.3)
 	budget.Peers.Compare(t, work, took[0], "`rsync -a --fsync`", took[2], 1)
 
 	took = p.compare(comparison{rounds: 3, ways: []string{
@@ -158,10 +162,63 @@ func compareWithRsync(t *testing.T, files int) {
 	}})
 	budget.Peers.Compare(t, "the same with nothing changed", took[0], "`rsync -ac`", took[1], 2)
 
+	again := []string{"dominion copy tree0 m01:$PWD/to0.0", warmRsync + "-ac tree0/ m01:$PWD/to0.1"}
+	used := budget.Alternate(3, 2, func(way int) time.Duration { return p.measureCPU(again[way]) })
+	budget.Peers.Compare(t, "the same, processor time of all processes", used[0], "`rsync -ac`", used[1], 1.5)
+
 	took = p.compare(comparison{rounds: 3, check: "diff -r treeROUND TO.back/m01$PWD/treeROUND", ways: []string{
 		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
 	}})
 	budget.Peers.Compare(t, "`fetch` of that tree", took[0], "`rsync -a`", took[1], 2)
+}
+
+// measureCPU returns the processor time that a shell line costs, with that of the daemons and of what they start.
+func (p peers) measureCPU(line string) time.Duration {
+	const runs = 5 // The kernel reports the time of other processes in coarse ticks.
+	before := sumDescendantsCPU(p.t, os.Getpid())
+	ended := p.sh.run("-c", "set -e\n"+strings.Repeat(line+"\n", runs)).exits(0).cmd.ProcessState
+	time.Sleep(100 * time.Millisecond) // The far side of ssh ends after the command.
+	others := sumDescendantsCPU(p.t, os.Getpid()) - before
+	return (ended.UserTime() + ended.SystemTime() + others) / runs
+}
+
+// sumDescendantsCPU returns the processor time so far of the processes below one, and of their ended children.
+func sumDescendantsCPU(t *testing.T, pid int) (sum time.Duration) {
+	const tick = 10 * time.Millisecond
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, list := range lists {
+		children, _ := os.ReadFile(list) // A thread may have ended.
+		for text := range strings.FieldsSeq(string(children)) {
+			stat, err := os.ReadFile("/proc/" + text + "/stat")
+			if err != nil {
+				continue
+			}
+			afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+			for _, field := range afterName[11:15] { // They are utime, stime, cutime and cstime.
+				ticks, err := strconv.Atoi(field)
+				noError(t, err)
+				sum += time.Duration(ticks) * tick
+			}
+			child, _ := strconv.Atoi(text)
+			sum += sumDescendantsCPU(t, child)
+		}
+	}
+	return sum
+}
+
+func TestBenchSyncsOnABusyHost(t *testing.T) {
+	s := startSite(t, program.Today(t), 0)
+	agent := s.minion("m01")
+	s.await(1)
+	files := budget.Size(1000, 20)
+	s.root.shell().run("-c", makeTreeLine("tree", files)).exits(0)
+
+	_, syncs := s.traceBusyCopy(agent, "tree")
+	if syncs < files {
+		t.Fatalf("%d files cost only %d syncs, so something has written the dirty pages meanwhile", files, syncs)
+	}
+	what := "syncs of an agent for " + budget.FormatCount(files) + " new files, on a host with many dirty pages"
+	budget.Transfers.Number(t, what, float64(syncs), 1100)
 }
 
 func TestScaleCopyOfTree(t *testing.T) {

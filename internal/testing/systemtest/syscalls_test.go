@@ -3,6 +3,7 @@
 package systemtest_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,31 +22,89 @@ import (
 const runtimeCalls = "/^(futex|nanosleep|epoll_p?wait|restart_syscall|sched_.*|rt_sig.*|sigaltstack|tgkill|get[pt]id|" +
 	"madvise|mmap|munmap)$"
 
-// traceOrders returns the fewest system calls, and syncs, that the agent m01 makes for `run -- true`. Other orders cost
-// more if a neighbouring test has opened a port meanwhile, because the inventory saves that change.
-func (s *site) traceOrders(agent *daemon, orders int) (calls, syncs int) {
+var (
+	anyCall  = regexp.MustCompile(`(?m)^\d+ +\w+\(`)
+	syncCall = regexp.MustCompile(`(?m)^\d+ +\w*sync\w*\(`)
+)
+
+// trace returns the system calls that a daemon makes during some work.
+func (s *site) trace(d *daemon, work func()) string {
 	s.t.Helper()
 	needPrograms(s.t, "strace")
-	s.root.do("run m01 -- true")
-
 	file := filepath.Join(s.dir, "trace")
+	noError(s.t, os.RemoveAll(filepath.Join(s.dir, "strace.log"))) // An earlier one says "attached" too.
 	strace := s.process("strace", "strace", "--follow-forks", "--detach-on=execve", "--trace=!"+runtimeCalls,
-		"--output="+file, "--attach="+strconv.Itoa(agent.pid()))
+		"--output="+file, "--attach="+strconv.Itoa(d.pid()))
 	strace.awaitSaid("attached")
-	for range orders + 1 {
-		s.root.do("run m01 -- true")
-	}
+	work()
 	strace.signal(syscall.SIGTERM)
 	strace.code()
 
 	trace, err := os.ReadFile(file)
 	noError(s.t, err)
-	cycles := strings.Split(string(trace), `/true", ["true"]`) // Each is the end of one order and the start of the next.
+	return string(trace)
+}
+
+// traceBusyCopy returns the system calls, and syncs, that the agent m01 makes for the first copy of a tree, while the
+// host has too many dirty pages for a sync of a whole file system.
+func (s *site) traceBusyCopy(agent *daemon, tree string) (calls, syncs int) {
+	s.t.Helper()
+	const line = "head -c 64M /dev/zero >dirty && dominion copy $0 m01:$PWD/$0.copy && rm dirty"
+	trace := s.trace(agent, func() { s.root.shell().run("-c", line, tree).exits(0) })
+	flushes := len(syncCall.FindAllString(trace, -1)) - strings.Count(trace, " sync_file_range(")
+	return len(anyCall.FindAllString(trace, -1)), flushes
+}
+
+// checkCostOfSmallFiles counts the system calls for each file of a tree. The limits leave room for a neighbouring test
+// that makes the host quiet, and for the fixed costs of an order.
+func (s *site) checkCostOfSmallFiles(t *testing.T, agent *daemon) {
+	const files = 500
+	sh := s.root.shell()
+	sh.run("-c", fmt.Sprintf("mkdir tree && head -c %d /dev/urandom | split -b 600 - tree/", 600*files)).exits(0)
+	check := func(what string, count int, most float64) {
+		t.Helper()
+		each := float64(count) / files
+		t.Logf("%s: %.2f for each file", what, each)
+		if each > most || each == 0 {
+			t.Errorf("%s: %.2f for each file; want some, and at most %g", what, each, most)
+		}
+	}
+	countCalls := func(line string) int {
+		trace := s.trace(agent, func() { sh.run("-c", line).exits(0) })
+		return len(anyCall.FindAllString(trace, -1))
+	}
+
+	calls, syncs := s.traceBusyCopy(agent, "tree")
+	check("the agent's calls for a new tree", calls, 22)
+	check("the agent's syncs on a busy host", syncs, 1.1)
+
+	const again = "dominion copy tree m01:$PWD/tree.copy"
+	check("the agent's calls for an unchanged tree", countCalls(again), 7.5)
+	sh.run("-c", `strace --follow-forks --output=own --trace="!$0" `+again, runtimeCalls).exits(0)
+	own, err := os.ReadFile(filepath.Join(s.dir, "own"))
+	noError(t, err)
+	check("the command's calls for an unchanged tree", len(anyCall.FindAll(own, -1)), 7.5)
+
+	const fetch = "dominion fetch m01:$PWD/tree back"
+	sh.run("-c", fetch).exits(0)
+	check("the agent's calls for an unchanged fetch", countCalls(fetch), 16)
+}
+
+// traceOrders returns the fewest system calls, and syncs, that the agent m01 makes for `run -- true`. Other orders cost
+// more if a neighbouring test has opened a port meanwhile, because the inventory saves that change.
+func (s *site) traceOrders(agent *daemon, orders int) (calls, syncs int) {
+	s.t.Helper()
+	s.root.do("run m01 -- true")
+	trace := s.trace(agent, func() {
+		for range orders + 1 {
+			s.root.do("run m01 -- true")
+		}
+	})
+	cycles := strings.Split(trace, `/true", ["true"]`) // Each is the end of one order and the start of the next.
 	if len(cycles) != orders+2 {
 		s.t.Fatalf("the trace shows %d orders; want %d: %.3000s", len(cycles)-1, orders+1, trace)
 	}
 
-	anyCall, syncCall := regexp.MustCompile(`(?m)^\d+ +\w+\(`), regexp.MustCompile(`(?m)^\d+ +\w*sync\w*\(`)
 	var allCalls, allSyncs []int
 	for _, cycle := range cycles[1 : orders+1] {
 		allCalls = append(allCalls, len(anyCall.FindAllString(cycle, -1)))
@@ -54,7 +113,7 @@ func (s *site) traceOrders(agent *daemon, orders int) (calls, syncs int) {
 	return slices.Min(allCalls), slices.Min(allSyncs)
 }
 
-func TestFleetOrderCostsTheAgentFewSystemCalls(t *testing.T) {
+func TestFleetOrdersAndSmallFilesCostFewSystemCalls(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	s.config = s.write("minion.yaml", "inventory_skip: [packages, updates]")
@@ -66,6 +125,7 @@ func TestFleetOrderCostsTheAgentFewSystemCalls(t *testing.T) {
 	if syncs != 2 {
 		t.Errorf("an order costs %d syncs; want one for its start and one for its result", syncs)
 	}
+	s.checkCostOfSmallFiles(t, agent)
 
 	var root unix.Statfs_t
 	noError(t, unix.Statfs("/", &root))

@@ -23,7 +23,7 @@
 //   - bytes that the top reads in a delegated order: TestTopReadsLittleForEachMachineBelowASubOverlord
 //   - round trips of map build: TestBuildAsksManySubOverlordsAtOnce
 //   - syncs of an agent's journal: TestJobCostsTwoSyncs
-//   - system calls and syncs of an agent's order: TestFleetOrderCostsTheAgentFewSystemCalls
+//   - system calls and syncs of an order, and of a small file: TestFleetOrdersAndSmallFilesCostFewSystemCalls
 //   - writes for a job's results: TestResultsAreStoredInFewWritesAndWatchersHearOfEach
 //   - statements in such a write: TestManyResultsNeedNoMoreStatementsThanOne
 //   - statements of a search, at two sizes: TestSearchNeedsNoMoreStatementsInALongerHistory
