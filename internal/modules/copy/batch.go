@@ -55,7 +55,7 @@ func (p *putter) writeBatch(unfinished int) error {
 		return nil
 	}
 	err := p.startCommit()
-	for err == nil && len(p.committing) > unfinished {
+	for err == nil && len(p.underWay) > unfinished {
 		err = p.finishOldestBatch(nil)
 	}
 	return err
@@ -82,7 +82,7 @@ func (p *putter) startCommit() error {
 			added[i].isWritten = err == nil
 		}
 	})
-	p.committing = append(p.committing, b)
+	p.underWay = append(p.underWay, b)
 	p.batch = &batch{mostOpen: b.mostOpen}
 	return nil
 }
@@ -90,7 +90,7 @@ func (p *putter) startCommit() error {
 // finishOldestBatch records the files of a batch. It writes those that have failed singly, unless an error has ended
 // the call. It returns that error.
 func (p *putter) finishOldestBatch(ending error) error {
-	b := p.committing[0]
+	b := p.underWay[0]
 	b.commit.Wait()
 	for _, f := range b.files {
 		if f.isWritten {
@@ -112,6 +112,6 @@ func (p *putter) finishOldestBatch(ending error) error {
 	for _, l := range b.left {
 		p.closeLevel(l, ending == nil)
 	}
-	p.committing = slices.Delete(p.committing, 0, 1)
+	p.underWay = slices.Delete(p.underWay, 0, 1)
 	return ending
 }

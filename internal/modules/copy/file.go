@@ -170,7 +170,7 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 
 // write rewrites a file.
 func (p *putter) write(at *place.Place, c change) error {
-	for _, b := range p.committing { // Until then, both versions of their files take room.
+	for _, b := range p.underWay { // Until then, both versions of their files take room.
 		b.commit.Wait()
 	}
 	draft, err := p.writeDraft(at, c.entry, c.verified)

@@ -32,7 +32,7 @@ type putter struct {
 	buf   []byte
 	batch *batch // It is nil if each file is written when the walk meets it.
 
-	committing []*batch // committing has the full batches that are not finished, the oldest first.
+	underWay []*batch // underWay has the full batches that are not finished, the oldest first.
 
 	source *download.Source
 	ahead  lookahead
@@ -206,7 +206,7 @@ func (p *putter) missing(e *blob.Entry) error {
 // leave finishes the directories from stack[n] on, as soon as no file waits.
 func (p *putter) leave(n int) {
 	for _, l := range slices.Backward(p.stack[n:]) {
-		if p.batch != nil && len(p.batch.files)+len(p.committing) > 0 {
+		if p.batch != nil && len(p.batch.files)+len(p.underWay) > 0 {
 			p.batch.left = append(p.batch.left, l)
 		} else {
 			p.closeLevel(l, true)
@@ -217,7 +217,7 @@ func (p *putter) leave(n int) {
 
 // closeAll closes the directories that an error has left open.
 func (p *putter) closeAll() {
-	for len(p.committing) > 0 {
+	for len(p.underWay) > 0 {
 		_ = p.finishOldestBatch(context.Canceled) // The call has its error already.
 	}
 	if p.batch != nil {
@@ -327,7 +327,7 @@ func (p *putter) reportProgress(now bool) {
 	}
 	p.told = time.Now()
 	done := Progress{Have: p.have, Files: p.walked}
-	for _, b := range slices.Concat(p.committing, []*batch{p.batch}) {
+	for _, b := range slices.Concat(p.underWay, []*batch{p.batch}) {
 		if b != nil {
 			done.Have = max(done.Have-b.bytes, 0)
 			done.Files = max(done.Files-len(b.files), 0)

@@ -58,7 +58,8 @@ func SyncAllOr(files []*os.File, syncOne func(i int) error) []error {
 			continue
 		}
 		group.Go(func() error {
-			if err := syncOne(i); !info.IsDir() || !errors.Is(err, syscall.EINVAL) { // Some file systems sync no directory.
+			err := syncOne(i)
+			if !info.IsDir() || !errors.Is(err, syscall.EINVAL) { // Some file systems sync no directory.
 				errs[i] = err
 			}
 			return nil
