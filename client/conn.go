@@ -50,12 +50,22 @@ const (
 
 // Endpoint locates an overlord. State selects one on this host. Overlord or Context selects one through an
 // operator's context. With none of them, Dial uses the socket in DefaultState if this user can see it, and
-// otherwise the current context.
+// otherwise the current context. So a zero Endpoint ignores DOMINION_STATE and DOMINION_CONTEXT; see [EndpointFromEnv].
 type Endpoint struct {
 	State    string // state directory of an overlord on this host
 	Overlord string // host:port; also selects the context, unless Context is set
 	Context  string // name of an operator's context
 	Contexts string // directory of the contexts; empty: ContextsDir()
+}
+
+// EndpointFromEnv returns the overlord that the dominion command uses if it gets no flag: the one whose state directory
+// is in DOMINION_STATE, or else the one of the context in DOMINION_CONTEXT. If that context does not exist, [Dial]
+// fails. With neither variable, the Endpoint is zero.
+func EndpointFromEnv() Endpoint {
+	if state := os.Getenv("DOMINION_STATE"); state != "" {
+		return Endpoint{State: state}
+	}
+	return Endpoint{Context: os.Getenv("DOMINION_CONTEXT")}
 }
 
 // Conn is a connection to an overlord's API. The services return *call.Error. It is safe for concurrent

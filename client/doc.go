@@ -1,7 +1,7 @@
 // Package client gives orders to a fleet through its overlord. The dominion
 // command does everything through it, and so can any Go program:
 //
-//	conn, err := client.Dial(ctx, client.Endpoint{})
+//	conn, err := client.Dial(ctx, client.EndpointFromEnv())
 //	if err != nil { … }
 //	defer conn.Close()
 //	conn.OnNotice(func(message string) { log.Print(message) })
@@ -17,7 +17,25 @@
 //		fmt.Println(r.Machine, r.Status(), string(r.Output))
 //	}
 //
+// # The ten calls that matter
+//
+// Most programs need only these. The other names of the package serve the dominion command.
+//
+//   - [EndpointFromEnv] picks the fleet that the dominion command would use.
+//   - [Dial] connects to its overlord.
+//   - [Conn.Delegates] says whether the command's orders reach the machines below sub-overlords.
+//   - [Conn.Target] chooses the machines, and has the options of an order.
+//   - [Client.Call] gives the order to call one method.
+//   - [Job.Results] yields each machine's result as it arrives.
+//   - [Conn.Send] uploads the files for a copy. It has an example.
+//   - [Conn.ParseSteps] reads and checks a list of steps.
+//   - [Client.RunSteps] runs such a list now.
+//   - [Client.SetSchedule] lets the machines run it repeatedly. It has an example.
+//
 // # Where the overlord is
+//
+// [EndpointFromEnv] obeys DOMINION_STATE and DOMINION_CONTEXT, as the command does. A zero [Endpoint]
+// ignores both, so it can mean another fleet than the one that your shell uses.
 //
 // On the overlord's own host, root uses the socket in the state directory and signs with the key
 // kept there. From anywhere else an operator uses a context, which "dominion login" creates. It

@@ -15,7 +15,7 @@ import (
 
 // Options configure how a client reaches the overlord and gives its orders.
 type Options struct {
-	Endpoint // the overlord's location; zero: the defaults of Dial
+	Endpoint // the overlord's location; zero: the defaults of Dial, not those of EndpointFromEnv
 
 	Exclude string        // expression of machines to leave out; empty: none
 	Limit   int           // refuse more machines than this, counted after all filters; zero: no limit

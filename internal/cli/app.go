@@ -160,10 +160,7 @@ func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []s
 func (a *App) Endpoint() client.Endpoint {
 	e := client.Endpoint{State: a.State, Overlord: a.Overlord, Context: a.Context}
 	if e == (client.Endpoint{}) {
-		e.State = a.Getenv("DOMINION_STATE")
-	}
-	if e == (client.Endpoint{}) {
-		e.Context = a.Getenv("DOMINION_CONTEXT")
+		return client.EndpointFromEnv()
 	}
 	return e
 }

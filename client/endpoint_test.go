@@ -1,0 +1,52 @@
+package client_test
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"testing"
+
+	"dominion/client"
+)
+
+func TestEnvironmentPicksTheFleet(t *testing.T) {
+	for _, tt := range []struct {
+		state, context string
+		want           client.Endpoint
+	}{
+		{},
+		{state: "/srv/staging", want: client.Endpoint{State: "/srv/staging"}},
+		{context: "staging", want: client.Endpoint{Context: "staging"}},
+		{state: "/srv/staging", context: "other", want: client.Endpoint{State: "/srv/staging"}},
+	} {
+		t.Setenv("DOMINION_STATE", tt.state)
+		t.Setenv("DOMINION_CONTEXT", tt.context)
+		if got := client.EndpointFromEnv(); got != tt.want {
+			t.Errorf("EndpointFromEnv() with %q and %q = %+v; want %+v", tt.state, tt.context, got, tt.want)
+		}
+	}
+}
+
+func TestMissingContextInEnvironmentIsAnError(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	t.Setenv("DOMINION_STATE", "")
+	t.Setenv("DOMINION_CONTEXT", "staging")
+	if _, err := client.Dial(t.Context(), client.EndpointFromEnv()); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("Dial() = %v; want the error of a missing context", err)
+	}
+}
+
+// Dial sends nothing, so this test reaches no overlord of the host.
+func TestZeroEndpointIgnoresTheEnvironment(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	t.Setenv("DOMINION_STATE", t.TempDir())
+	t.Setenv("DOMINION_CONTEXT", "staging")
+	conn, err := client.Dial(t.Context(), client.Endpoint{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if want := filepath.Join(client.DefaultState, client.Socket); conn.Where() != want {
+		t.Errorf("Where() = %q; want %q", conn.Where(), want)
+	}
+}
