@@ -46,24 +46,40 @@ class Answer:
         """Whether the method succeeded."""
         return self.status == "answered"
 
+    @property
+    def stdout(self) -> str:
+        r"""A command's standard output, or "" if there is none. A byte that is not UTF-8 is written like \xe9."""
+        return _read_output(self.result, "stdout")
+
+    @property
+    def stderr(self) -> str:
+        """A command's standard error, in the same form as stdout."""
+        return _read_output(self.result, "stderr")
+
 
 class Answers(Iterator[Answer]):
     """The answers to one order, as they come. Each machine has exactly one."""
 
     def __init__(self, source: Generator[Answer, None, None]) -> None:
         self._source = source
+        self._missing: dict[str, str] = {}  # the reasons, by machine
         self._first = next(source, None)  # gives the order now, even if nobody iterates
 
     def __next__(self) -> Answer:
         first, self._first = self._first, None
-        return first or next(self._source)
+        answer = first or next(self._source)
+        if not answer.ok or answer.cut:
+            self._missing[answer.machine] = answer.reason or "the result was not kept"
+        return answer
 
     def results(self) -> dict[str, Any]:
-        """Wait for the remaining results, and return them by machine. Raise Incomplete if one is missing."""
+        """Wait for the remaining results, and return them by machine.
+
+        Raise Incomplete if any machine has failed or lacks its result, even if its answer was read before.
+        """
         answers = sorted(self, key=lambda a: a.machine)
-        missing = [f"{a.machine}: {a.reason or 'the result was not kept'}" for a in answers if not a.ok or a.cut]
-        if missing:
-            raise Incomplete("; ".join(missing))
+        if self._missing:
+            raise Incomplete("; ".join(f"{machine}: {reason}" for machine, reason in sorted(self._missing.items())))
         return {a.machine: a.result for a in answers}
 
     def close(self) -> None:
@@ -235,6 +251,15 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
         raise kind(text or f"dominion ended with status {status}")
     for line in filter(None, _SUMMARY.sub("", text).splitlines()):
         warnings.warn(line, stacklevel=4)
+
+
+def _read_output(result: object, key: str) -> str:
+    """Return an output as text. The result stays unchanged, because scripts tell the two forms apart by its keys."""
+    if not isinstance(result, dict):
+        return ""
+    value = result.get(key, "")
+    encoded = value.get("base64") if isinstance(value, dict) else result.get(f"{key}_base64")  # check.run has the first
+    return base64.b64decode(encoded).decode(errors="backslashreplace") if encoded else str(value)
 
 
 def _read_steps(steps: Steps) -> tuple[str, bytes]:
