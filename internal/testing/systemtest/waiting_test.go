@@ -304,6 +304,17 @@ func (c change) outcome(k recheck.Kind) string {
 	return "`" + c.code + "`"
 }
 
+// rowTitle names the row of the manual's table. Changes that follow one rule share a row.
+func (c change) rowTitle() string {
+	switch {
+	case c.code == "revoked":
+		return "revocation"
+	case c.code == "denied" && c.outcome(recheck.Rule) == "stops":
+		return "lost right"
+	}
+	return c.title
+}
+
 // Every kind of work meets every change of a ground, on machines in every place. Each change has one fleet.
 func TestFleetWaitingWork(t *testing.T) {
 	t.Parallel()
@@ -341,11 +352,13 @@ func TestFleetWaitingTableIsWhole(t *testing.T) {
 		}
 		table += "\n" + rule + "\n"
 		for _, c := range changes {
-			table += "| " + c.title + " |"
+			row := "| " + c.rowTitle() + " |"
 			for _, k := range kinds {
-				table += " " + c.outcome(k) + " |"
+				row += " " + c.outcome(k) + " |"
 			}
-			table += "\n"
+			if !strings.Contains(table, row) { // A change that breaks its rule gets a second row, which the page lacks.
+				table += row + "\n"
+			}
 		}
 		if err != nil || !strings.Contains(string(page), "\n\n"+table+"\n") {
 			t.Errorf("docs/reference/waiting.md (%v) lacks this table:\n%s", err, table)
