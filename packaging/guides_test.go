@@ -116,6 +116,8 @@ func guides() []page {
 		path:  "docs/provision/first-boot.md",
 		on:    "spare",
 		night: true,
+		// This host has the package, and the page has the paths of make install.
+		before: "sudo mkdir -p /usr/local/share/doc; sudo ln -s /usr/share/doc/dominion /usr/local/share/doc/",
 		notes: map[string]note{
 			"--variant":  {by: "copyDebian, outside the test's network", first: copyDebian},
 			"[Match]":    {after: `sudo cp "$WORK"/block /srv/chroots/debian13/etc/systemd/network/dhcp.network`},

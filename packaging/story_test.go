@@ -40,7 +40,7 @@ func firstDay() []page {
 		after: `cd "$WORK"; dominion pin >pin`,
 		notes: map[string]note{
 			"make install":   {after: "echo >>/usr/local/bin/dominion"}, // so the package is another version, to upgrade to
-			"setup overlord": {install: "web1 web2"},
+			"setup overlord": {first: checkInstalledFiles, install: "web1 web2"},
 			"dominion ping":  {says: "web[1,2] (2): alive"},
 			"sudo func '*'":  {says: "[ ok ... ] web2"},
 			"map -o -v":      {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},
@@ -227,8 +227,7 @@ func dailyWork() []page {
 		},
 	}, {
 		path: "docs/operate/monitoring.md",
-		before: `cp contrib/checks/check_certificate .
-			openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=shop.example.org -days 14 -keyout shop.key -out shop.pem
+		before: `openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=shop.example.org -days 14 -keyout shop.key -out shop.pem
 			dominion copy shop.pem 'web*:/etc/ssl/'`,
 		after: "rm -r /etc/dominion/hooks.d/{event,sign}",
 		notes: map[string]note{
@@ -373,7 +372,9 @@ func networkBoot() []page {
 	}, {
 		path: "docs/provision/nodescript.md",
 		notes: map[string]note{
-			"I am":    {after: "cp block 10-greet"},
+			"I am": {after: "cp block 10-greet"},
+			"service.enable": {after: `web1$ until journalctl -u dominion-provisiond | grep 'I am web1'; do sleep 0.2; done
+				web1$ systemctl -q disable --now dominion-provisiond`},
 			"20-trap": {by: "TestDocs in internal/provision/nodescript"},
 			"30-good": {by: "TestDocs in internal/provision/nodescript"},
 		},
@@ -461,9 +462,11 @@ func largerFleets() []page {
 		notes: map[string]note{"map show  ": {says: "site1"}},
 	}, {
 		path:   "docs/security/access.md",
-		before: "ci1$ PIN=$(cat pin)",
-		after:  "db1$ systemctl stop web9\nrm token",
+		before: "web2$ PIN=$(cat pin)",
+		after:  "db1$ systemctl stop web9\nweb2$ dominion logout\nrm token",
 		notes: map[string]note{
+			// Puppet gives a command no HOME.
+			"refreshonly":     {on: "web2", says: "web1", after: `env -i PATH=/usr/local/bin $(grep -o 'dominion call[a-z0-9. ]*' block)`},
 			"--to token":      {after: "rm token"},
 			"cert revoke":     {says: "would revoke"},
 			"machines remove": {says: "removed web9"},

@@ -25,7 +25,8 @@ func TestUninstallFromAfar(t *testing.T) {
 	server.exits(1, "sudo /usr/share/doc/dominion/contrib/uninstall/uninstall.sh", "this host has an overlord")
 	plain.run("sudo dominion status --bundle b.tar.gz; sudo tar -xzOf b.tar.gz", `"msg":`, "ActiveState=active")
 
-	server.run("sudo " + blockWith(t, page, "dominion script"))
+	// This server has the package.
+	server.run("sudo " + strings.Replace(blockWith(t, page, "dominion script"), "/usr/local/share/", "/usr/share/", 1))
 	for _, m := range []machine{plain, packaged} {
 		m.await(`! sudo find /usr/bin/dominion /usr/local/bin/dominion /var/lib/dominion/minion \
 			/etc/dominion/minion.yaml /etc/systemd/system/dominion-minion.service 2>/dev/null | grep -q .`)

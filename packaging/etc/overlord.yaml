@@ -11,7 +11,7 @@
 # Default: the host's main IP address.
 #address: dc1.example.org
 
-# The state directory, with keys and data. Back this directory up: it has the fleet's root key.
+# The state directory, with keys and data. It has the fleet's root key, so save it with dominion backup.
 #state: /var/lib/dominion/overlord
 
 # A PostgreSQL database to use instead of the SQLite file. Put its password into /root/.pgpass.
