@@ -466,7 +466,10 @@ func largerFleets() []page {
 		after:  "db1$ systemctl stop web9\nweb2$ dominion logout\nrm token",
 		notes: map[string]note{
 			// Puppet gives a command no HOME.
-			"refreshonly":     {on: "web2", says: "web1", after: `env -i PATH=/usr/local/bin $(grep -o 'dominion call[a-z0-9. ]*' block)`},
+			"refreshonly": {
+				on: "web2", says: "web1",
+				after: `env -i PATH=/usr/local/bin $(grep -o 'dominion call[a-z0-9. ]*' block)`,
+			},
 			"--to token":      {after: "rm token"},
 			"cert revoke":     {says: "would revoke"},
 			"machines remove": {says: "removed web9"},

@@ -254,7 +254,7 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
 
 
 def _read_output(result: object, key: str) -> str:
-    """Return an output as text. The result stays unchanged, because scripts tell the two forms apart by its keys."""
+    """Return an output as text. The result stays unchanged, because scripts test which of the keys it has."""
     if not isinstance(result, dict):
         return ""
     value = result.get(key, "")
