@@ -25,6 +25,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/internal/sys/sockets"
+	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/sshagent"
 	"dominion/internal/wire/answer"
@@ -63,10 +64,8 @@ type Endpoint struct {
 // is in DOMINION_STATE, or else the one of the context in DOMINION_CONTEXT. If that context does not exist, [Dial]
 // fails. With neither variable, the Endpoint is zero.
 func EndpointFromEnv() Endpoint {
-	if state := os.Getenv("DOMINION_STATE"); state != "" {
-		return Endpoint{State: state}
-	}
-	return Endpoint{Context: os.Getenv("DOMINION_CONTEXT")}
+	state, name := input.ChooseFleet(os.Getenv)
+	return Endpoint{State: state, Context: name}
 }
 
 // Conn is a connection to an overlord's API. The services return *call.Error. It is safe for concurrent

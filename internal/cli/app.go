@@ -19,6 +19,7 @@ import (
 	"dominion/client"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/mapchoice"
@@ -160,7 +161,7 @@ func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []s
 func (a *App) Endpoint() client.Endpoint {
 	e := client.Endpoint{State: a.State, Overlord: a.Overlord, Context: a.Context}
 	if e == (client.Endpoint{}) {
-		return client.EndpointFromEnv()
+		e.State, e.Context = input.ChooseFleet(a.Getenv)
 	}
 	return e
 }
