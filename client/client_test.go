@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -293,6 +294,35 @@ func TestEventsOfEveryKind(t *testing.T) {
 	}
 	if !f.calls[0].GetStream() {
 		t.Error("live output was not asked for")
+	}
+}
+
+func TestLargeOutputComesInPiecesOf32KiB(t *testing.T) {
+	f := newFake(t, "web1")
+	large := live("web1", "stdout")
+	large.GetOutput().Data = []byte(strings.Repeat("0123456", 10_000))
+	large.GetOutput().Dropped = 3
+	f.events = func(_ *apipb.CallRequest, send func(*apipb.CallEvent) error) error {
+		return errors.Join(send(large), send(live("web1", "stdout")), send(closed(&apipb.Counts{Targeted: 1})))
+	}
+	job, err := newClient(t, f, "web1", client.Options{Stream: true}).Call(t.Context(), "test.ping", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer job.Close()
+
+	var pieces, data string
+	for e := range job.Events() {
+		if o, ok := e.(*client.Output); ok {
+			pieces += fmt.Sprintf("%d+%d ", o.Dropped, len(o.Data))
+			data += string(o.Data)
+		}
+	}
+	if want := "3+32768 0+32768 0+4464 0+1 "; pieces != want || data != string(large.GetOutput().Data)+"x" {
+		t.Errorf("dropped and delivered bytes are %q; want %q, in their order", pieces, want)
+	}
+	if !f.calls[0].GetLargeOutput() {
+		t.Error("large events were not asked for")
 	}
 }
 

@@ -194,6 +194,7 @@ func (j *Job) Events() iter.Seq2[Event, error] {
 				yield(nil, err)
 				return
 			}
+			e = j.splitOutput(e)
 			j.turns.Add(1)
 			last := e != nil && !yield(e, nil) || j.isLast(e)
 			if j.turns.Add(1); last {
@@ -201,6 +202,19 @@ func (j *Job) Events() iter.Seq2[Event, error] {
 			}
 		}
 	}
+}
+
+// splitOutput keeps the limit of Output.Data, which the overlord's events may exceed. The rest comes next.
+func (j *Job) splitOutput(e Event) Event {
+	const most = 32 << 10
+	o, isOutput := e.(*Output)
+	if !isOutput || len(o.Data) <= most {
+		return e
+	}
+	rest := &Output{Machine: o.Machine, Stream: o.Stream, Data: o.Data[most:]}
+	j.first = slices.Insert(j.first, 0, Event(rest))
+	o.Data = o.Data[:most:most]
+	return o
 }
 
 func (j *Job) isLast(e Event) bool {

@@ -116,7 +116,7 @@ func (o *Options) checkSupported(ctx context.Context, conn *Conn) error {
 func (o *Options) newCallRequest() *apipb.CallRequest {
 	return &apipb.CallRequest{
 		Stream: o.Stream, Wait: o.Wait > 0, Delegate: o.Delegate, Comment: o.Comment,
-		DuringMaintenance: o.DuringMaintenance,
+		DuringMaintenance: o.DuringMaintenance, LargeOutput: o.Stream,
 	}
 }
 

@@ -2850,6 +2850,7 @@ type CallRequest struct {
 	Comment           string `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                                               // the operator's comment, at most 256 bytes; the signature does not cover it
 	DuringMaintenance bool   `protobuf:"varint,15,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance get the call too
 	Evidence          []byte `protobuf:"bytes,16,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // for a fleet with a roster: the operator's personal signature, and the approvals
+	LargeOutput       bool   `protobuf:"varint,17,opt,name=large_output,json=largeOutput,proto3" json:"large_output,omitempty"`                   // with stream: the caller accepts up to 256 KiB of output in one event
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2994,6 +2995,13 @@ func (x *CallRequest) GetEvidence() []byte {
 		return x.Evidence
 	}
 	return nil
+}
+
+func (x *CallRequest) GetLargeOutput() bool {
+	if x != nil {
+		return x.LargeOutput
+	}
+	return false
 }
 
 type RollOutRequest struct {
@@ -3915,7 +3923,7 @@ type Output struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
 	Stream        string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`    // "stdout", "stderr"
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`        // at most 256 KiB
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`        // at most 32 KiB, or 256 KiB if the request had large_output
 	Dropped       uint64                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"` // the number of bytes that were left out before data
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9635,7 +9643,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12 \n" +
 	"\vunreachable\x18\x04 \x01(\x04R\vunreachable\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askipped\"\xb4\x03\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\"\xd7\x03\n" +
 	"\vCallRequest\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -9654,7 +9662,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x03map\x18\r \x01(\fR\x03map\x12\x18\n" +
 	"\acomment\x18\x0e \x01(\tR\acomment\x12-\n" +
 	"\x12during_maintenance\x18\x0f \x01(\bR\x11duringMaintenance\x12\x1a\n" +
-	"\bevidence\x18\x10 \x01(\fR\bevidence\"T\n" +
+	"\bevidence\x18\x10 \x01(\fR\bevidence\x12!\n" +
+	"\flarge_output\x18\x11 \x01(\bR\vlargeOutput\"T\n" +
 	"\x0eRollOutRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\"^\n" +

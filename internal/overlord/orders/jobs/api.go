@@ -69,6 +69,7 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 		return err
 	}
 	defer run.WatcherLeft()
+	run.takesLargeOutput.Store(req.GetLargeOutput())
 	jm.access.Shares.NoteOrder(p.Operator)
 	if open != nil {
 		open.Release() // Table counts the order from now on

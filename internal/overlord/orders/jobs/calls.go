@@ -53,6 +53,8 @@ type Running struct {
 
 	redactedBy atomic.Pointer[redactor] // This is set if audit redact met the job open.
 
+	takesLargeOutput atomic.Bool // takesLargeOutput reports whether the watcher has asked for it. No parent does.
+
 	live     chan<- *apipb.Output // to the one watcher of live output
 	copied   files.Copies         // files that its machines may read; nil: none
 	gone     chan struct{}        // closed when the watcher leaves; output is dropped from then on
@@ -199,7 +201,7 @@ func (r *Running) forward(machine string, st *session.Stream) {
 	defer r.jm.forwarding.Add(-1)
 	for {
 		waiting := st.AwaitData()
-		buf := make([]byte, max(min(waiting, r.jm.limitOutputEvent()), 1)) // An empty Read would not report the end.
+		buf := make([]byte, max(min(waiting, r.limitOutputEvent()), 1)) // An empty Read would not report the end.
 		n, err := st.Read(buf)
 		if n > 0 {
 			r.pass(&apipb.Output{Machine: machine, Stream: st.Name(), Data: buf[:n]})
@@ -214,9 +216,9 @@ func (r *Running) forward(machine string, st *session.Stream) {
 }
 
 // limitOutputEvent returns how many bytes of live output the next event may have. Large events save processor time, but
-// each stream holds a few of them while its watcher is slow, and a parent refuses them.
-func (jm *Manager) limitOutputEvent() int {
-	if jm.Parent != nil || jm.forwarding.Load() > fewStreams {
+// each stream holds a few of them while its watcher is slow.
+func (r *Running) limitOutputEvent() int {
+	if !r.takesLargeOutput.Load() || r.jm.forwarding.Load() > fewStreams {
 		return outputChunk
 	}
 	return largeOutputChunk

@@ -3,7 +3,6 @@ package jobs
 import (
 	"encoding/json"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/overlord/shared/core"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
@@ -117,10 +115,10 @@ func TestMachineMayOpenEachStreamOnceWhileItsAnswerIsAwaited(t *testing.T) {
 	})
 }
 
-func TestOutputEventsAreLargeOnlyForFewStreamsAtTheTop(t *testing.T) {
+func TestOutputEventsAreLargeOnlyOnRequestAndForFewStreams(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		m1, live := g.connect("m1"), make(chan *apipb.Output)
-		g.startLive(order{to: "m1", stream: true}, live)
+		r := g.startLive(order{to: "m1", stream: true}, live)
 		st := m1.send("stdout", "")
 		measureLargest := func() (largest int) {
 			const size = 2 << 20
@@ -134,6 +132,10 @@ func TestOutputEventsAreLargeOnlyForFewStreamsAtTheTop(t *testing.T) {
 			return largest
 		}
 
+		if got := measureLargest(); got != outputChunk {
+			t.Errorf("unasked, a stream has events of up to %d bytes; want %d", got, outputChunk)
+		}
+		r.takesLargeOutput.Store(true)
 		if got := measureLargest(); got <= outputChunk || got > largeOutputChunk {
 			t.Errorf("alone, a stream has events of up to %d bytes", got)
 		}
@@ -142,11 +144,6 @@ func TestOutputEventsAreLargeOnlyForFewStreamsAtTheTop(t *testing.T) {
 			t.Errorf("among many, a stream has events of up to %d bytes; want %d", got, outputChunk)
 		}
 	})
-
-	sub := &Manager{Core: &core.Core{Parent: new(core.Parent)}}
-	if got := sub.limitOutputEvent(); got != outputChunk {
-		t.Errorf("a sub-overlord makes events of %d bytes, and a parent takes only %d", got, outputChunk)
-	}
 }
 
 func TestCallIsNotSentOnASessionThatCannotBeUsed(t *testing.T) {
