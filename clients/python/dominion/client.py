@@ -40,6 +40,7 @@ class Answer:
     result: Any  # as "dominion modules METHOD" describes it; None if there is none
     cut: int = 0  # bytes of the result that the overlord did not keep
     warning: str = ""  # what the machine warns of; it is also raised as a Python warning after the last answer
+    code: str = ""  # the kind of failure, such as "no session"; unlike reason, it is never reworded
 
     @property
     def ok(self) -> bool:
@@ -295,7 +296,8 @@ def _follow(words: list[str], arguments: bytes) -> Generator[Answer, None, None]
                     doc = json.loads(line)
                     cut = doc.get("cut", 0)
                     warning = doc.get("warning", "")
-                    yield Answer(doc["machine"], doc["status"], doc["reason"], doc["result"], cut, warning)
+                    code = doc.get("code", "")
+                    yield Answer(doc["machine"], doc["status"], doc["reason"], doc["result"], cut, warning, code)
             status = child.wait()
         finally:
             child.kill()  # a gentler signal would cancel the job

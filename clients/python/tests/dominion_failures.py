@@ -17,4 +17,4 @@ print([a.stdout for a in answers], answers.results())
 for script in r"printf 'caf\351'; printf plain >&2", r"printf plain; printf '\377' >&2; exit 1":
     (answer,) = fleet.call("top-1", "command.shell", {"script": script})
     print(answer.ok, answer.stdout, answer.stderr, sorted(key for key in answer.result if key.startswith("std")))
-print([(a.status, a.stdout) for a in fleet.call("top-1,gone", "test.ping") if not a.ok])
+print([(a.status, a.code, a.stdout) for a in fleet.call("top-1,gone", "test.ping") if not a.ok])
