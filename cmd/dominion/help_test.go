@@ -79,6 +79,60 @@ func TestMainHelpFitsOneScreenAndNamesEachCommandOnce(t *testing.T) {
 	}
 }
 
+// printMain returns the standard output of a command line that succeeds.
+func printMain(t *testing.T, words ...string) string {
+	t.Helper()
+	var out strings.Builder
+	a := newApp()
+	a.Width = func() int { return 80 }
+	a.Stdout.Reset(&out)
+	if code := a.Main(t.Context(), words); code != 0 {
+		t.Fatalf("%s exits with %d", words, code)
+	}
+	return out.String()
+}
+
+func TestShortHelpFitsOneScreenAndNamesEachFlag(t *testing.T) {
+	tooWide := regexp.MustCompile(`.{81}`)
+	for _, c := range visible(newApp().Root())[1:] {
+		if c.DisableFlagParsing { // It has the options of an older program.
+			continue
+		}
+		report := reporter(t, c.CommandPath())
+		help := printMain(t, append(strings.Fields(c.CommandPath())[1:], "-h")...)
+		if strings.Count(help, "\n") > 40 || tooWide.MatchString(help) {
+			report("-h should fit 40 lines of 80 columns:\n%s", help)
+		}
+
+		wanted := []string{c.Short, c.CommandPath() + " --help"}
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden {
+				wanted = append(wanted, "--"+f.Name)
+			}
+		})
+		for _, sub := range c.Commands() {
+			if !sub.Hidden {
+				wanted = append(wanted, "\n  "+sub.Name()+" ")
+			}
+		}
+		for _, text := range wanted {
+			if !strings.Contains(help, text) {
+				report("-h lacks %q:\n%s", text, help)
+			}
+		}
+	}
+}
+
+func TestLongHelpStaysWhole(t *testing.T) {
+	run, _, _ := newApp().Root().Find([]string{"run"})
+	for _, line := range []string{"run --help", "help run", "run -h --help"} {
+		help := printMain(t, strings.Fields(line)...)
+		if !strings.Contains(help, run.Long) || !strings.Contains(help, run.Example) {
+			t.Errorf("%s lacks the description or the examples:\n%s", line, help)
+		}
+	}
+}
+
 func TestHelpAllListsEverything(t *testing.T) {
 	help := printedHelp(t, "--all")
 	for _, c := range visible(newApp().Root())[1:] {

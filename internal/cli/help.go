@@ -31,30 +31,41 @@ func (a *App) help(cmd *cobra.Command, _ []string) {
 		}
 	}
 	p := &helpPage{width: min(a.Width(), maxHelpWidth)}
-	if cmd.HasParent() {
-		p.writeCommand(cmd)
-	} else {
+	switch {
+	case !cmd.HasParent():
 		p.writeOverview(cmd)
+	case a.wantsShortHelp(cmd):
+		p.writeShortHelp(cmd)
+	default:
+		p.writeCommand(cmd)
 	}
 	_, _ = io.WriteString(cmd.OutOrStdout(), p.String()) // the last flush reports any error
 }
 
-// writeCommand writes the help of a command below the root.
-func (p *helpPage) writeCommand(cmd *cobra.Command) {
-	fmt.Fprintf(p, "%s\n\nUsage:\n", cmp.Or(cmd.Long, cmd.Short+"."))
+// writeUsage writes a command's description and the forms of its line.
+func (p *helpPage) writeUsage(cmd *cobra.Command, description string) {
+	fmt.Fprintf(p, "%s\n\nUsage:\n", description)
 	if _, words, takes := strings.Cut(cmd.Use, " "); takes || !cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p, "  %s\n", strings.TrimSpace(cmd.CommandPath()+" "+words))
 	}
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p, "  %s COMMAND\n", cmd.CommandPath())
 	}
+}
 
-	var rows []helpRow
+func listSubcommands(cmd *cobra.Command) (rows []helpRow) {
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() {
 			rows = append(rows, helpRow{c.Name(), c.Short})
 		}
 	}
+	return rows
+}
+
+// writeCommand writes the help of a command below the root.
+func (p *helpPage) writeCommand(cmd *cobra.Command) {
+	p.writeUsage(cmd, cmp.Or(cmd.Long, cmd.Short+"."))
+	rows := listSubcommands(cmd)
 	p.section("Commands:", rows, measureNames(rows))
 	if cmd.Example != "" {
 		fmt.Fprintf(p, "\nExamples:\n%s\n", cmd.Example)
@@ -71,13 +82,18 @@ func (p *helpPage) section(title string, rows []helpRow, column int) {
 		return
 	}
 	fmt.Fprintf(p, "\n%s\n", title)
-	const narrowest = 30 // columns of a description; a narrower terminal breaks the lines itself
 	for _, r := range rows {
-		for _, line := range wrapWords(r.text, max(p.width-column-4, narrowest)) {
+		for _, line := range wrapWords(r.text, p.measureText(column)) {
 			fmt.Fprintf(p, "  %-*s  %s\n", column, r.name, line)
 			r.name = ""
 		}
 	}
+}
+
+// measureText returns the width of the descriptions beside a column of names.
+func (p *helpPage) measureText(column int) int {
+	const narrowest = 30 // A narrower terminal breaks the lines itself.
+	return max(p.width-column-4, narrowest)
 }
 
 // wrapWords breaks a text into lines of at most width characters. A longer word gets a line of its own.

@@ -13,65 +13,76 @@ import (
 
 // flagGroups sorts the flags of commands that take a target or give an order. It knows them by name, so
 // a new command gets the groups with the flags. Its other flags come first, under "Flags".
-var flagGroups = []struct{ title, flags string }{
+var flagGroups = []struct{ name, title, flags string }{
 	{
-		"Which machines (see: dominion help targets):",
+		"Machines", "Which machines (see: dominion help targets):",
 		"exclude where connected as-of hosts-from rerun include-unknown sample seed max-machines delegate map",
 	},
 	{
-		"Stages (see: dominion help rollouts):",
+		"Stages", "Stages (see: dominion help rollouts):",
 		"canary batch order-by healthy-for pause confirm max-failures ignore-unreachable no-turn",
 	},
-	{"Output:", "quiet diff sort fold follow raw live output"},
-	{"Waiting:", "timeout wait-for at async"},
-	{"Safety and audit:", "dry-run yes-count force during-maintenance comment private"},
+	{"Output", "Output:", "quiet diff sort fold follow raw live output"},
+	{"Waiting", "Waiting:", "timeout wait-for at async"},
+	{"Safety", "Safety and audit:", "dry-run yes-count force during-maintenance comment private"},
 }
 
-// flags lists the visible flags of cmd.
-func (p *helpPage) flags(cmd *cobra.Command) {
-	var own, global []*pflag.Flag
-	durations, column := false, 0
+// flagSections has the visible flags of a command, as its help arranges them.
+type flagSections struct {
+	own, global []*pflag.Flag
+	grouped     [][]*pflag.Flag // grouped has one element for each of flagGroups.
+}
+
+func arrangeFlags(cmd *cobra.Command) flagSections {
+	s := flagSections{grouped: make([][]*pflag.Flag, len(flagGroups))}
 	add := func(f *pflag.Flag) {
 		if f.Hidden {
 			return
 		}
-		durations, column = durations || f.Value.Type() == "duration", max(column, len(flagRow(f).name))
 		if f.Name == "help" || cmd.Root().PersistentFlags().Lookup(f.Name) == f {
-			global = append(global, f)
+			s.global = append(s.global, f)
 		} else {
-			own = append(own, f)
+			s.own = append(s.own, f)
 		}
 	}
 	cmd.LocalFlags().VisitAll(add)
 	cmd.InheritedFlags().VisitAll(add)
 
-	grouped := make([][]helpRow, len(flagGroups))
 	if cmd.Flags().Lookup("hosts-from") != nil || cmd.Flags().Lookup("wait-for") != nil {
 		for i, g := range flagGroups {
 			for name := range strings.FieldsSeq(g.flags) {
-				grouped[i] = slices.Concat(grouped[i], takeFlag(&own, name), takeFlag(&global, name))
+				s.grouped[i] = slices.Concat(s.grouped[i], takeFlag(&s.own, name), takeFlag(&s.global, name))
 			}
 		}
 	}
-	p.section("Flags:", flagRows(own), column)
+	return s
+}
+
+// flags lists the visible flags of cmd.
+func (p *helpPage) flags(cmd *cobra.Command) {
+	s := arrangeFlags(cmd)
+	all := slices.Concat(s.own, s.global, slices.Concat(s.grouped...))
+	column := measureNames(flagRows(all))
+
+	p.section("Flags:", flagRows(s.own), column)
 	for i, g := range flagGroups {
-		p.section(g.title, grouped[i], column)
+		p.section(g.title, flagRows(s.grouped[i]), column)
 	}
-	p.section("Global flags:", flagRows(global), column)
-	if durations {
+	p.section("Global flags:", flagRows(s.global), column)
+	if slices.ContainsFunc(all, func(f *pflag.Flag) bool { return f.Value.Type() == "duration" }) {
 		p.WriteString("\nWrite a DURATION as 90 (seconds), 5m, 1h30m, 7d, 2w or 1y.\n")
 	}
 }
 
-// takeFlag removes the named flag from a list and returns its row, or nothing.
-func takeFlag(list *[]*pflag.Flag, name string) []helpRow {
+// takeFlag removes the named flag from a list and returns it, or nothing.
+func takeFlag(list *[]*pflag.Flag, name string) []*pflag.Flag {
 	at := slices.IndexFunc(*list, func(f *pflag.Flag) bool { return f.Name == name })
 	if at < 0 {
 		return nil
 	}
-	row := flagRow((*list)[at])
+	taken := (*list)[at]
 	*list = slices.Delete(*list, at, at+1)
-	return []helpRow{row}
+	return []*pflag.Flag{taken}
 }
 
 func flagRows(flags []*pflag.Flag) (rows []helpRow) {
