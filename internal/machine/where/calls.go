@@ -1,7 +1,7 @@
 package where
 
 import (
-	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -24,7 +24,10 @@ type Calls struct {
 // NewCalls returns the language. fields has the module.Field types of the arguments that are known, and may be nil.
 func NewCalls(fields map[string]string) *Calls {
 	texts := cel.MapType(cel.StringType, cel.StringType)
-	l := Language{words: words{noun: "argument", all: "args, count, labels and now"}, keepsEnv: true}
+	l := Language{keepsEnv: true}
+	l.words = words{
+		noun: "argument", example: `args.name == "nginx"`, variables: []string{"args", "count", "labels", "now"},
+	}
 	l.vars = []cel.EnvOption{
 		cel.Variable("args", cel.MapType(cel.StringType, cel.DynType)), cel.Variable("count", cel.IntType),
 		cel.Variable("labels", texts), cel.Variable("now", cel.TimestampType),
@@ -116,7 +119,7 @@ func checkZones(tree *cel.Ast) error {
 		if c := n.AsCall(); strings.HasPrefix(c.FunctionName(), "get") && len(c.Args()) == 1 {
 			zone := literalText(c.Args()[0])
 			if _, err := time.LoadLocation(zone); err != nil && !strings.Contains(zone, ":") {
-				return errors.New(err.Error() + "; write for example Europe/Berlin")
+				return fmt.Errorf("unknown time zone %.60q; use a name such as Europe/Berlin", zone)
 			}
 		}
 	}

@@ -26,10 +26,16 @@
 // FindTextOrderings and FindForgottenNewlines need only a condition's text. Other mistakes show in a machine's data:
 // its overlord calls Expr.FindDoubts, and the operator's overlord calls Expr.Advise.
 //
+// # Errors
+//
+// An error describes the first problem, in words that need no knowledge of CEL. Its diagnosis may have guesses at the
+// intended condition. Each guess is compiled, and corrected further if it fails. The error ends with the first that
+// compiles.
+//
 // # Unknown and missing facts
 //
 // Compile checks an expression against the schema. An unknown fact is an error that wraps ErrCondition and
-// suggests similar names. The schema is the overlord's own, so that no machine can turn a typo into a known
+// suggests a similar name. The schema is the overlord's own, so that no machine can turn a typo into a known
 // fact by sending it.
 //
 // A machine may lack a known fact, because its agent is older or it never sent facts. That is not an

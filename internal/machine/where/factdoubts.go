@@ -136,12 +136,13 @@ func (e *Expr) describeFactDoubt(d Doubt, machines string) string {
 	name := strings.Join(use.path[:length], ".")
 	switch {
 	case d.Kind == doubtNotText && use.converted != "":
-		return fmt.Sprintf("%s is not a text on %s, so the condition fails there; write %s", name, machines, use.converted)
+		return fmt.Sprintf("%s is not a string on %s, so the condition fails there; use %s",
+			name, machines, use.converted)
 	case d.Kind != doubtText:
 		return ""
 	case length == len(use.path) && use.converted != "":
-		return fmt.Sprintf("%s is a text on %s, so the condition fails there; write %s", name, machines, use.converted)
+		return fmt.Sprintf("%s is a string on %s, so the condition fails there; use %s", name, machines, use.converted)
 	}
-	return fmt.Sprintf("%s is one text on %s, without keys or elements; search it with contains() or split(), "+
-		"or make it JSON in a file whose name ends in .json", name, machines)
+	return fmt.Sprintf("%s is a plain string on %s, not a list or an object; search it with contains() or split(), "+
+		"or store it as JSON in a file whose name ends in .json", name, machines)
 }

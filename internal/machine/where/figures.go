@@ -38,15 +38,16 @@ func NewFigures(fields []module.Field) *Figures {
 		f.top.fields[one], f.top.order = v, append(f.top.order, one)
 		l.vars = append(l.vars, cel.Variable(one, v.celType()))
 	}
-	l.words = words{noun: "metric", all: strings.Join(f.top.order, ", ")}
+	l.words = words{noun: "metric", example: `disk["/"].percent > 90`, variables: f.top.order}
 	f.language = l
 	return f
 }
 
-// NewFields is NewFigures for a document that has no metrics.
+// NewFields is NewFigures for a document that has no metrics, but has the machine's name.
 func NewFields(fields []module.Field) *Figures {
 	f := NewFigures(fields)
 	f.language.words.noun = "field"
+	f.language.words.example = `name == "web1"`
 	return f
 }
 

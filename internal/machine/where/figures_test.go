@@ -55,10 +55,10 @@ func TestFiguresRefuse(t *testing.T) {
 	l := where.NewFigures(figures)
 	for text, want := range map[string]string{
 		"":                        `disk["/"].percent > 90`,
-		"cpu.usr > 1":             "there is no metric cpu.usr; near: cpu.user",
-		"facts.os == 'x'":         "there are cpu, disk, uptime",
-		"cpu.user":                "its value is a number",
-		`disk["/"].percent > "a"`: "does not work on",
+		"cpu.usr > 1":             "unknown metric cpu.usr (character 4); did you mean: cpu.user > 1",
+		"facts.os == 'x'":         "available: cpu, disk, uptime",
+		"cpu.user":                "is a decimal number",
+		`disk["/"].percent > "a"`: "cannot apply",
 	} {
 		_, err := l.Compile(text)
 		if !errors.Is(err, where.ErrCondition) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--where") {

@@ -1,6 +1,7 @@
 package where
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -14,64 +15,73 @@ import (
 	"dominion/internal/text/lazyregexp"
 )
 
-var quotedText = lazyregexp.New(`"(\\.|[^"\\])*"|'(\\.|[^'\\])*'`)
+// opaqueText finds the strings and the names of fields, whose words are no part of the grammar.
+var opaqueText = lazyregexp.New(`"(\\.|[^"\\])*"|'(\\.|[^'\\])*'|\.[A-Za-z_]\w*`)
 
 // regexpEscape finds an escape that regular expressions have and CEL's strings lack, outside a raw string.
-var regexpEscape = lazyregexp.New(`matches\((?:\w+\s*,)?\s*["'](?:\\\\|[^"'\\])*(\\[dDsSwW.+*()\[\]{}|^$-])`)
+var regexpEscape = lazyregexp.New(`(matches\((?:\w+\s*,)?\s*["'](?:\\\\|[^"'\\])*)(\\[dDsSwW.+*()\[\]{}|^$-])`)
 
-// habit returns the advice for the first form from SQL, shell or Python in an expression that does not
-// compile, or "".
-func habit(text string) string {
-	code := quotedText().ReplaceAllString(text, "x")
-	if what := input.Pasted(code); strings.Contains(what, "quote") {
-		return "there is " + what + "; write straight quotes"
-	} else if what != "" {
-		return "there is " + what + "; retype it"
-	}
-	if m := regexpEscape().FindStringSubmatch(text); m != nil {
-		return `in a text, write \` + m[1] + ` for ` + m[1]
-	}
-	for _, h := range [][2]string{
-		{`["']`, "a quote is not closed"},
-		{`(?i)\bnot\s+in\b`, "for not in write !(x in [...])"},
-		{`(?i)\bbetween\b`, "for between write x >= 1 && x <= 5"},
-		{`(?i)\band\b|(^|[^&])&([^&]|$)|\s-a\s`, "for and write &&"},
-		{`(?i)\bor\b|(^|[^|])\|([^|]|$)|\s-o\s`, "for or write ||"},
-		{`(?i)\bi?like\b|[=!]~`, `for a pattern write name.startsWith("web") or name.matches("^web")`},
-		{`(?i)\bis\s+not\b|<>|!==|\s-ne\s`, "for not equal write !="},
-		{`(?i)\bnot\b`, "for not write !(...)"},
-		{`(?i)\s-[gl][te]\s|=[<>]`, "to compare write <, <=, > or >="},
-		{`(?i)\bis\b|===|(^|[^=!<>])=([^=]|$)|\s-eq\s`, "for equal write =="},
-		{`(?i)\bin\s*[({]`, `a list needs square brackets: name in ["a", "b"]`},
-		{`\b(True|False|TRUE|FALSE|IN)\b`, "write true, false and in in lower case"},
-		{`\.(startswith|endswith)\(`, "write startsWith and endsWith with a capital W"},
-		{`\.([lr]?strip|lower|upper|to(Lower|Upper)(Case)?)\(`, "write trim(), lowerAscii() or upperAscii()"},
-		{`\blen\(`, "for len write size"},
-		{`\$`, "a name needs no $; in single quotes the shell fills in no variables"},
-		{`\d\s*(?i:%\s*($|[&|)])|[kmgt]i?b?\b)`, "write numbers without a unit"},
-	} {
-		if regexp.MustCompile(h[0]).MatchString(code) {
-			return h[1]
-		}
-	}
-	return ""
+// habits has forms from SQL, shell and Python. A pattern sees a string, or a name with its fields, as one word.
+var habits = []struct{ pattern, replacement, problem string }{
+	{`["']`, "", "a closing quote is missing"},
+	{`(?i)([\w\[\]]+)\s+not\s+in\s+(\w+|[(\[].*?[)\]])`, "!($1 in $2)", `use ! before the whole test, not "not in"`},
+	{
+		`(?i)([\w\[\]]+)\s+between\s+([\w.]+)\s+and\s+([\w.]+)`, "($1 >= $2 && $1 <= $3)",
+		`use >= and <= for a range, not "between"`,
+	},
+	{`(?i)\band\b|\s-a\s`, " && ", "use && to require both conditions"},
+	{`(^|[^&])&([^&]|$)`, "$1&&$2", "use && to require both conditions, not &"},
+	{`(?i)\bor\b|\s-o\s`, " || ", "use || to require either condition"},
+	{`(^|[^|])\|([^|]|$)`, "$1||$2", "use || to require either condition, not |"},
+	{`\s*=~\s*(\w+)`, ".matches($1)", "use matches() for a regular expression, not =~"},
+	{`(?i)\bi?like\b|[=!]~`, "", "use startsWith(), endsWith(), contains() or matches() to test for a pattern"},
+	{`\s+(contains|matches|startsWith|endsWith)\s+(\w+)`, ".$1($2)", "a function needs a dot and parentheses"},
+	{`(?i)\bis\s+not\b|<>|!==|\s-ne\s`, " != ", "use != to test that values differ"},
+	{`(?i)\bnot\b([^&|]*)`, "!($1)", `use ! to negate a condition, not "not"`},
+	{`(?i)\s-[gl][te]\s|=[<>]`, "", "use <, <=, > or >= to compare values"},
+	{`(?i)\bis\b|===|\s-eq\s`, " == ", "use == to compare values"},
+	{`(^|[^=!<>])=([^=]|$)`, "$1==$2", "use == to compare values, not ="},
+	{`\bIN\b`, "in", `use "in" in lower case`},
+	{`\bin\s*[({]([^(){}:]*)[)}]`, "in [$1]", "a list needs square brackets"},
+	{`\$\{?(\w*)\}?`, "$1", "a condition cannot use $ or the variables of the shell"},
+	{`([=!]=\s*|\[)(/[\w/.-]*|\d+\.\d+\.[\w.-]+)`, `$1"$2"`, "a string needs quotes"},
+	{`(\d)\s*%\s*($|[&|)])`, "$1$2", "a number cannot have a unit; omit the %"},
+	{`(?i)\b\d+\s*([kmgt]i?b?|[shd])\b`, "", "a number cannot have a unit; convert it to the unit of the field"},
 }
 
-// plainMessage rewords the messages of the CEL library that speak of grammar and overloads.
-func plainMessage(msg string) string {
-	if strings.HasPrefix(msg, "Syntax error") {
-		if strings.Contains(msg, "input '<EOF>'") || strings.Contains(msg, "at '<EOF>'") {
-			return "it ends too early; a value or a closing bracket is missing"
+// diagnoseHabit describes the first of the habits in a text that does not parse, or returns nil.
+func diagnoseHabit(text string) *diagnosis {
+	var hidden []string
+	code := opaqueText().ReplaceAllStringFunc(text, func(opaque string) string {
+		word := fmt.Sprintf("__%d__", len(hidden))
+		hidden = append(hidden, word, opaque)
+		return word
+	})
+
+	if what := input.Pasted(code); strings.Contains(what, "quote") {
+		return &diagnosis{problem: "the condition contains " + what, advice: "use straight quotes"}
+	} else if what != "" {
+		return &diagnosis{problem: "the condition contains " + what, advice: "retype it"}
+	}
+	if m := regexpEscape().FindStringSubmatch(text); m != nil {
+		return &diagnosis{
+			problem: `a backslash in a string must be doubled: use \` + m[2] + ` for ` + m[2],
+			guesses: []string{regexpEscape().ReplaceAllString(text, `$1\$2`)},
 		}
-		return "this is not allowed here; a text needs quotes, and conditions are joined by && or ||"
 	}
-	if rest, ok := strings.CutPrefix(msg, "found no matching overload for '"); ok {
-		op, operands, _ := strings.Cut(rest, "' applied to '")
-		operands = strings.NewReplacer("string", "a text", "uint", "a number", "int", "a number", "double", "a number",
-			"bool", "true or false", "list(", "a list of (", ", ", " and ").Replace(strings.TrimSuffix(operands, "'"))
-		return strings.Trim(op, "_@") + " does not work on " + operands + "; write texts with quotes, and numbers without"
+
+	for _, h := range habits {
+		pattern := regexp.MustCompile(h.pattern)
+		if !pattern.MatchString(code) {
+			continue
+		}
+		d := &diagnosis{problem: h.problem}
+		if h.replacement != "" {
+			d.guesses = []string{strings.NewReplacer(hidden...).Replace(pattern.ReplaceAllString(code, h.replacement))}
+		}
+		return d
 	}
-	return msg
+	return nil
 }
 
 // lowerNames puts the texts that are compared with name into lower case, since names have no case.

@@ -40,7 +40,7 @@ func FindImpossibleValues(condition string) (mistakes []string) {
 				meant = strings.NewReplacer("amd64", "x86_64", "arm64", "aarch64").Replace(meant)
 			}
 			if meant != typed && typed != "openEuler" { // Its os-release breaks the rule of lower case.
-				mistakes = append(mistakes, fmt.Sprintf("%s is never %q; write %q", value, typed, meant))
+				mistakes = append(mistakes, fmt.Sprintf("%s is never %q; use %q", value, typed, meant))
 			}
 		}
 	}

@@ -11,8 +11,7 @@ import (
 
 // cutFix returns the condition that a message suggests.
 func cutFix(message string) string {
-	_, fix, _ := strings.Cut(message, " write ")
-	fix, _, _ = strings.Cut(fix, " (character")
+	_, fix, _ := strings.Cut(strings.Replace(message, " did you mean: ", " use ", 1), " use ")
 	return strings.ReplaceAll(fix, " and ", " && ")
 }
 
@@ -182,7 +181,8 @@ func TestOwnFactThatIsOneTextIsNamed(t *testing.T) {
 		`facts.site.tags.general.role == "a"`, `has(facts.site.tags.general)`,
 	} {
 		for _, form := range []string{text, ExtractFactTests(text)} {
-			if _, got := adviseOnSample(t, form); !strings.Contains(fmt.Sprint(got), "facts.site.tags is one text on web1") {
+			_, got := adviseOnSample(t, form)
+			if !strings.Contains(fmt.Sprint(got), "facts.site.tags is a plain string on web1") {
 				t.Errorf("%s has the mistakes %q", form, got)
 			}
 		}

@@ -47,7 +47,7 @@ func FindForgottenNewlines(condition string, printsLines func(id string) bool) (
 		}
 
 		if ok && forgetsNewline(use, value, nodes) {
-			mistakes = append(mistakes, fmt.Sprintf("%s overlooks the newline at the end of a command's output; write %s",
+			mistakes = append(mistakes, fmt.Sprintf("%s does not allow for the newline that ends the output; use %s",
 				formatNode(use), formatWith(use, output, formatTrimmed(output))))
 		}
 	}

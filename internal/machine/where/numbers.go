@@ -3,7 +3,6 @@ package where
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/operators"
@@ -28,7 +27,7 @@ func FindTextOrderings(condition string) (mistakes []string) {
 		for i := range 2 {
 			if fixed := convertOrdering(n, i); fixed != "" {
 				mistakes = append(mistakes,
-					fmt.Sprintf(`%s compares texts, where "10" comes before "9"; write %s`, formatNode(n), fixed))
+					fmt.Sprintf(`%s compares strings, so "10" sorts before "9"; use %s`, formatNode(n), fixed))
 			}
 		}
 	}
@@ -58,30 +57,4 @@ func convertOrdering(comparison ast.Expr, i int) string {
 
 	symbol, _ := operators.FindReverse(functionOf(comparison))
 	return sides[0] + " " + symbol + " " + sides[1]
-}
-
-// adviseConversion explains a node that the checker has refused, if it joins a text and a number as labels.rack > 9
-// does. The advice to use quotes would lead to the mistake of FindTextOrderings.
-func adviseConversion(refused ast.Expr, message string) string {
-	if !strings.Contains(message, "(string, ") && !strings.Contains(message, ", string)") {
-		return ""
-	}
-	if _, isOperator := operators.FindReverseBinaryOperator(functionOf(refused)); !isOperator {
-		return ""
-	}
-
-	for _, operand := range operandsOf(refused) {
-		function := findConversion(findOtherOperand(refused, operand))
-		value := formatNode(operand)
-		if function != "int" && function != "double" || value == "" || operand.Kind() == ast.LiteralKind {
-			continue
-		}
-		if versionName().MatchString(value) && accepted[functionOf(refused)] != nil {
-			return fmt.Sprintf(`compare %s as a version, as in version(%s) >= version("1.10")`,
-				value, formatTrimmed(operand))
-		}
-		return fmt.Sprintf("if %s holds a number, write %s",
-			value, formatWith(refused, operand, function+"("+formatTrimmed(operand)+")"))
-	}
-	return ""
 }

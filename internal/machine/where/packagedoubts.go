@@ -108,16 +108,16 @@ func (e *Expr) describePackageDoubt(d Doubt, machines string) string {
 	case fix == "":
 		return ""
 	case d.Kind == doubtSource:
-		return fmt.Sprintf("pkg(%q) overlooks packages on %s that are built from that source under other names; "+
-			"begin with pkg(%[1]q) && to mean only this package, or write %[3]s", d.Subject, machines, fix)
+		return fmt.Sprintf("pkg(%q) misses packages on %s that are built from that source under other names; "+
+			"to test only this package, put pkg(%[1]q) && first; to test them all, use %[3]s", d.Subject, machines, fix)
 	case d.Kind == doubtEpoch:
 		return fmt.Sprintf("%s has an epoch on %s, so it counts as newer than any version without one; "+
-			"for these machines write %s", d.Subject, machines, fix)
+			"for these machines, use %s", d.Subject, machines, fix)
 	case d.Kind == doubtNoEpoch:
 		return fmt.Sprintf("%s has no epoch on %s, so it counts as older than any version with one; "+
 			"if they run another distribution, also test facts.os", d.Subject, machines)
 	default:
 		return fmt.Sprintf("the version of %s has a suffix on %s, so it differs from the upstream version; "+
-			"for these machines write %s", d.Subject, machines, fix)
+			"for these machines, use %s", d.Subject, machines, fix)
 	}
 }

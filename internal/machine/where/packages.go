@@ -27,7 +27,7 @@ var (
 	versionShape = lazyregexp.New(`^[0-9][A-Za-z0-9+._~^:-]{0,200}$`)
 )
 
-const packageUsage = `write pkg("openssl") < version("3.0.15-1"), or pkg("telnet") alone to ask whether it is installed`
+const packageUsage = `example of a condition: pkg("openssl") < version("3.0.15-1") && !pkg("telnet")`
 
 // Packages holds those packages of a machine that an expression names.
 type Packages struct {
@@ -121,6 +121,7 @@ func argumentOf(e ast.Expr, function string) ast.Expr {
 
 // extract replaces pkg(), source() and as_of() in a parsed tree.
 func (p *packageReads) extract(tree *cel.Ast) (err error) {
+	*p = packageReads{}
 	ast.PreOrderVisit(tree.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() == ast.CallKind && err == nil {
 			err = p.rewriteCall(e)
@@ -141,11 +142,11 @@ func (p *packageReads) rewriteCall(e ast.Expr) (err error) {
 	case isPackage(e):
 		return p.addTest(e, e, packageTest{})
 	case c.FunctionName() == "pkg", c.FunctionName() == "source", c.IsMemberFunction() && isPackage(c.Target()):
-		return errors.New(packageUsage)
+		return errors.New("pkg() and source() accept one name, and can only stand alone or be compared; " + packageUsage)
 	case argumentOf(e, "as_of") != nil:
 		again := !p.asOf.IsZero()
 		if p.asOf, err = time.Parse(time.RFC3339, literalText(c.Args()[0])); err != nil || again || p.asOf.Unix() <= 0 {
-			return errors.New(`write as_of("2027-01-05T04:00:00Z") once, or use --as-of`)
+			return errors.New("as_of() must appear only once, with a time such as 2027-01-05T04:00:00Z; or use --as-of")
 		}
 		e.SetKindCase(ast.NewExprFactory().NewLiteral(e.ID(), types.True))
 	}
@@ -172,8 +173,12 @@ func (p *packageReads) rewriteComparison(e ast.Expr) error {
 
 	for _, one := range wanted {
 		version := literalText(unwrapVersion(one))
+		if findConversion(unwrapVersion(one)) != "string" {
+			return errors.New("a package can only be compared with a version in quotes; " + packageUsage)
+		}
 		if !versionShape().MatchString(version) {
-			return errors.New("a package is compared with one version in quotes, which begins with a digit; " + packageUsage)
+			return fmt.Errorf("%.60q is not a valid version; use one that begins with a digit, such as 3.0.15-1",
+				version)
 		}
 		t.versions = append(t.versions, version)
 	}
@@ -186,8 +191,12 @@ func isSpelledOut(version ast.Expr) bool { return unwrapVersion(version).Kind() 
 func (p *packageReads) addTest(e, subject ast.Expr, t packageTest) error {
 	name := operandsOf(subject)[0]
 	t.isSource = functionOf(subject) == "source"
-	if t.name = literalText(name); !packageShape().MatchString(t.name) {
-		return errors.New("pkg() takes one whole name in quotes, without an architecture; " + packageUsage)
+	t.name = literalText(name)
+	if findConversion(name) != "string" {
+		return errors.New("the name of a package must be in quotes; " + packageUsage)
+	}
+	if !packageShape().MatchString(t.name) {
+		return fmt.Errorf("%.60q is not a valid package name; use one whole name, without an architecture", t.name)
 	}
 	f := ast.NewExprFactory()
 	e.SetKindCase(f.NewSelect(e.ID(), f.NewIdent(name.ID(), testsVariable), strconv.Itoa(len(p.tests))))
@@ -254,11 +263,12 @@ func (t packageTest) describeMismatch(seen SeenPackages) string {
 	withoutEpoch := slices.IndexFunc(t.versions, func(v string) bool { return !strings.Contains(v, ":") })
 	switch {
 	case !isInstalled && isSource:
-		return fmt.Sprintf("no machine is known to have the package %s, but source(%[1]q) finds some", t.name)
+		return fmt.Sprintf("no machine is known to have the package %s, but source(%[1]q) finds packages built from it",
+			t.name)
 	case !isInstalled:
 		return fmt.Sprintf("no machine is known to have the %s %s", noun, t.name)
 	case hasEpoch && withoutEpoch >= 0:
-		return fmt.Sprintf("version %s lacks the epoch that %s has on some machines, so theirs counts as newer; "+
+		return fmt.Sprintf("version %s lacks the epoch that %s has on some machines, so it counts as older there; "+
 			"see: dominion inventory '*' %s %[2]s", t.versions[withoutEpoch], t.name, section)
 	}
 	return ""

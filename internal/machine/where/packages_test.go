@@ -39,10 +39,10 @@ func TestMistakesWithPackagesAreExplained(t *testing.T) {
 	for text, want := range map[string]string{
 		`pkg("openssl*")`:               "one whole name",
 		`pkg("a") < version("v1.5")`:    "begins with a digit",
-		`pkg(name)`:                     "one whole name",
+		`pkg(name)`:                     "must be in quotes",
 		`pkg("a") < 3.0`:                "version in quotes",
 		`pkg("a") < pkg("b")`:           "version in quotes",
-		`pkg("a").startsWith("3")`:      `write pkg("openssl") <`,
+		`pkg("a").startsWith("3")`:      `pkg("openssl") <`,
 		`facts.kernel < version("6")`:   "on both sides",
 		AsOf(`name == "a"`, time.Now()): "only to pkg()",
 	} {

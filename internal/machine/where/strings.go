@@ -70,7 +70,7 @@ func limitFunction(name string, measure func([]ref.Val) int64, limit int64) cel.
 			at := slices.IndexFunc(bindings, func(b *functions.Overload) bool { return b.Operator == o.ID() })
 			binding := cel.FunctionBinding(func(args ...ref.Val) ref.Val {
 				if measure(args) > limit {
-					return types.NewErr("the texts are too long for %s()", name)
+					return types.NewErr("the strings are too long for %s()", name)
 				}
 				return callBinding(bindings[at], args)
 			})

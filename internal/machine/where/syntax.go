@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common"
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
@@ -17,8 +18,8 @@ var plainEnv = sync.OnceValues(func() (*cel.Env, error) {
 	return cel.NewCustomEnv(cel.ParserExpressionSizeLimit(MaxText), cel.ParserRecursionLimit(maxDepth*4))
 })
 
-// listNodes returns the unchecked nodes of a condition, operands first. A text that does not parse has none.
-func listNodes(text string) []ast.NavigableExpr {
+// parsePlain returns nil for a text that does not parse.
+func parsePlain(text string) *ast.AST {
 	env, err := plainEnv()
 	if err != nil {
 		return nil
@@ -27,7 +28,44 @@ func listNodes(text string) []ast.NavigableExpr {
 	if issues.Err() != nil {
 		return nil
 	}
-	return ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.AllMatcher())
+	return tree.NativeRep()
+}
+
+// listNodes returns the unchecked nodes of a condition, operands first. A text that does not parse has none.
+func listNodes(text string) []ast.NavigableExpr {
+	tree := parsePlain(text)
+	if tree == nil {
+		return nil
+	}
+	return ast.MatchDescendants(ast.NavigateAST(tree), ast.AllMatcher())
+}
+
+// findNodeAt returns the unchecked node at the position of an error, or nil.
+func findNodeAt(text string, at common.Location) (node ast.NavigableExpr, isParsed bool) {
+	tree := parsePlain(text)
+	if tree == nil {
+		return nil, false
+	}
+	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree), ast.AllMatcher()) {
+		start := tree.SourceInfo().GetStartLocation(n.ID())
+		if start.Line() == at.Line() && start.Column() == at.Column() {
+			return n, true
+		}
+	}
+	return nil, true
+}
+
+// replaceNode returns the whole condition with each of some texts in the place of a node. It changes the tree.
+func replaceNode(node ast.NavigableExpr, replacements []string) (conditions []string) {
+	root := node
+	for above, ok := node.Parent(); ok; above, ok = above.Parent() {
+		root = above
+	}
+	for _, text := range replacements {
+		node.SetKindCase(ast.NewExprFactory().NewIdent(node.ID(), "("+text+")"))
+		conditions = append(conditions, formatNode(root))
+	}
+	return conditions
 }
 
 // formatNode returns the text of a node of listNodes, on one line.
@@ -38,7 +76,14 @@ func formatNode(e ast.Expr) string {
 
 // formatWith is formatNode with another text in the place of one operand.
 func formatWith(whole, operand ast.Expr, replacement string) string {
-	return strings.Replace(formatNode(whole), formatNode(operand), replacement, 1)
+	text, old := formatNode(whole), formatNode(operand)
+	operands := operandsOf(whole)
+	isRight := len(operands) == 2 && operands[1].ID() == operand.ID()
+	// The text of a right operand may also occur in the left one, as the 1 does in load.m1 == 1.
+	if at := strings.LastIndex(text, old); isRight && at >= 0 {
+		return text[:at] + replacement + text[at+len(old):]
+	}
+	return strings.Replace(text, old, replacement, 1)
 }
 
 // functionOf returns the function or operator that a node calls, or "".

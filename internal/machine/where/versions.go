@@ -29,7 +29,8 @@ var accepted = map[string][]int{
 	operators.NotEquals: {-1, 1}, operators.GreaterEquals: {0, 1}, operators.Greater: {1},
 }
 
-var errVersionUsage = errors.New(`put version() on both sides, as in version(facts.kernel) < version("6.1")`)
+var errVersionUsage = errors.New(
+	`version() must be on both sides of a comparison; example of a condition: version("1.9") < version("1.10")`)
 
 func declareVersions() []cel.EnvOption {
 	declare := func(name string, second, result *cel.Type, run func(a, b ref.Val) ref.Val) cel.EnvOption {
@@ -138,7 +139,7 @@ func DescribeOldComparison(condition, overlord string) string {
 			isVersion := functionOf(side) == "pkg" || functionOf(side) == "version"
 			tellsNewerFromEqual := slices.Contains(results, 0) != slices.Contains(results, 1-2*i)
 			if isVersion && tellsNewerFromEqual && lacksRelease(operandsOf(n)[1-i]) {
-				return fmt.Sprintf("%s is too old to ignore the release in %s, and may choose the wrong machines; "+
+				return fmt.Sprintf("%s is too old to ignore the release in %s, and may select the wrong machines; "+
 					"upgrade it, or compare only with >= and <", overlord, formatNode(n))
 			}
 		}

@@ -47,24 +47,21 @@ type Language struct {
 
 // words is the vocabulary of error messages.
 type words struct {
-	before string // prefix of every error
-	noun   string // what a field is called
-	all    string // the list of variables
+	before    string // prefix of every error
+	noun      string // what a field is called
+	variables []string
+	example   string // a condition that compiles
 }
 
-func (w words) example() string {
-	if w.noun == "fact" {
-		return `facts.os == "debian"`
-	}
-	if w.noun == "argument" {
-		return `args.name == "nginx"`
-	}
-	return `disk["/"].percent > 90`
-}
+func (w words) showExample() string { return "example of a condition: " + w.example }
 
 // New returns the language for machines with these facts.
 func New(facts []module.Field) *Language {
-	l := &Language{objects: make(map[string]*object), words: words{"--where: ", "fact", "facts, labels, groups and name"}}
+	l := &Language{objects: make(map[string]*object)}
+	l.words = words{
+		before: "--where: ", noun: "fact", example: `facts.os == "debian"`,
+		variables: []string{"facts", "labels", "groups", "name"},
+	}
 	l.add(factsPath, facts)
 	l.vars = []cel.EnvOption{
 		cel.Variable("name", cel.StringType), cel.Variable("groups", cel.ListType(cel.StringType)),
@@ -111,53 +108,78 @@ func (l *Language) Compile(text string) (*Expr, error) {
 	return e, nil
 }
 
-// compile lets rewrite change the tree before its check. rewrite may be nil.
+// compile lets rewrite change the tree before its check. rewrite may be nil, and is also called for each guess.
 func (l *Language) compile(
 	text string, rewrite func(*cel.Ast) error, options ...cel.ProgramOption,
 ) (*cel.Ast, cel.Program, error) {
 	refusef := func(format string, args ...any) error { return refusal{l.words.before + fmt.Sprintf(format, args...)} }
 	if strings.TrimSpace(text) == "" {
-		return nil, nil, refusef("it is empty; write for example %s", l.words.example())
+		return nil, nil, refusef("the condition is empty; %s", l.words.showExample())
 	}
 	if len(text) > MaxText {
-		return nil, nil, refusef("%d bytes are more than %d", len(text), MaxText)
+		return nil, nil, refusef("the condition is too long: %d bytes (the limit is %d)", len(text), MaxText)
 	}
 	if !utf8.ValidString(text) {
-		return nil, nil, refusef("it is not UTF-8")
+		return nil, nil, refusef("the condition is not valid UTF-8")
 	}
 	env, p, err := l.openEnv()
 	if err != nil {
 		return nil, nil, err
 	}
-	tree, issues := env.Parse(text)
-	if issues.Err() == nil && rewrite != nil {
-		if err := rewrite(tree); err != nil {
-			return nil, nil, refusef("%v", err)
+
+	c := &compiler{Language: l, celEnv: env, provider: p, rewrite: rewrite, options: options, typed: text}
+	tree, prog, d := c.build(text)
+	if d != nil {
+		return nil, nil, refusef("%s", c.explain(d))
+	}
+	return tree, prog, nil
+}
+
+// A compiler builds one condition, and the guesses at what its author meant.
+type compiler struct {
+	*Language
+	celEnv   *cel.Env
+	provider *provider
+	rewrite  func(*cel.Ast) error
+	options  []cel.ProgramOption
+	typed    string // typed is the author's text.
+}
+
+// build returns either a program or a diagnosis.
+func (c *compiler) build(text string) (*cel.Ast, cel.Program, *diagnosis) {
+	tree, issues := c.celEnv.Parse(text)
+	if issues.Err() != nil {
+		return nil, nil, c.diagnoseIssues(text, issues)
+	}
+	if c.rewrite != nil {
+		if err := c.rewrite(tree); err != nil {
+			return nil, nil, &diagnosis{problem: err.Error()}
 		}
 	}
-	if issues.Err() == nil && !l.isForRoster {
+	if !c.isForRoster {
 		if err := rewriteVersions(tree); err != nil {
-			return nil, nil, refusef("%v", err)
+			return nil, nil, &diagnosis{problem: err.Error()}
 		}
 	}
-	parsed := tree
-	if issues.Err() == nil {
-		tree, issues = env.Check(tree)
+
+	c.provider.missing = nil
+	tree, issues = c.celEnv.Check(tree)
+	if issues.Err() != nil {
+		return nil, nil, c.diagnoseIssues(text, issues)
 	}
-	if err := issues.Err(); err != nil {
-		return nil, nil, refusef("%s", l.explain(p, text, parsed, issues))
+	if t := tree.OutputType(); !t.IsExactType(cel.BoolType) && (!c.keepsEnv || !t.IsExactType(cel.DynType)) {
+		return nil, nil, c.diagnoseNonBoolean(oneLine(text), cel.FormatCELType(t))
 	}
-	if t := tree.OutputType(); !t.IsExactType(cel.BoolType) && (!l.keepsEnv || !t.IsExactType(cel.DynType)) {
-		return nil, nil, refusef("its value is %s, not true or false; compare it with something", typeWord(t))
-	}
+
 	lowerNames(tree)
-	if !l.keepsEnv || !isCheap(env, tree) {
+	options := slices.Clone(c.options)
+	if !c.keepsEnv || !isCheap(c.celEnv, tree) {
 		options = append(options, cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory))
 	}
 	options = append(options, cel.InterruptCheckFrequency(checkEvery), cel.EvalOptions(cel.OptOptimize))
-	prog, err := env.Program(tree, options...)
+	prog, err := c.celEnv.Program(tree, options...)
 	if err != nil {
-		return nil, nil, refusef("%s", oneLine(err.Error()))
+		return nil, nil, c.diagnoseRareMessage(err.Error())
 	}
 	return tree, prog, nil
 }
@@ -168,7 +190,7 @@ func (l *Language) openEnv() (*cel.Env, *provider, error) {
 	}
 	reg, err := types.NewRegistry()
 	if err != nil {
-		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
+		return nil, nil, fmt.Errorf("set up the condition compiler: %w", err)
 	}
 	p := &provider{Registry: reg, objects: l.objects}
 	declared := l.vars
@@ -182,7 +204,7 @@ func (l *Language) openEnv() (*cel.Env, *provider, error) {
 		cel.ExpressionNodeLimit(maxNodes), cel.ExpressionNestingDepthLimit(maxDepth), cel.RegexProgramSizeLimit(maxRegexp),
 	}, declared...)...)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make the language of conditions: %w", err)
+		return nil, nil, fmt.Errorf("set up the condition compiler: %w", err)
 	}
 	if l.keepsEnv {
 		l.env = env
@@ -263,7 +285,7 @@ type Machine struct {
 func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err error) {
 	facts, err := e.facts.decode(m.Facts)
 	if err != nil {
-		return false, fmt.Errorf("its facts cannot be read: %w", err), nil
+		return false, fmt.Errorf("cannot read its facts: %w", err), nil
 	}
 	e.site.dropMistyped(facts)
 	if m.Groups == nil {
@@ -296,20 +318,3 @@ func (r refusal) Error() string { return r.text }
 func (refusal) Unwrap() error   { return ErrCondition }
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
-
-// typeWord names a type for error messages.
-func typeWord(t *cel.Type) string {
-	switch t.Kind() {
-	case types.StringKind:
-		return "a text"
-	case types.IntKind, types.UintKind, types.DoubleKind:
-		return "a number"
-	case types.ListKind:
-		return "a list"
-	case types.StructKind:
-		return "an object"
-	case types.TimestampKind:
-		return "a time"
-	}
-	return t.String()
-}

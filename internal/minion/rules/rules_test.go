@@ -61,12 +61,12 @@ func TestCompile(t *testing.T) {
 		`- {name: a, critical: "uptime > 1", level: warning}`:                   `key "level"`,
 		`- {name: a, when: "uptime > 1", every: 10ms}`:                          `key "every"`,
 		`- {name: a, when: "uptime > 1", every: soon}`:                          "wants a duration",
-		`- {name: a, when: "uptime + 1.0"}`:                                     "its value is a number",
+		`- {name: a, when: "uptime + 1.0"}`:                                     "is a decimal number",
 		`- {name: a, when: [x]}`:                                                "wants one value",
 		`- {name: a, check: "check_x 'a b'"}`:                                   "f:2: key \"check\": no shell reads it",
 		"- {name: a, when: \"uptime > 1\"}\n- {name: a, when: \"uptime > 2\"}":  "there are two rules",
 		strings.Repeat("- {name: a, when: \"uptime > 1\"}\n", MaxRules+1):       "more than 64",
-		"- {name: a, when: \"uptime > 1\"}\n- name: b\n  when: cpu.usr > 1\n":   `line:4: key "when": there is no metric cpu.usr; near: cpu.user`,
+		"- {name: a, when: \"uptime > 1\"}\n- name: b\n  when: cpu.usr > 1\n":   `line:4: key "when": unknown metric cpu.usr (character 4); did you mean: cpu.user`,
 		"- {name: a, when: \"uptime > 1\"}\n- {name: b, wen: \"uptime > 1\"}\n": `f:3: key "wen"`,
 	} {
 		if _, err := parse(t, text); err == nil || !strings.Contains(err.Error(), want) {

@@ -57,7 +57,7 @@ func TestBadSharedRuleIsRefusedWithoutALineNumber(t *testing.T) {
 	for want, r := range map[string]Shared{
 		`rule "dominion.disk": a name must not`: {Name: OwnPrefix + "disk", When: "uptime > 1"},
 		`rule "early": a name must not`:         {Name: "early", When: "uptime > 1", For: -time.Second},
-		"when: there is no metric":              {Name: "a", When: "cpu.usr > 1"},
+		"when: unknown metric":                  {Name: "a", When: "cpu.usr > 1"},
 	} {
 		if _, err := (Document{Rules: []Shared{r}}).Compile(); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("Compile(%+v) = %v; want %q", r, err, want)

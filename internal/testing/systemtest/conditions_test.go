@@ -40,14 +40,14 @@ func TestFleetMistakesInConditionsComeFromEveryLevel(t *testing.T) {
 
 	const list = "minions --delegate *-1 --where "
 	top.root.ends(4, list+`pkg("glibc")>"2"`).
-		tells(`likely mistake: pkg("glibc") overlooks packages on mid-1,top-1`, `write source("glibc") > version("2")`)
+		tells(`likely mistake: pkg("glibc") misses packages on mid-1,top-1`, `use source("glibc") > version("2")`)
 	top.root.do(list, `source("glibc") > version("2")`).prints("mid-1", "top-1")
-	top.root.ends(2, `group set old * --live --where pkg("glibc")>"2"`).tells("overlooks", "strict_orders")
+	top.root.ends(2, `group set old * --live --where pkg("glibc")>"2"`).tells("misses packages", "strict_orders")
 
-	top.root.ends(4, list+"facts.site.bays>8").tells("is a text on mid-1,top-1", "write int(facts.site.bays) > 8")
-	top.root.ends(4, "minions --delegate top-1 --where facts.site.bays>8").tells("is a text on top-1,")
+	top.root.ends(4, list+"facts.site.bays>8").tells("is a string on mid-1,top-1", "use int(facts.site.bays) > 8")
+	top.root.ends(4, "minions --delegate top-1 --where facts.site.bays>8").tells("is a string on top-1,")
 	file := top.write("steps.yaml", "- {run: [echo], if: facts.site.bays != 12}")
-	top.root.ends(2, "steps --delegate "+file+" mid-1").tells("on mid-1", "write int(facts.site.bays) != 12")
+	top.root.ends(2, "steps --delegate "+file+" mid-1").tells("on mid-1", "use int(facts.site.bays) != 12")
 }
 
 func TestFleetAgentsWithoutStringFunctionsAreNamedFirst(t *testing.T) {

@@ -139,7 +139,7 @@ func (l *line) describeDryRunLeaks() (texts []string) {
 		at := slices.IndexFunc(leak.methods, l.coversMethod)
 		if at >= 0 && !l.fixes(leak.argument) {
 			texts = append(texts, fmt.Sprintf("a condition on args.dry_run can be bypassed, since a dry run of %s "+
-				"%s; also compare args.%s with whole values, or leave that method out",
+				"%s; also compare args.%s with whole values, or remove that method from the line",
 				leak.methods[at], leak.effect, leak.argument))
 		}
 	}

@@ -26,7 +26,8 @@ func (p *Plan) compile(i int, text string, seesResult bool) (*condition, error) 
 	}
 	for _, m := range comparedStatus().FindAllStringSubmatch(text, -1) {
 		if !slices.Contains([]Status{OK, Failed, Unknown, Skipped, NotRun}, Status(m[1])) {
-			return nil, fmt.Errorf(`no step has the status %.40q; write "ok", "failed", "unknown", "skipped" or "not run"`, m[1])
+			return nil, fmt.Errorf(`unknown step status %.40q; use "ok", "failed", "unknown", "skipped" or "not run"`,
+				m[1])
 		}
 	}
 	facts := module.Field{Name: "facts", Type: "object"}

@@ -59,7 +59,7 @@ func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 		"{run: a, id: me, if: steps.me.exit == 0}":     "steps.me",
 		"{run: a, if: ! failed}":                       "in quotes",
 		"{run: a, if: failed}":                         "always: true",
-		"{run: a, if: status.up == 'OK'}":              `write "ok"`,
+		"{run: a, if: status.up == 'OK'}":              `use "ok"`,
 		"{run: a, id: up}":                             "step 1 has the id up",
 		"{run: a, retry: 1m}":                          "only a method that reads",
 		"{run: a, timeout: 25h}":                       "at most 24h",

@@ -39,16 +39,16 @@ func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
 		`{run: [mount, -o, "remount,ro", /]}`:          "",
 		"{run: [ls,-l,'a b',/]}":                       "",
 
-		"{run: [state]" + isUp:                     `write result.stdout.trim() == "up"`,
+		"{run: [state]" + isUp:                     `use result.stdout.trim() == "up"`,
 		`{run: [printf, 'up\n']` + isUp:            "trim()",
 		`{run: printf a | grep a` + isUp:           "trim()",
 		"{run: [printf, up]" + isUp:                "",
 		`{run: state | tr -d '\n'` + isUp:          "",
 		"{run: [curl, -sw, '%{http_code}']" + isUp: "",
 
-		`{run: a, if: facts.version >= "12"}`:                   `write version(facts.version) >= version("12")`,
+		`{run: a, if: facts.version >= "12"}`:                   `use version(facts.version) >= version("12")`,
 		`{run: a, if: version(facts.version) >= version("12")}`: "",
-		`{run: a, if: steps.first.stderr != "x"}`:               `s.yaml:2: steps.first.stderr != "x" overlooks`,
+		`{run: a, if: steps.first.stderr != "x"}`:               `s.yaml:2: steps.first.stderr != "x" does not`,
 	} {
 		f := read(t, "- {run: a, id: first}\n- "+step)
 		got, others := f.Mistakes, f.Notes

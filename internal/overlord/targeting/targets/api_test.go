@@ -120,7 +120,7 @@ func TestRefusedGroupChangesNothing(t *testing.T) {
 		"needs --dynamic":       {Name: "web", Members: "*", Where: "true"},
 		"is set as a whole":     {Name: "web", Members: "*", Live: true, Mode: apipb.SetGroupRequest_ADD},
 		"at most 2000 bytes":    {Name: "web", Members: strings.Repeat("web1,", 400) + "db1", Live: true},
-		"there is no fact":      {Name: "web", Members: "*", Live: true, Where: "facts.memry_gb > 1"},
+		"unknown fact":          {Name: "web", Members: "*", Live: true, Where: "facts.memry_gb > 1"},
 		"cannot ask for groups": {Name: "web", Members: "*", Live: true, Where: "size(groups) > 0"},
 		"group big is dynamic":  {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
 	} {

@@ -61,7 +61,7 @@ func (tr *Resolver) describeUnknown(u where.LabelUse) (text string, hasNear bool
 		if near := input.Nearest(typed, known); len(near) > 0 {
 			// Rack 11 is no typo of rack 10, nor is preprod one of prod.
 			const digits = "0123456789"
-			advice = "near: " + strings.Join(near, ", ")
+			advice = "did you mean " + strings.Join(near, " or ") + "?"
 			hasPrefix := strings.HasSuffix(typed, near[0]) && len(typed) > len(near[0])+2
 			hasNear = !hasPrefix && strings.TrimRight(typed, digits) != strings.TrimRight(near[0], digits)
 		}

@@ -98,7 +98,7 @@ func TestMatchBelow(t *testing.T) {
 		{args: `{"where":"\"top\" in groups", "members":{"top":"web[1,3],x"}}`, names: "web[1,3]"},
 		{args: `{"where":"\"mine\" in groups", "members":{"mine":"web3"}}`, names: "web[2,3]"},
 		{args: `{"where":"\"none\" in groups"}`},
-		{args: `{"where":"facts.nosuch == 1"}`, problem: "there is no fact"},
+		{args: `{"where":"facts.nosuch == 1"}`, problem: "unknown fact"},
 		{args: `{"where":"\"top\" in groups", "members":{"top":"web*"}}`, problem: "members"},
 		{args: `{"where":"\"no such\" in groups"}`, problem: "a space"},
 		{args: `{"where":"\"a\" in groups || \"b\" in groups", "members":{"a":"a[1-700000]", "b":"b[1-700000]"}}`, problem: "are more than"},

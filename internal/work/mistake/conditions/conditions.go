@@ -104,7 +104,7 @@ func (c Checker) CheckAgents(ctx context.Context, on Machines, needed, effect st
 		return nil
 	}
 
-	text := fmt.Sprintf("the agent of %s is too old for %s, and %s; upgrade it, or do without %[2]s",
+	text := fmt.Sprintf("the agent of %s is too old for %s, and %s; upgrade it, or avoid %[2]s",
 		phrase.FoldedNames(slices.Compact(tooOld)), needed, effect)
 	if c.RefusesOldAgents && !mistake.IsForced(ctx) {
 		return call.Errorf(call.Invalid, "nothing was changed: %s. If you mean it, add --force", text)

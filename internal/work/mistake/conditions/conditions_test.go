@@ -50,7 +50,7 @@ func collectWarnings(t *testing.T, isForced bool) (context.Context, *strings.Bui
 }
 
 func TestOldAgentsCauseAWarningOrARefusal(t *testing.T) {
-	const warning = "the agent of offline,old (2) is too old for trim, and will fail; upgrade it, or do without trim"
+	const warning = "the agent of offline,old (2) is too old for trim, and will fail; upgrade it, or avoid trim"
 	for name, tt := range map[string]struct {
 		fleet             fleet
 		refuses, isForced bool
