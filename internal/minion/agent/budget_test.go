@@ -30,5 +30,6 @@ func TestBenchPersonalSignature(t *testing.T) {
 	})
 
 	budget.Agent.Time(t, "checks of an order", took[0], budget.NoGoal)
-	budget.Agent.Time(t, "extra time for a personal signature and one approval", took[1]-took[0], 300*time.Microsecond)
+	budget.Agent.ExtraTime(t, "extra time for a personal signature and one approval", took[1], took[0],
+		300*time.Microsecond)
 }

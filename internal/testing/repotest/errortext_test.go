@@ -202,6 +202,11 @@ func TestSearchedWordsAreStillWritten(t *testing.T) {
 			"|the roster may still deny it, or want an approval; see: dominion roster show|",
 			"|the roster does not let %s call %s%s|",
 		},
+		"internal/overlord/shared/sessiontable/": { // Package phrase knows an offline machine by these.
+			"|away since ", "|not connected since ", "|its connection just ended|", "|the connection ended: ",
+			"|its certificate expired ",
+		},
+		"internal/work/job/":  {"|it did not connect before "},
 		"internal/wire/dial/": {" stands by|"},
 		"internal/wire/enrol/": {
 			"|serial %s, key %s, until %s, by %s|", "|serial %s, key %s, until %s|",

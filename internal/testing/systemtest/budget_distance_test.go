@@ -295,7 +295,7 @@ func TestDistantOrderBesideACopy(t *testing.T) {
 		}
 		transfer.exits(0)
 		what := fmt.Sprintf("extra time of the slowest order beside a `%s`, at 10 Mbit/s and 100 ms", c[0])
-		budget.Transfers.Time(t, what, slowest-alone, 300*time.Millisecond)
+		budget.Transfers.ExtraTime(t, what, slowest, alone, 300*time.Millisecond)
 	}
 }
 

@@ -33,12 +33,16 @@ func TestBenchIdleAgent(t *testing.T) {
 
 	// The first inventory comes at any time of the first minute. Then the agent frees the memory of its start.
 	time.Sleep(budget.Size(75*time.Second, 0))
-	usualBefore, extraBefore := cpu(t, usual), cpu(t, scheduled)-cpu(t, bare)
+	usualBefore := cpu(t, usual)
+	scheduledBefore := cpu(t, scheduled)
+	bareBefore := cpu(t, bare)
 	time.Sleep(budget.Size(15*time.Second, 0))
-	used, extra := cpu(t, usual)-usualBefore, cpu(t, scheduled)-cpu(t, bare)-extraBefore
+	used := cpu(t, usual) - usualBefore
+	with := cpu(t, scheduled) - scheduledBefore
+	without := cpu(t, bare) - bareBefore
 	budget.Agent.Bytes(t, "private memory when idle", memory(t, usual.pid(), "RssAnon"), 12e6)
 	budget.Agent.Time(t, "CPU in 15 idle seconds (once)", used, 15*time.Millisecond)
-	budget.Agent.Time(t, "extra CPU in that time for 20 schedules", extra, 2500*time.Microsecond)
+	budget.Agent.ExtraTime(t, "extra CPU in that time for 20 schedules", with, without, 2500*time.Microsecond)
 	budget.Agent.Bytes(t, "extra private memory for them", extraMemory(scheduled), 1e6)
 
 	s.root.do("run m01,m02 -- true") // It brings two scans.

@@ -155,7 +155,7 @@ func compareWithScp(t *testing.T, size int64) {
 	if runtime.GOARCH == "arm64" {
 		off = "GODEBUG=cpu.sha2=off"
 	}
-	compare(t, "the same without SHA instructions", goalWithoutSHA, off)
+	compare(t, "`copy` of "+budget.FormatBytes(size)+" without SHA instructions", goalWithoutSHA, off)
 }
 
 // The processor time is that of the command, the overlord and the agent together.
@@ -214,7 +214,8 @@ func compareWithRsync(t *testing.T, files int) {
 
 	again := []string{"dominion copy tree0 m01:$PWD/to0.0", warmRsync + "-ac tree0/ m01:$PWD/to0.1"}
 	used := budget.Alternate(3, 2, func(way int) time.Duration { return p.measureCPU(again[way]) })
-	budget.Peers.Compare(t, "the same, processor time of all processes", used[0], "`rsync -ac`", used[1], 1.5)
+	work = "processor time for " + budget.FormatCount(files) + " unchanged files"
+	budget.Peers.Compare(t, work, used[0], "`rsync -ac`", used[1], 1.5)
 
 	took = p.compare(comparison{rounds: 3, check: "diff -r treeROUND TO.back/m01$PWD/treeROUND", ways: []string{
 		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
@@ -267,7 +268,7 @@ func TestBenchSyncsOnABusyHost(t *testing.T) {
 	if syncs < files {
 		t.Fatalf("%d files cost only %d syncs, so something has written the dirty pages meanwhile", files, syncs)
 	}
-	what := "syncs of an agent for " + budget.FormatCount(files) + " new files, on a host with many dirty pages"
+	what := "an agent's syncs for " + budget.FormatCount(files) + " new files, on a host with many dirty pages"
 	budget.Transfers.Number(t, what, float64(syncs), 1100)
 }
 

@@ -112,7 +112,7 @@ func TestBenchForward(t *testing.T) {
 	endPings := sync.OnceValue(func() time.Duration { close(over); return <-busy })
 	defer endPings() // Pings that outlast a failed test would end the whole run.
 	transfer(t, forward, units, units)
-	budget.Transfers.Time(t, "extra time of an order beside a busy `forward`", endPings()-idle, 10*time.Millisecond)
+	budget.Transfers.ExtraTime(t, "extra time of an order beside a busy `forward`", endPings(), idle, 10*time.Millisecond)
 }
 
 // A key goes from the command's input to a program on the machine, and back.

@@ -17,6 +17,9 @@ func TestRowsShowEachValueBesideItsGoal(t *testing.T) {
 	Agent.Time(&got, "rounded", 999_600*time.Microsecond, NoGoal)
 	Agent.Bytes(&got, "saved", -15_540, 2e6)
 	Overlord.Number(&got, FormatCount(1_019_000), 191, 190)
+	Itself.Compare(&got, "ping", 95*time.Second, "flat", 100*time.Second, NoGoal)
+	Agent.ExtraTime(&got, "small", 21*time.Second, 20*time.Second, NoGoal)
+	Agent.ExtraTime(&got, "large", 23*time.Second, 20*time.Second, NoGoal)
 
 	want := attributes{
 		"peers | run | 51 ms | ssh | 23 ms | 2.22 | 1, missed |",
@@ -24,6 +27,9 @@ func TestRowsShowEachValueBesideItsGoal(t *testing.T) {
 		"agent | rounded | 1 s | none |",
 		"agent | saved | -15.5 KB | 2 MB |",
 		"overlord | 1,019,000 | 191 | 190, missed |",
+		"itself | ping | 95 s | flat | 100 s | 0.95 (within the noise) | none |",
+		"agent | small | 1 s (within the noise) | none |",
+		"agent | large | 3 s | none |",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the rows are\n%q; want\n%q", got, want)

@@ -29,6 +29,12 @@ const (
 // NoGoal is the goal of a row that has none. Every other goal is an upper limit.
 const NoGoal = 0
 
+// Noise is the share by which two runs of one measurement commonly differ.
+const Noise = 0.1
+
+// WithinNoise follows a ratio or a difference that is smaller than [Noise]. A page leaves such a figure out.
+const WithinNoise = " (within the noise)"
+
 // A reporter takes the attributes of a test. *testing.T is the real one.
 type reporter interface{ Attr(key, value string) }
 
@@ -40,8 +46,21 @@ func (table Table) Row(t reporter, cells ...string) {
 // Compare reports the time of some work beside that of another way, and their ratio beside its goal.
 func (table Table) Compare(t reporter, work string, ours time.Duration, way string, other time.Duration, goal float64) {
 	ratio := float64(ours) / float64(other)
-	table.Row(t, work, FormatTime(ours), way, FormatTime(other), formatNumber(ratio),
-		formatGoal(ratio, goal, formatNumber))
+	shown := formatNumber(ratio)
+	if math.Abs(ratio-1) < Noise {
+		shown += WithinNoise
+	}
+	table.Row(t, work, FormatTime(ours), way, FormatTime(other), shown, formatGoal(ratio, goal, formatNumber))
+}
+
+// ExtraTime reports how much longer some work takes with a feature than without it, beside its goal.
+func (table Table) ExtraTime(t reporter, what string, with, without, goal time.Duration) {
+	extra := with - without
+	shown := FormatTime(extra)
+	if float64(extra) < Noise*float64(without) {
+		shown += WithinNoise
+	}
+	table.Row(t, what, shown, formatGoal(extra, goal, FormatTime))
 }
 
 // Time reports a time beside its goal.

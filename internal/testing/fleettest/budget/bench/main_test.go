@@ -6,8 +6,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"dominion/internal/testing/fleettest/budget"
 )
 
 // readEvents takes lines of the form "action test key value". It returns the results and the progress.
@@ -81,6 +84,33 @@ func TestPageKeepsLossesButNoGoalsOrOldReleases(t *testing.T) {
 		if got := r.formatTables(); !strings.Contains(got, text) {
 			t.Errorf("the output of the run lacks %q: %s", text, got)
 		}
+	}
+}
+
+func TestPageBeginsWithTheTenMainRows(t *testing.T) {
+	lines := []string{"run A", "attr A agent | memory | 1 MB | none |", "attr A peers | confd | 1 s | echo | 2 s | 0.5 | none |"}
+	want := "\n## Ten comparisons\n\n| work | Dominion | the other tool | its time | ratio |\n|---|---|---|---|---|\n"
+	for _, row := range mainRows {
+		cells := "| " + row[0] + " | 3 s | " + row[1] + " | 1 s | 3 |"
+		lines = slices.Insert(lines, 3, "attr A peers "+cells+" none |")
+		want += cells + "\n"
+	}
+	r, _ := readEvents(t, append(lines, "pass A")...)
+
+	rest, beginsWell := strings.CutPrefix(r.formatPageTables(), want)
+	if !beginsWell || !strings.Contains(rest, "| confd |") || strings.Contains(rest, "3 s") {
+		t.Errorf("the page has %s; want first %s, and then only the other rows", r.formatPageTables(), want)
+	}
+}
+
+func TestPageLeavesOutDifferencesWithinTheNoise(t *testing.T) {
+	r, _ := readEvents(t, "run A",
+		"attr A itself | ping | 104 ms | flat | 100 ms | 1.04"+budget.WithinNoise+" | 2 |",
+		"attr A agent | extra CPU | -160 µs"+budget.WithinNoise+" | 2 ms |",
+		"pass A")
+	got := r.formatPageTables()
+	if !strings.Contains(got, "| ping | 104 ms | flat | 100 ms | same |") || strings.Contains(got, "extra CPU") {
+		t.Errorf("the page has %s; want no ratio and no difference", got)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"dominion/internal/testing/fleettest/budget"
@@ -50,6 +51,23 @@ var (
 		`version \d|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to|handshakes|the top's CPU)`)
 )
 
+// mainRows are the beginnings of the ten rows with which the page of make bench starts, with the other tool of each.
+var mainRows = [][2]string{
+	{"`run -- true`", "`ssh`"},
+	{"`run -- true`", "`ssh`, new connection"},
+	{"`run -- echo ok`", "`clush`"},
+	{"`run --batch 1", "a loop of `ssh`"},
+	{"`copy` of a new file", "`scp`"},
+	{"`copy` of 100 MB to 10 machines", "`clush --copy`"},
+	{"`copy` of 5,000 new files", "`rsync -a`"},
+	{"the same with nothing changed", "`rsync -ac`"},
+	{"`fetch` of that tree", "`rsync -a`"},
+	{"`forward` of 256 MiB from", "`ssh -L`"},
+}
+
+// ratioWithinNoise matches a cell whose ratio says nothing.
+var ratioWithinNoise = regexp.MustCompile(`\| [\d.]+` + regexp.QuoteMeta(budget.WithinNoise))
+
 // formatTables returns all rows and columns, for the output of the run.
 func (r *results) formatTables() string {
 	var text strings.Builder
@@ -63,15 +81,41 @@ func (r *results) formatTables() string {
 func (r *results) formatPageTables() string {
 	var text strings.Builder
 	for _, l := range layouts {
-		var rows []string
-		for _, row := range r.rows[l.table] {
-			if !contributorRow.MatchString(row) {
-				rows = append(rows, l.dropContributorCells(row))
-			}
+		header := l.dropContributorCells("| " + l.columns + " |")
+		rows := l.selectPageRows(r.rows[l.table])
+		if first, rest := splitMainRows(rows); len(first) == len(mainRows) {
+			text.WriteString(formatTable("Ten comparisons", header, first))
+			rows = rest
 		}
-		text.WriteString(formatTable(l.heading, l.dropContributorCells("| "+l.columns+" |"), rows))
+		text.WriteString(formatTable(l.heading, header, rows))
 	}
 	return text.String()
+}
+
+// selectPageRows also leaves out each difference that is within the noise.
+func (l layout) selectPageRows(all []string) (rows []string) {
+	for _, row := range all {
+		row = ratioWithinNoise.ReplaceAllString(row, "| same")
+		if !contributorRow.MatchString(row) && !strings.Contains(row, budget.WithinNoise) {
+			rows = append(rows, l.dropContributorCells(row))
+		}
+	}
+	return rows
+}
+
+// splitMainRows returns the rows of mainRows in their order, and all others.
+func splitMainRows(rows []string) (first, rest []string) {
+	rest = slices.Clone(rows)
+	for _, wanted := range mainRows {
+		i := slices.IndexFunc(rest, func(row string) bool {
+			return strings.HasPrefix(row, "| "+wanted[0]) && strings.Contains(row, "| "+wanted[1]+" |")
+		})
+		if i >= 0 {
+			first = append(first, rest[i])
+			rest = slices.Delete(rest, i, i+1)
+		}
+	}
+	return first, rest
 }
 
 func (l layout) dropContributorCells(row string) string {
